@@ -24,14 +24,7 @@ from flip.reconciler.candidates import Candidates, candidates, replicates
 from flip.reconciler.cluster_view import rank
 from flip.wire import impairments
 from flip.wire.claims import Phase
-from flip.wire.eligibility import (
-    EligibilityState,
-    ExclusionCause,
-    ailment,
-    condition,
-    penalties,
-    standing,
-)
+from flip.wire.eligibility import ExclusionCause, ailment, is_hindered, penalties, standing
 from flip.wire.impairments import Impairments, Point
 from flip.wire.messages import Record
 
@@ -375,8 +368,8 @@ class _Cluster:
     def obstacle(self, system: System) -> Alarm | None:
         """Return what is missing to serve a system: an eligible node, quorum or lease voters."""
         chosen, name = self._candidates(system), system.name
-        states = (condition(self.running[id].record, name) for id in chosen.servers)
-        if chosen.nobody_fit or all(one is EligibilityState.UNFIT for one in states):
+        hindered = (is_hindered(self.running[id].record, name) for id in chosen.servers)
+        if chosen.nobody_fit or all(hindered):
             text = f"{name}: if {self._lost} fails, no node can serve it"
             return Alarm(AlarmCode.NO_STANDBY, _because(text, self._unable(system)), name, name)
         if self._needs_no_failover(system, chosen):

@@ -125,10 +125,14 @@ def ailment(record: Record, system: str) -> ExclusionCause:
     return ExclusionCause(value) if value < len(ExclusionCause) else ExclusionCause.UNTOLD
 
 
+def is_hindered(record: Record | None, system: str) -> bool:
+    """Return whether a host setting excludes a member, whatever state it advertises."""
+    return record is not None and ailment(record, system) is ExclusionCause.SETTING
+
+
 def condition(record: Record | None, system: str) -> EligibilityState:
     """Return the state that operators are shown; see `ExclusionCause.advertised`."""
-    hindered = record is not None and ailment(record, system) is ExclusionCause.SETTING
-    return ExclusionCause.SETTING.state if hindered else standing(record, system)
+    return ExclusionCause.SETTING.state if is_hindered(record, system) else standing(record, system)
 
 
 def check_penalty(record: Record | None, system: str) -> int:

@@ -47,6 +47,7 @@ class DetectionTests(AddressesCase):
     def test_late_network(self):
         self.start()
         self.assert_refused(f"no interface has a subnet that contains {ONE}")
+        assert_that(self.reconciler.eligibility.ailment("ip"), equal_to(ExclusionCause.UNDETECTED))
         self.kernel.add(ELSEWHERE)
         self.settle(1)
         assert_that(self.vips(), equal_to({on(ONE, interface="eth1")}))
