@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Collection, Iterable
+from functools import lru_cache
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
@@ -104,5 +105,6 @@ def is_on_link(ip: str, own: Iterable[Address]) -> bool:
     return ip_address(ip).is_link_local or any(_contains(one, ip) for one in own)
 
 
+@lru_cache(maxsize=1024)  # parsing would be much of the cost of an idle pass
 def _contains(address: Address, ip: str) -> bool:
     return ip_address(ip) in ip_network((address.ip, address.prefix), strict=False)
