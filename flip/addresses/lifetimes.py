@@ -33,12 +33,14 @@ class Lifetimes:
     :param rng: picks anchors. They are random so that this process does not renew addresses of an
         earlier run or of a different cluster.
     :ivar anchors: the anchor address of each system with `shared_lease`.
+    :ivar unshared: the systems whose addresses must not use their anchor at present.
     :ivar until: kernel leases last at least until this time, to cover a graceful restart.
     """
 
     def __init__(self, systems: Mapping[str, System], rng: random.Random) -> None:
         self._rng = rng
         self.anchors: dict[str, str] = {}
+        self.unshared: set[str] = set()
         self.until = -math.inf
         self._parted: set[str] = set()  # systems whose anchor cannot be renewed: see `look`
         self._deadlines: defaultdict[str, dict[str, float]] = defaultdict(dict)
@@ -90,8 +92,11 @@ class Lifetimes:
             if min(self.ends(system), default=math.inf) - now < SHORTEST
         }
 
+    def _is_apart(self, system: str) -> bool:
+        return system in self._parted or system in self.unshared
+
     def _anchor(self, system: str) -> str | None:
-        return None if system in self._parted else self.anchors.get(system)
+        return None if self._is_apart(system) else self.anchors.get(system)
 
     def ends(self, system: str) -> set[float]:
         """Return the distinct times by which an exclusive system's addresses must expire."""
@@ -150,7 +155,7 @@ class Lifetimes:
 
     def first(self, system: str, points: Iterator[Point]) -> Point | None:
         """Return the data point whose deadline bounds a joint renewal; None: renew separately."""
-        if system in self._parted:
+        if self._is_apart(system):
             return None
         if system in self.anchors or len(self._in_order(system)) <= 1:
             return next(points)

@@ -1,4 +1,4 @@
-"""Raises an alarm while `shared_lease` is configured but not in effect."""
+"""Raises an alarm while `shared_lease` is not in effect, and suspends it if it silences VIPs."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.links import interfaces
+from flip.addresses.links import interfaces, vips_by_interface
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
-from flip.kernel.interface import Kernel, parent_of
+from flip.kernel.interface import InterfaceVips, Kernel
 from flip.membership.repeat import repeating
 
 INTERVAL = 2.0  # seconds; Linux sends no notification when these settings change
@@ -26,6 +26,7 @@ class SharedLeaseCheck:
         self._lifetimes = lifetimes
         self._alarm = alarm
         self._interfaces: dict[str, frozenset[str]] = {}
+        self._vips: dict[str, list[InterfaceVips]] = {}
         self._loop = repeating(clock, self._check, "checking shared leases")
 
     def watch(self, systems: Mapping[str, System]) -> None:
@@ -35,6 +36,8 @@ class SharedLeaseCheck:
         for name in self._interfaces.keys() - sharing.keys():
             self._alarm(AlarmCode.LEASE_NOT_SHARED, None, name)
         self._interfaces = {name: interfaces(systems[name], version=4) for name in sharing}
+        self._vips = {name: vips_by_interface(systems[name]) for name in sharing}
+        self._lifetimes.unshared &= sharing.keys()
         if sharing:
             self._loop.start(INTERVAL)
 
@@ -45,12 +48,21 @@ class SharedLeaseCheck:
 
     def _check(self) -> None:
         for name, anchor in self._lifetimes.anchors.items():
-            links, used = self._kernel.links(), self._interfaces.get(name, ())
-            present = sorted(one for one in links if one in used or parent_of(one, links) in used)
+            present = sorted(self._kernel.links().keys() & self._interfaces.get(name, ()))
             obstacles = (self._kernel.anchor_obstacle(one, anchor) for one in present)
-            reason = next(filter(None, obstacles), None)
+            reason = self._suspend(name) or next(filter(None, obstacles), None)
             message = reason and (
                 f"{name}: shared_lease is not in effect because {reason}; each address is renewed"
                 " separately"
             )
             self._alarm(AlarmCode.LEASE_NOT_SHARED, message, name)
+
+    def _suspend(self, name: str) -> str | None:
+        """Keep a system from using its anchor if a VIP would not answer then, and return why."""
+        found = map(self._kernel.sharing_obstacle, self._vips.get(name, ()))
+        reason = next(filter(None, found), None)
+        if reason is None:
+            self._lifetimes.unshared.discard(name)
+        else:
+            self._lifetimes.unshared.add(name)
+        return reason

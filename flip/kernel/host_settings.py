@@ -99,6 +99,26 @@ def flaw(read: Sysctls, vips: InterfaceVips) -> str | None:
     return None
 
 
+def sharing_obstacle(read: Sysctls, vips: InterfaceVips, there: Iterable[Address]) -> str | None:
+    """Return why VIPs would not answer ARP as secondaries of an anchor, or None.
+
+    With arp_ignore 1, Linux answers only for an address in a subnet of the interface. A plain /32
+    is its own subnet, but that of an anchored one is the anchor.
+    """
+    singles = [one for one in vips.of(4) if one.prefix == 32]
+    if vips.macvlan is not None:
+        return "its VIPs would not answer ARP from a virtual MAC" if singles else None
+    if _greater(read, vips.interface, "arp_ignore") != OWN:
+        return None
+    own = (one for one in there if one.interface == vips.interface)
+    if len(_within(singles, own)) == len(singles):
+        return None
+    name = _sysctl(
+        4, "all" if read(4, "all", "arp_ignore") == OWN else vips.interface, "arp_ignore"
+    )
+    return f"{name} is {OWN}, and a VIP is outside the subnets of {vips.interface}"
+
+
 def _of_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str | None:
     """Judge VIPs without a macvlan. One outside the link's subnets may be routed to this host.
 

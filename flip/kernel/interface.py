@@ -376,6 +376,9 @@ class Kernel(Protocol):
     def setting_obstacle(self, vips: InterfaceVips) -> str | None:
         """Return the host setting that would keep VIPs from working, or None."""
 
+    def sharing_obstacle(self, vips: InterfaceVips) -> str | None:
+        """Return why VIPs would not answer ARP if they had an anchor, or None."""
+
     def setting_flaw(self, vips: InterfaceVips) -> str | None:
         """Return the host setting under which VIPs work, but not as configured, or None."""
 

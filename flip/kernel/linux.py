@@ -18,7 +18,7 @@ from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.connections import TcpConnections
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.frames import ETHERNET, SIZES, reverse_request
-from flip.kernel.host_settings import flaw, obstacle
+from flip.kernel.host_settings import flaw, obstacle, sharing_obstacle
 from flip.kernel.interface import (
     AddAddress,
     Address,
@@ -278,6 +278,13 @@ class LinuxKernel:
         link = self._table.links.get(vips.interface)
         found = link and obstacle(sysctl, vips, link, self._table.addresses)
         return found or (vips.macvlan and self._macvlans.obstacle(vips.macvlan)) or None
+
+    def sharing_obstacle(self, vips: InterfaceVips) -> str | None:
+        """Return why VIPs would not answer ARP if they had an anchor, or None."""
+        link = self._table.links.get(vips.interface)
+        if link is None or not link.announces:
+            return None
+        return sharing_obstacle(sysctl, vips, self._table.addresses)
 
     def setting_flaw(self, vips: InterfaceVips) -> str | None:
         """Return the host setting under which VIPs work, but not as configured, or None."""

@@ -201,6 +201,9 @@ class SimulatedKernel:
     def setting_obstacle(self, vips: InterfaceVips) -> str | None:
         return None
 
+    def sharing_obstacle(self, vips: InterfaceVips) -> str | None:
+        return None
+
     def setting_flaw(self, vips: InterfaceVips) -> str | None:
         return None
 

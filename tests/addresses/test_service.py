@@ -352,3 +352,22 @@ class OrderRepairTests(AddressesCase):
         self.kernel.out_of_order = []
         self.clock.advance(RECHECK)
         assert_that(self.kernel.news(), empty())
+
+
+class SharedLeaseTests(AddressesCase):
+    def anchored(self) -> set[bool]:
+        """Return whether the renewals of the next seconds use an anchor."""
+        self.clock.pump([0.5] * 10)
+        self.kernel.news()
+        self.clock.pump([0.5] * 4)
+        return {put.anchor is not None for put in self.kernel.news()}
+
+    def test_suspended_while_it_would_silence_vips(self) -> None:
+        self.build(kernel_lease=3.0, shared_lease=True)
+        self.settle()
+        assert_that(self.anchored(), equal_to({True}))
+        self.kernel.sharing_obstacle = lambda vips: "no ARP"
+        assert_that(self.anchored(), equal_to({False}))
+        assert_that(self.troubles, has_item(contains_string("not in effect because no ARP")))
+        self.kernel.sharing_obstacle = lambda vips: None
+        assert_that(self.anchored(), equal_to({True}))

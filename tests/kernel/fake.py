@@ -215,6 +215,9 @@ class FakeKernel:
     def setting_obstacle(self, vips: InterfaceVips) -> str | None:
         return self.obstacle(vips)
 
+    def sharing_obstacle(self, vips: InterfaceVips) -> str | None:
+        return None
+
     def setting_flaw(self, vips: InterfaceVips) -> str | None:
         return self.flaw
 

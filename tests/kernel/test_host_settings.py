@@ -4,7 +4,14 @@ from hamcrest import assert_that, contains_string, equal_to, has_entries, none
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.adapters import macvlans as released
-from flip.kernel.host_settings import MEDIA, flaw, for_macvlan, for_parent, obstacle
+from flip.kernel.host_settings import (
+    MEDIA,
+    flaw,
+    for_macvlan,
+    for_parent,
+    obstacle,
+    sharing_obstacle,
+)
 from flip.kernel.interface import Address, InterfaceVips, Macvlan
 from tests.kernel.fake import ETH0
 
@@ -120,3 +127,18 @@ class SettingsTests(SynchronousTestCase):
     def test_released_name(self):
         self.patch(released, "sysctl", host("4.eth0.arp_ignore=1 4.eth0.proxy_arp=1"))
         assert_that(released.lacking_for_macvlan("eth0"), equal_to({"arp_announce": 2}))
+
+
+class SharingTests(SynchronousTestCase):
+    def test_anchored_vips_need_a_subnet_with_arp_ignore_1(self):
+        for settings, vips, macvlan, shared in (
+            ("", [ROUTED], None, True),
+            ("4.eth0.arp_ignore=1", [ON_LINK, APART, SIX], None, True),
+            ("4.eth0.arp_ignore=1", [ON_LINK, ROUTED], None, False),
+            ("4.all.arp_ignore=1", [ROUTED], None, False),
+            ("", [ON_LINK], MACVLAN, False),
+            ("", [SIX], MACVLAN, True),
+        ):
+            place = InterfaceVips("eth0", macvlan, addresses(*vips))
+            reason = sharing_obstacle(host(settings), place, OWN)
+            assert_that(reason is None, equal_to(shared), f"{settings} {vips}")
