@@ -155,13 +155,17 @@ class Repair:
         return pause
 
     def _report(self, addresses: Sequence[Address]) -> None:
-        if not addresses:
-            return
-        self._note(
-            "address-removed",
-            f"another process removed {few(addresses)}; restoring (reported at most once every"
-            f" {QUIET:.0f} s per data point)",
-        )
+        by_damage: dict[str | None, list[Address]] = {}
+        for address in addresses:
+            by_damage.setdefault(self._kernel.replacement(address.interface), []).append(address)
+        for damage, some in by_damage.items():
+            text = f"another process removed {few(some)}; restoring"
+            if damage is not None:
+                text = f"flip replaced the macvlan of {few(some)}, because {damage}; restoring"
+            self._note(
+                "address-removed",
+                f"{text} (reported at most once every {QUIET:.0f} s per data point)",
+            )
 
     def _later(self, seconds: float, act: Callable[[], object]) -> None:
         def go() -> None:

@@ -382,6 +382,9 @@ class Kernel(Protocol):
     def setting_flaw(self, vips: InterfaceVips) -> str | None:
         """Return the host setting under which VIPs work, but not as configured, or None."""
 
+    def replacement(self, interface: str) -> str | None:
+        """Return why this process has just deleted a macvlan with its addresses, or None."""
+
     def watch_settings(self, changed: Callable[[], None]) -> None:
         """Call a function whenever `setting_obstacle` may have changed, until `stop`."""
 

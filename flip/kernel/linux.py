@@ -290,6 +290,10 @@ class LinuxKernel:
         """Return the host setting under which VIPs work, but not as configured, or None."""
         return flaw(sysctl, vips)
 
+    def replacement(self, interface: str) -> str | None:
+        """Return why this process has just deleted a macvlan with its addresses, or None."""
+        return self._macvlans.replacement(interface)
+
     def watch_settings(self, changed: Callable[[], None]) -> None:
         """Call a function after each check of the host's settings."""
         self._settings.notify(changed)

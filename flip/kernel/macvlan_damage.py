@@ -1,8 +1,9 @@
 """Finds macvlans that are no longer as flip created them, in a way that no setting corrects.
 
 A macvlan is intact if it has a carrier whenever its parent does, uses ARP, hears every sender, is
-not a port, and has the routes that come with its addresses. Any other is replaced, which undoes
-whatever was done.
+not a port, and has the local routes of its addresses. Any other is replaced, which undoes whatever
+was done. A route to a subnet is only added again: its VIPs may work without it, and a replacement
+would interrupt them and delete the host's routes that depend on them.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from flip.kernel.rtnetlink import (
     pack,
     unpack,
 )
+from flip.kernel.subnet_routes import restore_route
 from flip.kernel.table import Table
 
 LOCAL = 2  # RTN_LOCAL
@@ -73,17 +75,29 @@ class DamageCheck:
         return None
 
     async def _list_missing(self, link: Link, vips: Collection[Address]) -> list[str]:
+        """Return the missing routes that only a replacement restores, and add the others."""
         routes: set[Route | None] = set()
         for version in {one.version for one in vips}:
             request = _routes_through(link.number, version)
             routes.update(await self._exchange.listing(request, partial(_read, link.number)))
         there, deaf = self._table.addresses, self._table.deaf
-        return [
-            f"a route of {one.ip} is missing"
-            for one in sorted(vips)
-            if one in there and there[one].serving and one not in deaf
-            if not routes.issuperset(routes_of(one))
-        ]
+        missing, unrouted = [], dict[Route, Address]()
+        for one in sorted(vips):
+            if one in there and there[one].serving and one not in deaf:
+                local, *subnet = routes_of(one)
+                if local not in routes:
+                    missing.append(f"the local route of {one.ip} is missing")
+                elif subnet and subnet[0] not in routes:
+                    unrouted.setdefault(subnet[0], one)
+        if unrouted:  # a failure is retried after the next listing
+            await self._exchange.carry_out(lambda: [*self._restorations(link, unrouted.values())])
+        return missing
+
+    def _restorations(self, link: Link, vips: Collection[Address]) -> Iterator[Request]:
+        for one in vips:
+            if (assigned := self._table.addresses.get(one)) is not None:
+                left = None if assigned.until is None else assigned.until - self._table.now()
+                yield restore_route(one, link, None if left is None else max(1, math.ceil(left)))
 
 
 def routes_of(address: Address) -> Iterator[Route]:

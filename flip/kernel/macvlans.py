@@ -32,6 +32,7 @@ from flip.kernel.watch import KernelWatch
 from flip.log import Logger
 
 REMEMBERED = 600.0  # seconds for which it counts that a macvlan has lost IPv6
+REPLACING = 1.0  # seconds within which the addresses of a replaced macvlan are reported missing
 HINTS = {
     errno.EOPNOTSUPP: "load the kernel module macvlan",
     errno.EINVAL: "the parent must be an Ethernet interface",
@@ -58,6 +59,7 @@ class Macvlans:
         self._refused: dict[Macvlan, str] = {}  # why the last reconciliation failed
         self._lost_ipv6: dict[Macvlan, list[float]] = {}  # the last two times
         self._checks: dict[Macvlan, DamageCheck] = {}
+        self._replaced: dict[str, tuple[float, str]] = {}  # when and why, by name
 
     def __len__(self) -> int:
         return len(self._configured)
@@ -74,6 +76,11 @@ class Macvlans:
             name = sysctl_name(macvlan.name, "disable_ipv6", version=6)
             return f"another program, such as udev, keeps disabling IPv6 with the sysctl {name}"
         return self._refused.get(macvlan)
+
+    def replacement(self, name: str) -> str | None:
+        """Return why this process has just deleted a macvlan that was in use, or None."""
+        at, why = self._replaced.get(name, (0.0, None))
+        return why if self._table.now() - at < REPLACING else None
 
     async def prepare(
         self, changes: Sequence[AddAddress | RemoveAddress]
@@ -172,6 +179,7 @@ class Macvlans:
             return False
         if damage:
             _log.warn("replacing {name}, because {damage}", name=str(macvlan), damage=damage)
+            self._replaced[link.name] = self._table.now(), damage
             await self._send(macvlan_requests.delete(link.number))
         return bool(damage)
 
@@ -235,6 +243,7 @@ class Macvlans:
         """Delete a macvlan whose IPv6 was disabled, as by keepalived; netlink cannot enable it."""
         if macvlan in self._configured and lost_ipv6(macvlan.name):
             self._lost_ipv6[macvlan] = [*self._lost_ipv6.get(macvlan, ())[-1:], self._table.now()]
+            self._replaced[macvlan.name] = self._table.now(), "its IPv6 was disabled"
         names = [macvlan.name, *(link.name for link in self._rivals(macvlan))]
         await self._delete(filter(lost_ipv6, names))
 

@@ -37,6 +37,7 @@ from flip.kernel.route_messages import (
 from flip.kernel.rtnetlink import (
     ACK,
     CREATE,
+    LAST_RESORT,
     NO_PREFIX_ROUTE,
     NUMBER,
     REPLACE,
@@ -53,6 +54,7 @@ PERMANENT = 0x80  # IFA_F_PERMANENT
 KERNEL_METRIC = 256  # IP6_RT_PRIO_ADDRCONF
 FIRST_METRIC = 1 << 30  # of a VIP's route; a hash of the VIP is added
 ADVERTISED, EXPIRING = 0x40000, 0x400000  # RTF_ADDRCONF, RTF_EXPIRES
+PREFERRED_SOURCE, ON_LINK = 7, 253  # RTA_PREFSRC, RT_SCOPE_LINK
 ROUTES = "/proc/net/ipv6_route"  # netlink does not tell whether a router has advertised a route
 MOST_ROUTES = 20_000  # lines read from it; a router may have a million
 
@@ -235,6 +237,26 @@ class SubnetRoutes:
 def has_route(address: Address) -> bool:
     """Return whether flip is responsible for the route to the subnet of a VIP."""
     return address.prefix < 128 and address.version == 6
+
+
+def restore_route(address: Address, link: Link, valid: int | None) -> Request:
+    """Return a request for the route to the subnet of a VIP on a macvlan; it goes with the VIP.
+
+    :param valid: the lifetime of an IPv6 route. Linux deletes an IPv4 route with its source.
+    """
+    if subnet := subnet_of(link.number, address.ip, address.prefix):
+        return _route(NEW_ROUTE, CREATE | REPLACE, subnet, link, _metric(link, address), valid)
+    source, hosts = pack(address.ip), 32 - address.prefix
+    network = int.from_bytes(source, "big") >> hosts << hosts
+    numbers = {INTERFACE: link.number, METRIC: LAST_RESORT, TABLE: link.table}
+    return Request(
+        NEW_ROUTE,
+        ACK | CREATE,
+        ROUTE_HEADER.pack(socket.AF_INET, address.prefix, 0, 0, 0, KERNEL, ON_LINK, UNICAST, 0)
+        + attribute(DESTINATION, network.to_bytes(4, "big"))
+        + attribute(PREFERRED_SOURCE, source)
+        + b"".join(attribute(at, NUMBER.pack(n)) for at, n in numbers.items()),
+    )
 
 
 def subnet_of(number: int, ip: str, prefix: int) -> Subnet | None:

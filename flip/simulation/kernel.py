@@ -207,6 +207,9 @@ class SimulatedKernel:
     def setting_flaw(self, vips: InterfaceVips) -> str | None:
         return None
 
+    def replacement(self, interface: str) -> str | None:
+        return None
+
     def watch_settings(self, changed: Callable[[], None]) -> None:
         """Do nothing, because a simulated host has no sysctls."""
 

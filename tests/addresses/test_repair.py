@@ -29,6 +29,14 @@ class RemovedTests(ProviderCase):
         assert_that(kind, equal_to("address-removed"))
         assert_that(text, contains_string("10.0.0.1/32 on eth0"))
 
+    def test_own_deletion(self) -> None:
+        """The replacement of a macvlan is not blamed on another process."""
+        self.patch(self.kernel, "replacement", lambda interface: "ARP is off")
+        self.kernel.take(on("10.0.0.1"))
+        self.clock.advance(0)
+        ((_, text),) = self.notes
+        assert_that(text, contains_string("flip replaced the macvlan of 10.0.0.1/32"))
+
     def test_all_at_once(self) -> None:
         """All addresses of an interface are one event and one batch."""
         for ip in ("10.0.0.1", "10.0.0.2"):

@@ -221,6 +221,9 @@ class FakeKernel:
     def setting_flaw(self, vips: InterfaceVips) -> str | None:
         return self.flaw
 
+    def replacement(self, interface: str) -> str | None:
+        return None
+
     def watch_settings(self, changed: Callable[[], None]) -> None:
         self.settings_changed = changed
 

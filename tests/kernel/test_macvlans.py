@@ -13,6 +13,7 @@ from flip.kernel.macvlan_damage import AGAIN, routes_of
 from flip.kernel.macvlan_deletion import DELAY
 from flip.kernel.rtnetlink import NO_ARP, RUNNING, UP, RequestResult
 from flip.kernel.settings_watch import LONGEST, SHORTEST
+from flip.kernel.subnet_routes import restore_route
 from tests.kernel.scripted import MACS, Bench, Interface, attribute
 from tests.kernel.test_host_settings import MACVLAN, host
 
@@ -127,9 +128,11 @@ class MacvlanTests(SynchronousTestCase):
             assert_that(self.requests, empty())
             self.elapse(1)
             assert_that(self.requests, equal_to([DELETE]))
+            assert self.kernel.replacement(MACVLAN.name)
             self.describe()
             self.requests.clear()
             self.elapse(10)
+            assert self.kernel.replacement(MACVLAN.name) is None
 
     def test_routes_removed(self):
         """A replacement that does not help is seldom repeated."""
@@ -137,14 +140,23 @@ class MacvlanTests(SynchronousTestCase):
         whole = self.routes | set(routes_of(wide))
         self.routes = whole
         self.put(wide)
-        for route in ((1, bytes([10, 0, 0, 0]), 24), (2, bytes([10, 0, 0, 1]), 32)):
-            self.routes = whole
-            self.elapse(10)
-            self.requests.clear()
-            self.routes = whole - {route}
-            for seconds, times in ((10, 1), (AGAIN / 2, 1), (AGAIN / 2 + 10, 2)):
-                self.elapse(seconds)
-                assert_that(self.requests, equal_to([DELETE] * times))
+        self.elapse(10)
+        self.requests.clear()
+        self.routes = whole - {(2, bytes([10, 0, 0, 1]), 32)}
+        for seconds, times in ((10, 1), (AGAIN / 2, 1), (AGAIN / 2 + 10, 2)):
+            self.elapse(seconds)
+            assert_that(self.requests, equal_to([DELETE] * times))
+
+    def test_subnet_route_removed(self):
+        """It is added again, and the macvlan stays."""
+        wide = Address(MACVLAN.name, "10.0.0.1", 24)
+        self.routes.add(next(routes_of(wide)))
+        self.put(wide)
+        self.requests.clear()
+        self.kernel._exchange.carry_out = lambda batch: self.record(*batch())
+        self.elapse(20)
+        link = self.kernel.links()[MACVLAN.name]
+        assert_that(set(self.requests), equal_to({restore_route(wide, link, None)}))
 
     def test_reported_change(self):
         """A change of the macvlan, its parent or "all" is corrected at once; others are ignored."""
