@@ -219,8 +219,7 @@ def _data_troubles(status: NodeStatus) -> Iterator[Alarm]:
         return  # this node's view of the cluster is incomplete
     for name, system in status.get("data", {}).items():
         if system["unserved"] and status["in_touch"]:
-            text = f"{name}: no node serves {few(system['unserved'], NAMED)}"
-            yield Alarm(AlarmCode.UNSERVED, text, name, name)
+            yield _unserved(name, system["unserved"], system.get("hindered", {}))
         elif system["unserved"]:
             text = f"{name}: no reachable node serves {few(system['unserved'], NAMED)}"
             yield Alarm(AlarmCode.UNSERVED, text, name, name, "Restore quorum")
@@ -230,6 +229,21 @@ def _data_troubles(status: NodeStatus) -> Iterator[Alarm]:
             data = list(dict.fromkeys(datum for some in incomplete.values() for datum in some))
             text = f"{name}: {few(data, NAMED)} not served on {few(list(incomplete), NAMED)}"
             yield Alarm(AlarmCode.REPLICA_MISSING, text, name, name)
+
+
+def _unserved(name: str, unserved: list[str], hindered: dict[str, list[str]]) -> Alarm:
+    """Return the alarm for unserved data points; a host setting may spare some that are held."""
+    held = {id: some for id, data in hindered.items() if (some := sorted({*data} & {*unserved}))}
+    doubtful = {datum for data in held.values() for datum in data}
+    vacant = [datum for datum in unserved if datum not in doubtful]
+    parts = [f"no node serves {few(vacant, NAMED)}"] if vacant else []
+    parts += (
+        f"{id} holds {few(data, NAMED)}, but a host setting there may keep them from answering"
+        for id, data in held.items()
+    )
+    alarm = Alarm(AlarmCode.UNSERVED, f"{name}: {'; '.join(parts)}", name, name)
+    action = f"Change the sysctl or flag that 'flip status' names on {few(list(held), NAMED)}"
+    return alarm._replace(action=action) if held else alarm
 
 
 def _split_brain(name: str, twice: list[str], unreleased: dict[str, list[str]]) -> Alarm:

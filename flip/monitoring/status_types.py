@@ -198,6 +198,7 @@ class DataStatus(TypedDict):
     unreleased: NotRequired[dict[str, list[str]]]  # by node: those of `twice` that it may have
     moving: NotRequired[list[str]]  # between two owners, in a planned move that is on schedule
     incomplete: NotRequired[dict[str, list[str]]]  # by node: the replicas that it is missing
+    hindered: NotRequired[dict[str, list[str]]]  # by node: `unserved` only for its host setting
 
 
 class TroubleFields(TypedDict):

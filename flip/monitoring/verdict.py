@@ -154,7 +154,9 @@ def _peer_failures(
 def _service(cluster: _Cluster, system: System, transitions: Transitions) -> DataStatus:
     """Return which data points of a system lack an owner or a replica, or have two owners."""
     transitions = _unless_failed(cluster, system, transitions)
-    served = {id: cluster.served(id, system, transitions.releasing) for id in cluster.hosts}
+    held = {id: cluster.served(id, system, transitions.releasing) for id in cluster.hosts}
+    hindered = [id for id, host in cluster.hosts.items() if is_hindered(host.record, system.name)]
+    served = held | {id: set[str]() for id in hindered}
     anywhere = set[str]().union(*served.values())
     gaps = [datum for datum in system.data if datum not in anywhere]
     twice: list[str] = []
@@ -180,6 +182,7 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
         "unreleased": unreleased,
         "moving": [datum for datum in gaps if datum in moving],
         "incomplete": incomplete,
+        "hindered": {id: [one for one in gaps if one in held[id]] for id in hindered if held[id]},
     }
 
 
@@ -338,8 +341,7 @@ class _Cluster:
         """Return the data points that a host serves. An address on a dead link does not answer."""
         host = self.hosts[id]
         cause = host.record and ailment(host.record, system.name)
-        unlinked = cause in (ExclusionCause.LINK, ExclusionCause.SETTING)
-        if not host.responds or (unlinked and system.provider):
+        if not host.responds or (cause is ExclusionCause.LINK and system.provider):
             return set()
         return {
             datum

@@ -4,6 +4,7 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.build import Layout
+from flip.monitoring.problems import _unserved
 from flip.monitoring.verdict import ServerView, Transitions, verdict
 from flip.simulation.host import validated
 from flip.wire.claims import Phase
@@ -66,6 +67,10 @@ class VerdictTests(SynchronousTestCase):
             claims = {"ip": {"10.0.0.9": Phase.HELD}}
             owner = ServerView(record=excluded("n0", ExclusionCause[name]), claims=claims)
             assert_that(judge(owner, system=system)[0]["unserved"], equal_to(dead), name)
+        hindered = judge(owner, system=system)[0]["hindered"]
+        alarm = _unserved("ip", ["10.0.0.8", "10.0.0.9"], hindered)
+        expected = "ip: no node serves 10.0.0.8; n0 holds 10.0.0.9, but a host setting there"
+        assert_that(alarm.message[: len(expected)], equal_to(expected))
 
     def test_confirmed_member_casts_no_vote(self):
         """The survivor would have quorum, but could not vote the owner down."""
