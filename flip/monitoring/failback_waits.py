@@ -11,8 +11,8 @@ from collections.abc import Callable
 
 from flip.config import Config
 from flip.membership.roster import NO_CLAIMS, Change, Roster
-from flip.wire.eligibility import EligibilityState, penalties, standing
-from flip.wire.messages import Status
+from flip.wire.eligibility import EligibilityState, check_penalty, is_hindered, unhindered
+from flip.wire.messages import Record, Status
 
 
 class FailbackWaits:
@@ -44,12 +44,16 @@ class FailbackWaits:
     def _serving(self, member: str, system: str) -> list[str]:
         """Return the eligible peers of a member that have claims, and no higher penalty."""
         roster = self._roster
-        penalty = penalties(roster[member].record).get(system, 0)
+        penalty = _demotion(roster[member].record, system)
         return [
             id
             for id in (roster.me, *roster.others)
             if id != member and roster.present(id) and (roster[id].claims or NO_CLAIMS).get(system)
             if (record := roster[id].record) is not None and record.status == Status.ACTIVE
-            if standing(record, system) is EligibilityState.FIT
-            if penalties(record).get(system, 0) <= penalty
+            if unhindered(record, system) is EligibilityState.FIT
+            if _demotion(record, system) <= penalty
         ]
+
+
+def _demotion(record: Record | None, system: str) -> tuple[bool, int]:
+    return is_hindered(record, system), check_penalty(record, system)

@@ -19,7 +19,9 @@ from flip.wire.eligibility import (
     ExclusionCause,
     ailment,
     condition,
+    is_hindered,
     penalty_changes,
+    unhindered,
 )
 from flip.wire.messages import Record, Status
 
@@ -97,7 +99,9 @@ class MoveCauses:
         self._learn_penalties(before, after)
         if before is not None and (before.ineligible or after.ineligible):
             for system in {*before.ineligible, *after.ineligible}:
-                state, was = condition(after, system), condition(before, system)
+                state, was = unhindered(after, system), unhindered(before, system)
+                if state is was:
+                    state, was = condition(after, system), condition(before, system)
                 if state is EligibilityState.FIT is not was:
                     self.changed(self._recovery(change, system, was), system)
                 elif state is not was and state in WORDS:
@@ -128,11 +132,14 @@ class MoveCauses:
             return _stopped(member)
         if before is not None and before.boot != after.boot:
             return Cause("restarted", f"{member} restarted")
-        state = condition(after, system)
+        state = unhindered(after, system)
         if state in WORDS:
             return self._ineligibility(after, system, state)
         # A demotion also ends the deferred failback of peers, which is then the latest change.
         cause = self.of_plan(system)
+        # A host setting that the member has had for a while is not what has changed.
+        if is_hindered(after, system) and (cause is DIVIDED or not is_hindered(before, system)):
+            return self._ineligibility(after, system, condition(after, system))
         at, demotion = self._demotions.get((member, system), (-math.inf, cause))
         return demotion if cause.reason == "fit" and self._seconds() - at <= RECENT else cause
 
@@ -165,6 +172,8 @@ class MoveCauses:
     def _ineligibility(self, record: Record, system: str, state: EligibilityState) -> Cause:
         member, cause = record.member, ailment(record, system)
         why = self._own(system) if member == self._me else None
+        if cause is ExclusionCause.SETTING and unhindered(record, system) is state:
+            cause = ExclusionCause.UNTOLD  # the setting hides the cause of this state
         if cause is not ExclusionCause.UNTOLD and cause.state is state:
             return Cause(cause.reason, f"{member}: {why or cause.message}")
         reason, text = WORDS[state]

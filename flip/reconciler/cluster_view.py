@@ -18,7 +18,7 @@ from flip.membership.roster import NO_CLAIMS, Change, Roster
 from flip.reconciler.candidates import Candidates, candidates, least_penalized
 from flip.reconciler.cohosts import Cohosts
 from flip.wire.claims import Phase, differing
-from flip.wire.eligibility import EligibilityState, penalties, standing
+from flip.wire.eligibility import EligibilityState, penalties, standing, unhindered
 from flip.wire.messages import Record, Status
 
 Point = tuple[str, str]  # system, datum
@@ -263,12 +263,10 @@ class ClusterView:
         return self.serving(system) | (self.fit(system) & self._unknown)
 
     def fit(self, system: str) -> frozenset[str]:
-        """Return the peers that report being healthy or have not reported otherwise."""
-        return frozenset(
-            id
-            for id, state in self.standings(system).items()
-            if state is EligibilityState.FIT and id != self._roster.me
-        )
+        """Return the peers that report no cause of ineligibility, except for a host setting."""
+        peers = self.standings(system).keys() - {self._roster.me}
+        states = {id: unhindered(self._roster[id].record, system) for id in peers}
+        return frozenset(id for id, state in states.items() if state is EligibilityState.FIT)
 
     def spare(self, system: str) -> frozenset[str]:
         """Return the nodes that are able to serve, including drained and returned ones."""

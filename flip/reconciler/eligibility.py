@@ -21,10 +21,10 @@ from flip.membership.service import Membership
 from flip.process.memories import Memory
 from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.eligibility import (
-    SETTING_PENALTY,
     EligibilityState,
     ExclusionCause,
     encode_standings,
+    setting_penalty,
 )
 
 FLAPPING_WINDOW = 600.0  # seconds in which being voted down twice counts as flapping
@@ -119,9 +119,19 @@ class Eligibility:
         found = (one.cause.state for one in self.exclusions if one.system == system)
         return max(found, default=EligibilityState.FIT)
 
+    def unhindered(self, system: str) -> EligibilityState:
+        """Return the state that this node would have without a host setting."""
+        causes = self._causes(system) - {ExclusionCause.SETTING}
+        return max((cause.state for cause in causes), default=EligibilityState.FIT)
+
+    def _causes(self, system: str) -> set[ExclusionCause]:
+        return {one.cause for one in self.exclusions if one.system == system}
+
     def ailment(self, system: str) -> ExclusionCause:
         """Return the cause that peers are given for this node's state in a system."""
-        found = (one.cause for one in self.exclusions if one.system == system)
+        found = self._causes(system)
+        if ExclusionCause.LINK in found:  # it leaves no VIP working, whereas a setting may
+            found.discard(ExclusionCause.SETTING)
         return max(found, key=lambda cause: cause.precedence, default=ExclusionCause.UNTOLD)
 
     def penalty(self, system: str) -> int:
@@ -200,10 +210,9 @@ class Eligibility:
         penalties = {system: self.penalty(system) for system, _ in self._penalties}
         room = PENALTY_ROOM - sum(map(penalty_size, penalties))
         for system in (one for one in ineligible if self.has(ExclusionCause.SETTING, one)):
-            room -= penalty_size(system)
+            room -= penalty_size(system) + 2  # it may need 32 bits
             if room >= 0:  # otherwise the node ties with drained ones
-                times = 1 + self.has(ExclusionCause.DRAINED, system)
-                penalties[system] = self.penalty(system) + times * SETTING_PENALTY
+                penalties[system] = self.penalty(system) + setting_penalty(self.unhindered(system))
         standings = encode_standings(self.standings, map(self.ailment, ineligible), penalties)
         self._membership.amend(ineligible=ineligible, standings=standings)
 

@@ -6,7 +6,8 @@ or on `flip undrain`. When a whole cluster starts, no node finds a peer serving,
 excluded.
 
 A node whose penalty falls has recovered in the same sense. It never waits for a peer with a higher
-penalty than its own, because a move away from that peer is a failover.
+penalty than its own, because a move away from that peer is a failover. A host setting counts as a
+penalty here, so nodes that all have one wait for each other as usual.
 
 `flip.reconciler.failback_states` has the rules. This module feeds them and applies the result.
 """
@@ -42,7 +43,7 @@ from flip.reconciler.failback_states import (
     inherit,
     step,
 )
-from flip.wire.eligibility import EligibilityState, ExclusionCause
+from flip.wire.eligibility import SETTING_PENALTY, EligibilityState, ExclusionCause
 from flip.wire.messages import Status
 
 SOON = 5.0  # seconds; a preview shows the end of a wait that has no longer to go
@@ -217,7 +218,8 @@ class Failback:
         """Give a system's state machine its inputs, and report the beginning or end of a wait."""
         before = self.states[name]
         state = before if event is None else step(before, event)
-        standing, penalty = self._eligibility.standing(name), self._eligibility.penalty(name)
+        standing, penalty = self._eligibility.unhindered(name), self._eligibility.penalty(name)
+        penalty += SETTING_PENALTY * self._eligibility.has(ExclusionCause.SETTING, name)
         view = self._view(name, state)
         state = step(state, OwnHealth(standing, penalty, view))
         if state.stage in PENDING and view is not Insight.STALE:
@@ -287,6 +289,9 @@ class Failback:
             and self._eligibility.has(ExclusionCause.RETURNED, name)
         ):
             fit = before.incumbents & self._cluster_view.fit(name)
+            if state.penalty < SETTING_PENALTY:
+                penalty = self._cluster_view.penalty
+                fit = frozenset(id for id in fit if penalty(id, name) < SETTING_PENALTY)
             gone = ", ".join(sorted(fit or before.incumbents))
             if not fit:
                 why = f"{gone} can no longer serve"

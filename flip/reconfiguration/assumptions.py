@@ -14,7 +14,7 @@ from flip.reconciler.acquisitions import PLACE, outdated
 from flip.reconfiguration.effects import Proposal
 from flip.reconfiguration.inspection import interface_of
 from flip.reconfiguration.survey import can_answer
-from flip.wire.eligibility import EligibilityState, ailment, condition, penalties, standing
+from flip.wire.eligibility import EligibilityState, ailment, penalties, standing, unhindered
 from flip.wire.forecast import Forecast, Impediment, Outlook
 from flip.wire.messages import Record, Unservable
 
@@ -61,7 +61,7 @@ def _undrained(
     record: Record | None, before: Mapping[str, System], after: Mapping[str, System]
 ) -> dict[str, tuple[str, ...]]:
     """Return `Outlook.undrained` by system; an older node's drain is bound to the system's name."""
-    drained = [name for name in before if condition(record, name) is EligibilityState.DRAINED]
+    drained = [name for name in before if unhindered(record, name) is EligibilityState.DRAINED]
     if not drained:
         return {}
     free = {name: system for name, system in after.items() if name not in drained}

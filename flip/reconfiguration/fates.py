@@ -23,7 +23,7 @@ from flip.reconciler.candidates import (
 )
 from flip.reconfiguration.effects import LISTED, Proposal, loses_quorum, missing_voters, untested
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, penalties, standing
+from flip.wire.eligibility import EligibilityState, penalties, setting_penalty, standing
 from flip.wire.forecast import Forecast, Outlook
 
 ORDERS = 32  # intermediate states to examine; with more, any node may get any data point
@@ -193,13 +193,14 @@ class _Rehearsal:
         """Return the forecast health; a node defers failback while an incumbent is as healthy."""
         fit, outlooks = EligibilityState.FIT, self._outlooks
         health = {id: NodeHealth(_state(one.state), one.penalty) for id, one in outlooks.items()}
-        waiting = [
-            id
-            for id, own in health.items()
-            if own.state is fit
-            and any(health[peer] <= own for peer in outlooks[id].incumbents if peer in health)
-        ]
-        returned = {id: health[id]._replace(state=EligibilityState.RETURNED) for id in waiting}
+        step, returned = setting_penalty(fit), {}
+        for id, own in health.items():
+            if not any(health[peer] <= own for peer in outlooks[id].incumbents if peer in health):
+                continue
+            if own.state is fit:
+                returned[id] = own._replace(state=EligibilityState.RETURNED)
+            elif own.penalty // step == 1:  # it would be fit without a host setting
+                returned[id] = own._replace(penalty=own.penalty + step)
         return health | returned
 
     def _interim(self, settled: Mapping[str, NodeHealth]) -> Iterator[Owners]:

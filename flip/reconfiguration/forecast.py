@@ -19,6 +19,7 @@ from flip.consensus.host import HostAccess
 from flip.errors import CheckFailed
 from flip.monitoring.parts import NodeParts
 from flip.reconciler.acquisitions import acquisition, carries_over, outdated
+from flip.reconciler.eligibility import Exclusion
 from flip.reconciler.system import SystemReconciler
 from flip.reconfiguration.inspection import (
     DOWN,
@@ -30,7 +31,7 @@ from flip.reconfiguration.inspection import (
     untried_checks,
 )
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, ExclusionCause
+from flip.wire.eligibility import SETTING_PENALTY, EligibilityState, ExclusionCause, setting_penalty
 from flip.wire.forecast import Forecast, Impediment, Outlook
 from flip.wire.messages import Unservable
 
@@ -195,15 +196,21 @@ class _Forecaster:
         failback = self._reconciler.failback
         drained = failback.drains.foresee(self._systems)
         undrained = failback.drains.escapes(self._systems)
+        hindered = set(filter(self._stays_hindered, health))
         incumbents = failback.foresee(
-            self._systems, {name: one[:2] for name, one in health.items()}
+            self._systems,
+            {
+                name: (state, penalty + SETTING_PENALTY * (name in hindered))
+                for name, (state, penalty, _) in health.items()
+            },
         )
         outlooks = {}
         for name, (state, penalty, reason) in health.items():
             system = self._systems[name]
+            own = max(state, EligibilityState.DRAINED) if name in drained else state
             outlooks[name] = Outlook(
-                max(state, EligibilityState.DRAINED) if name in drained else state,
-                penalty,
+                max(own, ExclusionCause.SETTING.advertised) if name in hindered else own,
+                penalty + setting_penalty(own) * (name in hindered),
                 reason,
                 tuple(sorted(incumbents[name])),
                 (*self._interface_obstacles(name), *self._hook_obstacles(system)),
@@ -216,6 +223,11 @@ class _Forecaster:
         dormant = {name: tuple(self._dormant(name)) for name in self._reconciler.systems}
         stuck = tuple(filter(self._is_stuck, self._reconciler.systems))
         return Forecast(outlooks, self._found.outdated, dormant, stuck, self._found.subnets)
+
+    def _stays_hindered(self, name: str) -> bool:
+        """Return whether the host setting that excludes this node still matters afterwards."""
+        now = self._reconciler.eligibility.exclusions.get(Exclusion(name, ExclusionCause.SETTING))
+        return any((one.system, one.reason) == (name, now) for one in self._found.faults)
 
     def _health(self, system: System) -> tuple[EligibilityState, int, str]:
         """Return the state and the penalty for a system apart from drains and failback, and why."""

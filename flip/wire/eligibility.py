@@ -12,7 +12,7 @@ import msgspec
 from flip.wire.messages import Record
 
 NO_PENALTIES: Mapping[str, int] = MappingProxyType({})
-# Exceeds the penalties of all checks. It counts once for a host setting, and twice if also drained.
+# Exceeds the penalties of all checks. A host setting adds a multiple of it; see `setting_penalty`.
 SETTING_PENALTY = 30_000
 
 _penalties = msgspec.msgpack.Decoder(dict[str, Annotated[int, msgspec.Meta(ge=0)]])
@@ -133,6 +133,23 @@ def is_hindered(record: Record | None, system: str) -> bool:
 def condition(record: Record | None, system: str) -> EligibilityState:
     """Return the state that operators are shown; see `ExclusionCause.advertised`."""
     return ExclusionCause.SETTING.state if is_hindered(record, system) else standing(record, system)
+
+
+def setting_penalty(state: EligibilityState) -> int:
+    """Return the penalty of a node with a host setting, which would otherwise be in this state.
+
+    All such nodes that can serve advertise one state, so this keeps their order among themselves.
+    """
+    return SETTING_PENALTY * (1 + min(state, EligibilityState.DRAINED))
+
+
+def unhindered(record: Record | None, system: str) -> EligibilityState:
+    """Return the state that a member would have without a host setting."""
+    state = standing(record, system)
+    if state is EligibilityState.DRAINED and is_hindered(record, system):
+        steps = penalties(record).get(system, 0) // SETTING_PENALTY
+        return EligibilityState(min(steps - 1, state)) if steps else state
+    return state
 
 
 def check_penalty(record: Record | None, system: str) -> int:

@@ -59,6 +59,7 @@ class Others:
         incarnation: int = 1,
         ineligible: tuple[str, ...] = (),
         standing: EligibilityState = EligibilityState.FAILING,
+        standings: bytes = b"",
         digest: bytes = DIGEST,
         config_version: int = 0,
         boot: int = 1,
@@ -68,6 +69,7 @@ class Others:
         """A member's new record.
 
         :param standing: why it is not eligible.
+        :param standings: the same in encoded form, with causes and penalties.
         :param hidden: the claims themselves have not arrived.
         :param unheard: how many records before this one have not, either.
         """
@@ -84,7 +86,7 @@ class Others:
             config_version=config_version,
             claims_hash=claims_hash(body),
             ineligible=ineligible,
-            standings=bytes([standing] * len(ineligible)),
+            standings=standings or bytes([standing] * len(ineligible)),
         )
         self._roster.merge((Update(member, record, None if hidden else body),), member)
 

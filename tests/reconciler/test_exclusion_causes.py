@@ -1,14 +1,15 @@
 """Each cause of ineligibility, from the excluded node to the move event on a peer."""
 
 import re
-from itertools import combinations
+from itertools import combinations, product
 from pathlib import Path
 
 from hamcrest import assert_that, empty, equal_to
+from msgspec.structs import replace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.monitoring.move_causes import MoveCauses
+from flip.monitoring.move_causes import Cause, MoveCauses
 from flip.reconciler.candidates import Candidates, candidates
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
@@ -21,6 +22,7 @@ from flip.wire.eligibility import (
     condition,
     penalties,
     standing,
+    unhindered,
 )
 from tests.configuration import config, system
 from tests.reconciler.bed import StandIn
@@ -49,12 +51,13 @@ EXPECTED = {
 class CauseTests(SynchronousTestCase):
     """What a node publishes for a cause, and what its peers make of it."""
 
-    def exclude(self, *causes):
+    def exclude(self, *causes, penalty=0):
         """Exclude a new node for these causes; return the last change of its record."""
         clock, changes, membership = Clock(), [], StandIn(config(system("ip")))
         membership.roster.subscribe(changes.append)
         turn = PassScheduler(clock, lambda: None)
         self.eligibility = Eligibility(clock, turn, membership.as_membership(), ("ip",))
+        self.eligibility.penalize("ip", "check", penalty)
         for cause in causes:
             self.eligibility.add(cause)
         return changes[-1]
@@ -108,6 +111,36 @@ class CauseTests(SynchronousTestCase):
             for better, worse in combinations(order, 2):
                 assert_that(chosen(a=worse, b=better), equal_to(Candidates(frozenset("b"))), worse)
         assert_that(chosen(a="SETTING", b="SETTING"), equal_to(Candidates(frozenset("ab"))))
+
+    def test_order_among_host_settings(self):
+        """Two nodes that both have a host setting rank exactly as they would without it."""
+        names = (), ("RETURNED",), ("DRAINED",), ("RETURNED", "DRAINED"), ("FLAPPING",), ("LINK",)
+        nodes = list(product(names, (1, 255)))
+        records = {
+            (node, more): self.exclude(
+                *(ExclusionCause[one] for one in node[0] + more), penalty=node[1]
+            ).record
+            for node, more in product(nodes, ((), ("SETTING",)))
+        }
+
+        def chosen(pair, more):
+            both = {id: records[node, more] for id, node in zip("ab", pair, strict=True)}
+            states = {id: standing(one, "ip") for id, one in both.items()}
+            return candidates(states, "stay", {id: penalties(both[id])["ip"] for id in both})
+
+        for pair in product(nodes, repeat=2):
+            assert_that(chosen(pair, ("SETTING",)), equal_to(chosen(pair, ())), str(pair))
+        for node in nodes:
+            found = unhindered(records[node, ("SETTING",)], "ip")
+            assert_that(found, equal_to(standing(records[node, ()], "ip")))
+
+    def test_old_host_setting_is_not_the_reason(self):
+        for cause, reason in (("DRAINED", "drained"), ("LINK", "link"), ("SETTING", "back")):
+            change = self.exclude(ExclusionCause.SETTING, ExclusionCause[cause])
+            change = replace(change, record_before=change.record)
+            causes = MoveCauses("peer", lambda: 0.0, lambda _: None)
+            causes.changed(Cause("back", "a came online"))
+            assert_that(causes.of_loss(change, "ip").reason, equal_to(reason))
 
     def test_subjects_are_independent(self):
         """One link's recovery leaves the exclusion by a different link, whatever the messages."""

@@ -10,7 +10,14 @@ from twisted.internet.task import Clock
 from flip.journal.journal import Held
 from flip.reconciler.failback import DRAINED, RETURNED
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, standing
+from flip.wire.eligibility import (
+    SETTING_PENALTY,
+    EligibilityState,
+    ExclusionCause,
+    encode_standings,
+    standing,
+    unhindered,
+)
 from flip.wire.messages import Status
 from tests.reconciler.case import KeeperTestCase
 
@@ -59,6 +66,22 @@ class ManualTests(FailbackCase):
         assert_that(self.events()[-1], equal_to("returned"))
         self.reconciler.failback.undrain(("ip",))
         assert_that([self.word(), self.reasons()], equal_to([EligibilityState.FIT, ""]))
+
+    def test_host_setting_everywhere(self) -> None:
+        """The node waits as usual, until it is the only one without the setting."""
+        self.hold_own()
+        self.reconciler.eligibility.add(ExclusionCause.SETTING, ("ip",))
+        self.fall_ill()
+        hindered = encode_standings(
+            [EligibilityState.DRAINED], [ExclusionCause.SETTING], {"ip": SETTING_PENALTY}
+        )
+        self.others.say("flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standings=hindered)
+        self.recover()
+        record = self.membership.own.record
+        assert_that(unhindered(record, "ip"), equal_to(EligibilityState.RETURNED))
+        self.reconciler.eligibility.remove(ExclusionCause.SETTING, "ip")
+        self.wait()
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_never_fit_in_between(self) -> None:
         """No record says that it is fit before the one that says that it was away."""
