@@ -77,9 +77,13 @@ class ScenarioTests(CutoverCase):
             def health(lab=lab):
                 return ended(lab.flip("a", "health"))[1]
 
+            def status(lab=lab):
+                return " ".join(ended(lab.flip("a", "status"))[1].split())
+
             lab.hosts["b"].run("sh", "-c", commands["--start-other"])
             named = mac or f"b ({lab.hosts['b'].address}, {lab.hosts['b'].mac()})"
-            wait_until(lambda: f"{named} also answers for {VIP}" in health(), "the alarm")  # noqa: B023
+            wait_until(lambda: f"{named} also answers for {VIP}" in status(), "the alarm")  # noqa: B023
+            assert_that(health(), is_not(contains_string("FLIP OK")))
             lab.hosts["b"].run("sh", "-c", commands["--stop-other"])
             wait_until(lambda: "FLIP OK" in health(), "the end of the alarm")
             self.assert_undisturbed(Clients(lab))
