@@ -27,11 +27,10 @@ from flip.kernel.rtnetlink import (
     attributes,
     pack,
 )
-from flip.kernel.sockets import HostSockets
+from flip.kernel.sockets import NETLINK_NETFILTER, HostSockets
 
 ATTENTION = 0.005  # seconds between two calls of `attend`
 SPARE_ZONE = b"\xf1\x1b"  # a conntrack zone that no packet is expected to be in
-NETFILTER = 12  # NETLINK_NETFILTER
 NEW, GET, DELETE = 0x100, 0x101, 0x102  # IPCTNL_MSG_CT_*
 EXCLUSIVE, NESTED = 0x200, 0x8000  # NLM_F_EXCL, NLA_F_NESTED
 HEADER = 4  # bytes of nfgenmsg, which begins with the address family
@@ -51,7 +50,7 @@ TCP, TCP_FLAGS, LIBERAL = 1, (4, 5), 0x08  # a new entry cannot know the windows
 
 class _NetfilterSockets(HostSockets):
     def netlink(self, groups: int) -> socket.socket:
-        return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETFILTER)
+        return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
 
 
 class _Replacement(NamedTuple):

@@ -52,9 +52,10 @@ def emptied(changes: Sequence[AddAddress | RemoveAddress], table: Table) -> set[
     return {table.links[name].number for name in names if not is_macvlan(name)}
 
 
-def routes_through(number: int) -> Request:
-    """Return a request to dump the IPv4 routes of an interface, in all tables."""
-    header = ROUTE_HEADER.pack(socket.AF_INET, 0, 0, 0, 0, 0, 0, 0, 0)
+def routes_through(number: int, version: int = 4) -> Request:
+    """Return a request to dump an interface's routes of one IP version, in all tables."""
+    family = socket.AF_INET if version == 4 else socket.AF_INET6
+    header = ROUTE_HEADER.pack(family, 0, 0, 0, 0, 0, 0, 0, 0)
     return Request(GET_ROUTE, DUMP, header + attribute(INTERFACE, NUMBER.pack(number)))
 
 

@@ -9,19 +9,17 @@ would interrupt them and delete the host's routes that depend on them.
 from __future__ import annotations
 
 import math
-import socket
 from collections.abc import Collection, Iterator
 from functools import partial
 
+from flip.kernel.device_routes import routes_through
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import Address, Link
-from flip.kernel.route_messages import DESTINATION, GET_ROUTE, INTERFACE, ROUTE_HEADER, UNICAST
+from flip.kernel.route_messages import DESTINATION, INTERFACE, ROUTE_HEADER, UNICAST
 from flip.kernel.rtnetlink import (
-    DUMP,
     NUMBER,
     Message,
     Request,
-    attribute,
     attributes,
     pack,
     unpack,
@@ -78,7 +76,7 @@ class DamageCheck:
         """Return the missing routes that only a replacement restores, and add the others."""
         routes: set[Route | None] = set()
         for version in {one.version for one in vips}:
-            request = _routes_through(link.number, version)
+            request = routes_through(link.number, version)
             routes.update(await self._exchange.listing(request, partial(_read, link.number)))
         there, deaf = self._table.addresses, self._table.deaf
         missing, unrouted = [], dict[Route, Address]()
@@ -119,12 +117,6 @@ def _of_link(link: Link, parent: Link) -> Iterator[str]:
         yield f"it is a {link.port} port"
     if parent.up and not link.up:
         yield "it has no carrier"
-
-
-def _routes_through(number: int, version: int) -> Request:
-    family = socket.AF_INET if version == 4 else socket.AF_INET6
-    header = ROUTE_HEADER.pack(family, 0, 0, 0, 0, 0, 0, 0, 0)
-    return Request(GET_ROUTE, DUMP, header + attribute(INTERFACE, NUMBER.pack(number)))
 
 
 def _read(number: int, message: Message) -> Route | None:

@@ -3,7 +3,7 @@
 Linux keeps one route for all addresses of a subnet, and does not count its users. Adding an address
 or changing its lifetime gives that lifetime to the route. Changing or deleting a permanent address,
 and on recent kernels deleting any, rewrites or deletes the subnet's first route on the interface,
-whoever added it and whatever its metric. An address with IFA_F_NOPREFIXROUTE does none of this.
+regardless of its origin and metric. An address with IFA_F_NOPREFIXROUTE does none of this.
 
 Every VIP therefore has that flag, and gets a route with its own metric and lifetime, which loses to
 all others. It needs none beside a static address, whose route it borrows: while a subnet has an

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import socket
-import struct
 from collections.abc import Iterator
 from contextlib import closing
 from itertools import islice
 
 from flip.errors import AddressError, MalformedMessage
+from flip.kernel.route_messages import GET_ROUTE, INTERFACE, ROUTE_HEADER, TABLE
 from flip.kernel.rtnetlink import (
     DONE,
     DUMP,
@@ -22,9 +22,7 @@ from flip.kernel.rtnetlink import (
 )
 from flip.kernel.sockets import LARGEST, HostSockets, Sock
 
-GET_ROUTE = 26
-HEADER = struct.Struct("=B11x")  # family
-INTERFACE, GATEWAY, TABLE = 4, 5, 15  # attributes
+GATEWAY = 5  # RTA_GATEWAY
 
 
 def gateways_in(table: int, number: int, most: int) -> list[bytes]:
@@ -36,7 +34,9 @@ def gateways_in(table: int, number: int, most: int) -> list[bytes]:
     :raises AddressError: netlink I/O fails.
     """
     wanted = {TABLE: NUMBER.pack(table), INTERFACE: NUMBER.pack(number)}
-    payload = HEADER.pack(socket.AF_INET) + attribute(TABLE, wanted[TABLE])
+    payload = ROUTE_HEADER.pack(socket.AF_INET, 0, 0, 0, 0, 0, 0, 0, 0) + attribute(
+        TABLE, wanted[TABLE]
+    )
     try:
         with closing(HostSockets().netlink(0)) as sock:
             sock.send(frame(Request(GET_ROUTE, DUMP, payload), 1))
@@ -56,4 +56,4 @@ def _routes(sock: Sock) -> Iterator[dict[int, memoryview]]:
         for message in split(memoryview(sock.recv(LARGEST))):
             if message.kind in (DONE, ERROR):  # an error means that the table does not exist yet
                 return
-            yield attributes(message.payload[HEADER.size :])
+            yield attributes(message.payload[ROUTE_HEADER.size :])

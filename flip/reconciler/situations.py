@@ -83,7 +83,7 @@ class Situations:
         if holding.phase not in (None, Phase.UNSURE) or not view.cohosts.of(name):
             return False
         claims = view.claims(name, datum)
-        # A node that releases everything cannot wait, so it goes by its own record.
+        # A node that releases everything cannot wait, so it uses its own record.
         patient = not (self.ending and holding.recorded)
         for id in view.cohosts.sharing(table.down(datum, holding)):
             unknown = id in claims and claims[id] is None

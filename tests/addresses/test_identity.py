@@ -42,7 +42,7 @@ class CopyTests(ProviderCase):
         self.assertTrue(is_copy(THERE, "eth0", links))
 
     def test_moved(self):
-        """A VIP whose interface is detected anew leaves the former one."""
+        """A VIP leaves its former interface when a different one is detected."""
         two_links(self.kernel)
         self.run_call("alive", "fe80::1")
         self.keeping.forget(("ip", "fe80::1"))
