@@ -1,7 +1,7 @@
-"""Imports point down the layers, and time, chance and the reactor come in from above.
+"""Imports point down the layers, and the clock, randomness and the reactor are injected.
 
-docs/internals/design.md has the layers. What is read here is the source, not what a run
-happens to import, so that a late import inside a function is seen as well.
+docs/internals/design.md describes the layers. These tests read the source instead of importing it,
+so they also see late imports inside functions.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from tests.matchers import has_items
 
 ROOT = Path(__file__).parent.parent
 FLIP = ROOT / "flip"
-LARGEST = 450  # lines of a module: where one thinks, not where one cuts
+MAX_LINES = 450  # lines per module: a prompt to reconsider its design, not to split it
 
-# What a layer may import of flip, beside itself. Those of BASE lie below all of them.
+# The flip packages that each layer may import, besides itself. BASE lies below all layers.
 BASE = {
     "flip",
     "flip.advice",
@@ -43,7 +43,7 @@ OWNERSHIP = {"flip.guard", "flip.exclusive", "flip.reconciler", "flip.checks", "
 LAYERS: dict[str, set[str]] = {
     "flip": {"flip.moved"},
     "flip.moved": set(),
-    "flip.holdings": {"flip.guard"},  # a path that daemons of 0.1 know
+    "flip.holdings": {"flip.guard"},  # a path that 0.1 daemons use
     "flip.advice": set(),
     "flip.alarms": set(),
     "flip.descriptors": set(),
@@ -94,30 +94,30 @@ LAYERS: dict[str, set[str]] = {
 }
 ABOVE_ALL = {"flip.adapters", "flip.cli", "flip.cutover", "flip.demo"}  # may import anything
 
-# Below control, time and chance are arguments: what reads them at import or by
-# itself could not run on a virtual clock.
+# Below control, clocks and randomness are arguments: code that reads them directly could not run on
+# a virtual clock.
 ON_VIRTUAL_TIME = CLUSTER | OWNERSHIP | {"flip.kernel", "flip.programs", "flip.journal"}
 CLOCKS = {
     "time.time", "time.monotonic", "time.sleep", "time.clock_gettime", "time.perf_counter",
     "time.time_ns", "time.monotonic_ns", "datetime.datetime.now", "datetime.datetime.utcnow",
     "datetime.date.today",
 }  # fmt: skip
-# The main module of a process of its own: nobody lies above it who could pass it a clock.
+# The main module of a separate process: it has no caller that could pass it a clock.
 MAIN_OF_GUARD = "flip.guard.__main__"
-# Processes that run without site-packages: what each begins with, and what it uses far below.
-SMALL = {
+# Processes that run without site-packages: their entry modules, and one indirect import.
+STDLIB_ONLY = {
     (MAIN_OF_GUARD,): "flip.programs.call",
     ("flip.hooks.command", "flip.hooks.linux", "flip.hooks.bsd"): "flip.kernel.rtnetlink",
 }
-CLASSES_OF_CHANCE = {"random.Random", "random.SystemRandom"}
+RANDOM_CLASSES = {"random.Random", "random.SystemRandom"}
 
-# These own the process they run in: the global reactor is theirs.
+# These layers own their process, so they may use the global reactor.
 REACTOR_IN_FUNCTIONS = {"flip.process", "flip.demo", "flip.cli"}
 
 
 @cache
 def modules() -> list[tuple[str, Path, ast.Module]]:
-    """Every module of flip: its dotted name, its file, its source."""
+    """Return the dotted name, path and syntax tree of every flip module."""
     found = []
     for path in sorted(FLIP.rglob("*.py")):
         parts = path.relative_to(ROOT).with_suffix("").parts
@@ -127,15 +127,15 @@ def modules() -> list[tuple[str, Path, ast.Module]]:
 
 
 def layer(name: str) -> str:
-    """The layer of a module: the first two parts of its name."""
+    """Return the layer of a module: the first two parts of its name."""
     return ".".join(name.split(".")[:2])
 
 
 def imported(tree: ast.AST, *, for_types: bool = False) -> Iterator[tuple[str, int]]:
-    """The dotted names that are imported anywhere in a tree, and where.
+    """Yield each dotted name that is imported anywhere in a tree, with its line number.
 
-    :param for_types: whether to tell what only type checkers read, too: nothing depends on
-        that when flip runs.
+    :param for_types: whether to include imports that only type checkers read, on which nothing
+        depends at run time.
     """
     for node in statements(tree, for_types=for_types):
         if isinstance(node, ast.Import):
@@ -148,7 +148,7 @@ def imported(tree: ast.AST, *, for_types: bool = False) -> Iterator[tuple[str, i
 
 
 def statements(tree: ast.AST, *, for_types: bool = True) -> Iterator[ast.AST]:
-    """A node and all statements below it; expressions contain none, so they are skipped."""
+    """Yield a node and all statements below it; expressions contain none and are skipped."""
     yield tree
     for block in ("body", "orelse", "finalbody", "handlers", "cases"):
         for node in getattr(tree, block, ()):
@@ -161,7 +161,7 @@ def for_type_checkers(node: ast.AST) -> bool:
 
 
 def outside_functions(tree: ast.AST) -> Iterator[ast.AST]:
-    """What runs when a module is imported, type checkers' branches left out."""
+    """Yield the nodes that run on import, except in branches for type checkers."""
     for node in ast.iter_child_nodes(tree):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda):
             yield from (
@@ -173,7 +173,7 @@ def outside_functions(tree: ast.AST) -> Iterator[ast.AST]:
 
 
 def used(tree: ast.Module) -> Iterator[tuple[str, int]]:
-    """The dotted names that a module uses, written out in full, and where."""
+    """Yield each fully qualified name that a module uses, with its line number."""
     names = {}
     for node in statements(tree):
         if isinstance(node, ast.Import):
@@ -193,7 +193,6 @@ class LayerTests(SynchronousTestCase):
     """The table of layers."""
 
     def test_every_module_has_a_layer(self) -> None:
-        """A new part of flip takes its place in the table."""
         known = set(LAYERS) | ABOVE_ALL
         found = {layer(name) for name, _, _ in modules()}
         assert_that(found - known, empty())
@@ -201,8 +200,7 @@ class LayerTests(SynchronousTestCase):
             found, has_items("flip.config", "flip.wire", "flip.membership", "flip.reconciler")
         )
 
-    def test_downwards(self) -> None:
-        """Nothing imports what lies above it, not even late."""
+    def test_no_module_imports_a_higher_layer(self) -> None:
         upward = []
         for name, path, tree in modules():
             here = layer(name)
@@ -215,7 +213,7 @@ class LayerTests(SynchronousTestCase):
         assert_that(upward, empty())
 
     def within(self, target: str, allowed: set[str]) -> bool:
-        """Whether an import is of one of these: ``flip.__version__`` is of ``flip`` itself."""
+        """Return whether an import is in an allowed layer; ``flip.__version__`` is in ``flip``."""
         if layer(target) in allowed:
             return True
         is_a_module = (FLIP / target.split(".")[1]).exists() or (
@@ -223,8 +221,8 @@ class LayerTests(SynchronousTestCase):
         ).exists()
         return "flip" in allowed and not is_a_module
 
-    def test_no_circle(self) -> None:
-        """No module needs one that needs it, not even for types; a circle raises, and is named."""
+    def test_there_are_no_import_cycles(self) -> None:
+        """Imports for type checkers count too. A cycle raises an error that names it."""
         trees = {name: tree for name, _, tree in modules()}
         needs = {
             name: {
@@ -236,11 +234,10 @@ class LayerTests(SynchronousTestCase):
         order = list(TopologicalSorter(needs).static_order())
         assert_that(order, has_items("flip.simulation.machine", "flip.simulation.world"))
 
-    def test_small_processes(self) -> None:
-        """The guard and the hooks import nothing but Python's own library, however indirectly."""
+    def test_guard_and_hooks_import_only_the_standard_library(self) -> None:
         trees = {name: tree for name, _, tree in modules()}
-        for begin, used_below in SMALL.items():
-            reached, waiting, foreign = set(), list(begin), []
+        for entry_modules, used_below in STDLIB_ONLY.items():
+            reached, waiting, foreign = set(), list(entry_modules), []
             while waiting:
                 name = waiting.pop()
                 if name in reached:
@@ -256,11 +253,10 @@ class LayerTests(SynchronousTestCase):
             assert_that(reached, has_item(used_below))
 
 
-class SurroundingsTests(SynchronousTestCase):
-    """The reactor, the clock and chance."""
+class InjectionTests(SynchronousTestCase):
+    """The reactor, the clock and randomness."""
 
-    def test_reactor(self) -> None:
-        """The global reactor is nobody's at import, and only the process's owner's at all."""
+    def test_only_process_owners_import_the_reactor_and_only_late(self) -> None:
         found = []
         for name, path, tree in modules():
             lines = [line for target, line in imported(tree) if target.endswith("internet.reactor")]
@@ -281,22 +277,20 @@ class SurroundingsTests(SynchronousTestCase):
             ]
         assert_that(found, empty())
 
-    def test_time_and_chance(self) -> None:
-        """Below control both come in by the constructor."""
+    def test_lower_layers_use_no_global_clock_or_randomness(self) -> None:
         found = []
         for name, path, tree in modules():
             if layer(name) not in ON_VIRTUAL_TIME or name == MAIN_OF_GUARD:
                 continue
             for target, line in used(tree):
-                of_chance = target.startswith(("random.", "secrets.", "uuid.")) or (
+                is_random = target.startswith(("random.", "secrets.", "uuid.")) or (
                     target == "os.urandom"
                 )
-                if target in CLOCKS or (of_chance and target not in CLASSES_OF_CHANCE):
+                if target in CLOCKS or (is_random and target not in RANDOM_CLASSES):
                     found.append(f"{path.relative_to(ROOT)}:{line} uses {target}")
         assert_that(found, empty())
 
-    def test_what_is_looked_for(self) -> None:
-        """The reading of names finds what it should, however it was imported."""
+    def test_source_analysis_resolves_aliases_and_skips_function_bodies(self) -> None:
         source = "import random as r\nfrom time import time as now\nx = r.choice\ny = now()\n"
         names = {name for name, _ in used(ast.parse(source))}
         assert_that(names, has_items("random.choice", "time.time"))
@@ -307,21 +301,19 @@ class SurroundingsTests(SynchronousTestCase):
         assert_that(lines, equal_to([4]))
 
 
-class ShapeTests(SynchronousTestCase):
+class StructureTests(SynchronousTestCase):
     """Modules and packages."""
 
-    def test_size(self) -> None:
-        """A module fits into a head."""
+    def test_no_module_exceeds_the_line_limit(self) -> None:
         sizes = {
             str(path.relative_to(ROOT)): len(path.read_text().splitlines())
             for name, path, _ in modules()
             if name != "flip.moved"  # mostly tables
         }
         assert_that(len(sizes), greater_than(40))
-        assert_that({name: size for name, size in sizes.items() if size > LARGEST}, empty())
+        assert_that({name: size for name, size in sizes.items() if size > MAX_LINES}, empty())
 
-    def test_names(self) -> None:
-        """A public class has a name of its own, and everybody calls it by that."""
+    def test_public_class_names_are_unique_and_imports_are_not_aliased(self) -> None:
         classes = Counter(
             node.name
             for _, _, tree in modules()
@@ -339,7 +331,6 @@ class ShapeTests(SynchronousTestCase):
         ]
         assert_that(renaming, empty())
 
-    def test_docstrings(self) -> None:
-        """Every module says what it is for."""
-        silent = [name for name, _, tree in modules() if not ast.get_docstring(tree)]
-        assert_that(silent, empty())
+    def test_every_module_has_a_docstring(self) -> None:
+        undocumented = [name for name, _, tree in modules() if not ast.get_docstring(tree)]
+        assert_that(undocumented, empty())

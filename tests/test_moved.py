@@ -19,17 +19,16 @@ RELEASED = (Path(__file__).parent / "released_modules.txt").read_text().split()
 
 
 class MovedTests(SynchronousTestCase):
-    """What programs import goes on being there."""
+    """Released modules and names stay importable."""
 
-    def test_every_released_module(self) -> None:
-        """Each can be imported; one that moved is the same module by both names."""
+    def test_every_released_module_can_be_imported(self) -> None:
+        """A module that moved is the same object under both names."""
         for name in RELEASED:
             module = importlib.import_module(name)
             if name in MOVED:
                 assert_that(module, same_instance(importlib.import_module(MOVED[name])))
 
-    def test_renamed(self) -> None:
-        """A renamed class or member is also available under its released name."""
+    def test_renamed_objects_keep_their_released_names(self) -> None:
         for path, name in RENAMED.items():
             parent, _, old = path.rpartition(".")
             owner = resolve_name(parent)
@@ -39,14 +38,12 @@ class MovedTests(SynchronousTestCase):
             elif not isinstance(getattr(owner, old), property) and path not in ARGUMENTS:
                 assert_that(getattr(owner, old), same_instance(getattr(owner, name)))
 
-    def test_arguments(self) -> None:
-        """Every released keyword maps to a parameter that exists."""
+    def test_released_keywords_map_to_existing_parameters(self) -> None:
         for path, keywords in ARGUMENTS.items():
             parameters = inspect.signature(resolve_name(path)).parameters
             assert_that(set(keywords.values()) - set(parameters), empty(), path)
 
-    def test_released_program(self) -> None:
-        """Released names work in a new process, in every form of import."""
+    def test_released_names_work_in_every_form_of_import(self) -> None:
         program = """
 import dataclasses, importlib
 from flip.keeper import keeper
@@ -62,22 +59,23 @@ del fields["reconciler"]
 parts = NodeParts(keeper="given", **fields)
 assert parts.keeper == parts.reconciler == "given"
 """
-        ended = subprocess.run(
+        result = subprocess.run(
             [sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=False
         )
-        assert_that((ended.returncode, ended.stderr), equal_to((0, "")))
+        assert_that((result.returncode, result.stderr), equal_to((0, "")))
 
-    def test_no_other(self) -> None:
-        """The table has no name that is a module today."""
-        still = [name for name in MOVED if (ROOT / name.replace(".", "/")).exists()]
-        still += [name for name in MOVED if (ROOT / f"{name.replace('.', '/')}.py").exists()]
-        assert_that(set(still) - {"flip.holdings.guard", "flip.holdings.guard.__main__"}, empty())
+    def test_no_moved_name_shadows_a_current_module(self) -> None:
+        shadowed = [name for name in MOVED if (ROOT / name.replace(".", "/")).exists()]
+        shadowed += [name for name in MOVED if (ROOT / f"{name.replace('.', '/')}.py").exists()]
+        assert_that(
+            set(shadowed) - {"flip.holdings.guard", "flip.holdings.guard.__main__"}, empty()
+        )
 
-    def test_guard(self) -> None:
-        """A daemon of 0.1 finds the guard where it was: by path, without site."""
+    def test_guard_still_runs_from_its_released_path(self) -> None:
+        """A 0.1 daemon starts the guard by path, without site-packages."""
         path = ROOT / "flip" / "holdings" / "guard"
-        ended = subprocess.run(
+        result = subprocess.run(
             [sys.executable, "-IS", path], capture_output=True, text=True, check=False
         )
-        assert_that(ended.returncode, equal_to(1))
-        assert_that(ended.stderr, contains_string("not enough values to unpack"))
+        assert_that(result.returncode, equal_to(1))
+        assert_that(result.stderr, contains_string("not enough values to unpack"))

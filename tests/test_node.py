@@ -1,4 +1,4 @@
-"""A whole node: how it starts, how it ends, and what it leaves when it cannot start."""
+"""Startup, shutdown and failed startup of a complete node."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from tests.matchers import raises
 
 
 class NodeTestCase(ClusterTestCase):
-    """Machines of a virtual cluster; most tests look at flip1."""
+    """A simulated cluster; most tests examine flip1."""
 
     def journal(self, machine: Machine) -> Journal:
-        """The machine's journal, as the next process finds it."""
+        """Open the machine's state database, as the next process would."""
         journal = Journal(machine.disk.mount(), now=time.time)
         journal.open()
         self.addCleanup(journal.close)
         return journal
 
     def listening(self, world: World, machine: Machine) -> list[object]:
-        """The machine's open ports."""
+        """Return the machine's open ports."""
         network = world.network
         return [at for at in (*network._udp, *network._tcp) if at[0] == machine.address]
 
@@ -36,8 +36,7 @@ class NodeTestCase(ClusterTestCase):
 class StartTests(NodeTestCase):
     """startService."""
 
-    def test_incarnation(self) -> None:
-        """A life's incarnation is the clock in ms, and on disk before anybody hears of it."""
+    def test_incarnation_is_the_time_in_ms_and_is_stored_before_sending(self) -> None:
         world = self.cluster()
         machine = world["flip1"]
         machine.start()
@@ -47,8 +46,7 @@ class StartTests(NodeTestCase):
         machine.kill()
         assert_that(self.journal(machine).incarnation, equal_to(incarnation))
 
-    def test_clock_set_back(self) -> None:
-        """The next life's incarnation is higher even if the clock was set back."""
+    def test_incarnation_rises_even_if_the_clock_was_set_back(self) -> None:
         world = self.cluster()
         machine = world["flip1"]
         machine.start()
@@ -58,8 +56,8 @@ class StartTests(NodeTestCase):
         record = machine.running_node.parts.membership.own.record
         assert_that(record.incarnation, equal_to(int(START * 1000) + 1))
 
-    def test_claims_first(self) -> None:
-        """The very first packet says what an earlier life may have left here (R4)."""
+    def test_starting_node_claims_every_resource_it_may_have_left(self) -> None:
+        """The first packet already claims whatever a previous run may have left behind (R4)."""
         world = self.cluster()
         world["flip1"].start()
         node = world["flip1"].running_node
@@ -71,11 +69,10 @@ class StartTests(NodeTestCase):
         assert_that(node.parts.membership.own.record.status, equal_to(Status.JOINING))
 
 
-class RefusalTests(NodeTestCase):
-    """A node that cannot start leaves nothing behind that is open."""
+class FailedStartTests(NodeTestCase):
+    """A node that cannot start leaves nothing open."""
 
-    def test_state_directory(self) -> None:
-        """Another live node uses the state directory: no port was opened."""
+    def test_state_directory_in_use_fails_before_a_port_is_opened(self) -> None:
         world = self.cluster()
         machine = world["flip1"]
         self.journal(machine)
@@ -83,8 +80,7 @@ class RefusalTests(NodeTestCase):
         assert_that(self.listening(world, machine), empty())
         machine.node = machine.reactor = None
 
-    def test_ports(self) -> None:
-        """Somebody has the port, for UDP or only for TCP: everything is free for a next try."""
+    def test_port_in_use_fails_cleanly_and_a_retry_succeeds(self) -> None:
         for taken in ("listenUDP", "listenTCP"):
             world = self.cluster()
             machine = world["flip1"]
@@ -102,8 +98,7 @@ class RefusalTests(NodeTestCase):
 class StopTests(NodeTestCase):
     """stopService."""
 
-    def test_nothing_left(self) -> None:
-        """Afterwards no port is open, no timer runs, and the journal is free and clean."""
+    def test_stop_leaves_no_ports_or_timers_and_a_clean_journal(self) -> None:
         world = self.story()
         machine = world["flip1"]
         reactor = machine.reactor
@@ -118,8 +113,8 @@ class StopTests(NodeTestCase):
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
         machine.node = machine.reactor = None
 
-    def test_order(self) -> None:
-        """The node speaks until it holds nothing, and says last that it left (R5)."""
+    def test_node_announces_left_only_after_releasing_everything(self) -> None:
+        """The node keeps gossiping while it releases its resources (R5)."""
         world = self.story()
         machine = world["flip1"]
         node = machine.running_node
@@ -138,8 +133,7 @@ class StopTests(NodeTestCase):
         assert_that(order, has_item((Status.LEAVING, False)))
         assert_that({held for status, held in seen if status is Status.LEFT}, equal_to({False}))
 
-    def test_again(self) -> None:
-        """A node that left can be started again, and is given its share."""
+    def test_node_that_left_regains_its_share_after_a_restart(self) -> None:
         world = self.story()
         world["flip1"].leave()
         world.await_end(world["flip1"], 10)
@@ -148,7 +142,7 @@ class StopTests(NodeTestCase):
 
 
 def _squat(world: World, squatter: Machine, listen: str) -> IListeningPort:
-    """Open a port of flip1's address, as a process that is not flip."""
+    """Open flip1's port from a process other than flip."""
     from twisted.internet.protocol import DatagramProtocol, Factory
 
     reactor = squatter.spawn("squatter")

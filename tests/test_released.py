@@ -62,13 +62,11 @@ def problems(lines):
 class ReleasedTests(SynchronousTestCase):
     """The Python interface of 7c2254b."""
 
-    def test_names_and_parameters(self):
-        """Each name exists, and accepts every call that it accepted."""
+    def test_released_names_exist_and_accept_the_same_calls(self):
         assert_that(LINES, has_length(greater_than(5000)))
         assert_that(list(problems(LINES)), empty())
 
-    def test_detects_breaks(self):
-        """A missing name, and a reordered, lost or newly required parameter, are reported."""
+    def test_missing_names_and_incompatible_parameters_are_reported(self):
         pinned = [
             "flip.alarms",
             " with_remedy(message,remedy)",
