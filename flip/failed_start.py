@@ -25,8 +25,8 @@ from flip.process.reactor import daemon_reactor
 def release(reactor: Any, state_dir: Path, id: str) -> None:
     """Run the reactor until every recorded resource is released, or has used up its time."""
     from flip.checks.probes import Probes
-    from flip.config.document import Document
     from flip.config.loading import OWNERS_ONLY, from_document
+    from flip.config.parsing.document import Document
     from flip.journal.disk import StateDirectory
     from flip.journal.journal import Journal
     from flip.kernel.linux import LinuxKernel

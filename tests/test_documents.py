@@ -29,7 +29,7 @@ from twisted.trial.unittest import SynchronousTestCase
 import flip.cli
 from flip.cli import COMMANDS
 from flip.config import Config, load
-from flip.config.document import parse
+from flip.config.parsing.document import parse
 from flip.config.settings import TOP
 from flip.config.system_settings import SYSTEM
 from flip.hooks.request import read_request

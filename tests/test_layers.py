@@ -107,7 +107,7 @@ MAIN_OF_GUARD = "flip.guard.__main__"
 # Processes that run without site-packages: their entry modules, and one indirect import.
 STDLIB_ONLY = {
     (MAIN_OF_GUARD,): "flip.programs.call",
-    ("flip.hooks.command", "flip.hooks.linux", "flip.hooks.bsd"): "flip.kernel.rtnetlink",
+    ("flip.hooks.command", "flip.hooks.linux", "flip.hooks.bsd"): "flip.kernel.netlink.rtnetlink",
 }
 RANDOM_CLASSES = {"random.Random", "random.SystemRandom"}
 

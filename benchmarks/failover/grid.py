@@ -16,7 +16,7 @@ from typing import Any
 from benchmarks.failover.faults import FAULTS
 from benchmarks.failover.measures import Costs, Outcome, Spread, stood_still
 from benchmarks.failover.trial import FEW, READY, Trial
-from flip.config.address_settings import sweep
+from flip.config.sections.address_settings import sweep
 
 ROOT = Path(__file__).parents[2]
 REALTIME = ["chrt", "--rr", "10"]

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from flip.kernel.addressing.scope import sysctl
 from flip.kernel.host_settings import for_parent
-from flip.kernel.scope import sysctl
 
 SETTINGS = {"arp_ignore": 1, "rp_filter": 2}
 

@@ -1,4 +1,4 @@
-"""The released form of `flip.config.server_references`, which covered only `order`."""
+"""The released form of `flip.config.changes.server_references`, which covered only `order`."""
 
 from __future__ import annotations
 

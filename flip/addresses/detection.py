@@ -18,7 +18,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.addresses.managed import ManagedAddresses, placed
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System, values
-from flip.config.address_settings import UNDETECTED
+from flip.config.sections.address_settings import UNDETECTED
 from flip.errors import HookFailed, InterfaceUndetected
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Assigned, Kernel, Link, link_problem

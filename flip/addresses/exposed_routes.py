@@ -1,8 +1,8 @@
 """Finds the host's routes that Linux would delete when a kernel lease expires.
 
-flip is not there to add them again, as `flip.kernel.device_routes` does after a release. It cannot
-keep them with a placeholder address either: one of scope "host" is listed first and so takes the
-firewall's redirects, and a global one becomes the source.
+flip is not there to add them again, as `flip.kernel.addressing.device_routes` does after a release.
+It cannot keep them with a placeholder address either: one of scope "host" is listed first and so
+takes the firewall's redirects, and a global one becomes the source.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from ipaddress import ip_address
 from flip.addresses.lifetimes import ANCHORS
 from flip.addresses.unmanaged import data_of, place_of
 from flip.config import System
+from flip.kernel.addressing.device_routes import read_route, routes_through
+from flip.kernel.addressing.table import Table
 from flip.kernel.blocking import BlockingRequests, listed
-from flip.kernel.device_routes import read_route, routes_through
 from flip.kernel.sockets import HostSockets
-from flip.kernel.table import Table
 
 
 def exposed_routes(systems: Collection[System]) -> Iterator[tuple[str, str]]:

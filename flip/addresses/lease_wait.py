@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import Config, System
-from flip.config.address_settings import sweep
 from flip.config.kernel_expiry import lateness
+from flip.config.sections.address_settings import sweep
 from flip.membership.roster import Change, Roster, State
 from flip.process.memories import Memory
 

@@ -13,8 +13,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import IPv4Network
 
 from flip.config import System
-from flip.config.address_settings import sweep
 from flip.config.kernel_expiry import lateness
+from flip.config.sections.address_settings import sweep
 from flip.errors import HookFailed
 from flip.guard.interface import Point
 

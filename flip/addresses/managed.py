@@ -14,8 +14,8 @@ from itertools import chain
 from typing import NamedTuple
 
 from flip.config import Config, System
-from flip.config.address_settings import DEFAULT_LABEL, VIRTUAL_MAC
 from flip.config.schema import fits
+from flip.config.sections.address_settings import DEFAULT_LABEL, VIRTUAL_MAC
 from flip.errors import HookFailed
 from flip.guard.interface import Point
 from flip.kernel.interface import (
@@ -245,7 +245,7 @@ class _Place(NamedTuple):
 def assignment(members: tuple[str, ...], config: str) -> Assignment:
     """Parse a data point's members and config into an `Assignment`.
 
-    The input was validated by `flip.config.address_provider`, or comes from an earlier
+    The input was validated by `flip.config.sections.address_provider`, or comes from an earlier
     configuration.
 
     :param config: JSON text.

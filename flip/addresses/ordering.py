@@ -12,7 +12,7 @@ RECHECK = 1.0  # seconds; an address that is still being acquired cannot be rene
 
 
 class OrderRepair:
-    """Renews misplaced addresses, which replaces them; see `flip.kernel.order`."""
+    """Renews misplaced addresses, which replaces them; see `flip.kernel.addressing.order`."""
 
     def __init__(
         self,

@@ -22,7 +22,7 @@ from flip.addresses.verifier import OwnAddresses, Verifier, is_probed
 from flip.config import Config, System
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Kernel, can_probe
-from flip.kernel.rtnetlink import pack
+from flip.kernel.netlink.rtnetlink import pack
 from flip.membership.datagram import GossipProtocol
 from flip.membership.roster import NO_CLAIMS, Change, Roster, State
 from flip.process.memories import Memory

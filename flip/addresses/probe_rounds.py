@@ -10,7 +10,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.addresses.resolution import RoundOutcome, outcome
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Kernel
-from flip.kernel.rtnetlink import pack
+from flip.kernel.netlink.rtnetlink import pack
 from flip.wire.messages import ProbeReport
 
 LIMIT = 0.5  # seconds for the request, the peer's probes of 0.2 s, and its report

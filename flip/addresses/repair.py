@@ -11,8 +11,8 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.addresses.maintainer import AddressMaintainer
 from flip.addresses.managed import ManagedAddresses, ManagedPoint
 from flip.guard.interface import Point
+from flip.kernel.addressing.subnet_routes import has_route
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan
-from flip.kernel.subnet_routes import has_route
 from flip.log import few
 
 FIRST_PAUSE, LONGEST_PAUSE = 0.1, 10.0  # backoff in seconds for an address that keeps vanishing

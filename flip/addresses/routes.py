@@ -16,12 +16,12 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.addresses.virtual_macs import macvlan_to
 from flip.config import System
-from flip.config.routes import former, no_table
+from flip.config.sections.routes import former, no_table
 from flip.config.values import RouteOrRule
 from flip.errors import AddressError
+from flip.kernel.fib.route_plan import identity, installed_as, plan_changes, variants
+from flip.kernel.fib.routing import Entry, Reroute, Route, Routing, RoutingState, Rule
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan, parent_of
-from flip.kernel.route_plan import identity, installed_as, plan_changes, variants
-from flip.kernel.routing import Entry, Reroute, Route, Routing, RoutingState, Rule
 from flip.log import Logger, few
 
 AGAIN = 10.0  # seconds between checks, because Linux does not report every change

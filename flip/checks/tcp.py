@@ -16,8 +16,8 @@ from twisted.python.failure import Failure
 
 from flip.checks.deadline import within
 from flip.config import Check
-from flip.config.checks import host_and_port
 from flip.config.locations import LONGEST, shown
+from flip.config.sections.checks import host_and_port
 from flip.errors import CheckFailed
 
 ATTEMPT_DELAY = 0.05  # seconds between connection attempts to the addresses of one name

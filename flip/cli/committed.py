@@ -12,10 +12,10 @@ from typing import NamedTuple
 from flip.cli.local_nodes import files_here
 from flip.config import Config
 from flip.config.build import agreed, layout
-from flip.config.canonical import equivalent
-from flip.config.document import Document
+from flip.config.changes.canonical import equivalent
+from flip.config.changes.merge import merge
 from flip.config.loading import OWNERS_ONLY, assemble, locate, read_document
-from flip.config.merge import merge
+from flip.config.parsing.document import Document
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState
 from flip.consensus.active_config import stored
 from flip.consensus.base import base_of

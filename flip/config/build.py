@@ -23,13 +23,13 @@ from flip.config import (
     realtime,
     witness,
 )
-from flip.config.addresses import normal
 from flip.config.declarations import TYPES, value_of
-from flip.config.partial import PartialDocument, Section, listed
 from flip.config.paths import Paths
-from flip.config.programs import program
+from flip.config.sections.addresses import normal
+from flip.config.sections.programs import program
 from flip.config.settings import SERVER, TOP
 from flip.config.system_settings import SYSTEM
+from flip.config.validation.partial import PartialDocument, Section, listed
 from flip.config.values import Config, Server, System
 
 ABOVE_FILES = 1 << 40  # higher than the `config_version` of any ordinary file

@@ -32,8 +32,8 @@ NAME = {
     "not": {"pattern": rf"{_CONTROL}|^\s|\s$"},
     "description": "1 to 64 characters, without control characters or surrounding whitespace",
 }
-# Declare every reference to a server with this very schema: `flip.config.server_references` finds
-# them by it. IDs appear in file paths and in comma-separated lists on the command line.
+# Declare every reference to a server with this very schema: `flip.config.changes.server_references`
+# finds them by it. IDs appear in file paths and in comma-separated lists on the command line.
 ID = {
     "type": "string",
     "minLength": 1,

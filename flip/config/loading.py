@@ -27,14 +27,14 @@ from flip.config import (
     schema,
     witness,
 )
-from flip.config.document import Document, UnparsableDocument, read
 from flip.config.identity import UnidentifiedHost, identify
 from flip.config.locations import JsonPath, ValidationIssue, is_text, meant, shown
-from flip.config.partial import PartialDocument, usable
+from flip.config.parsing.document import Document, UnparsableDocument, read
 from flip.config.paths import Paths
 from flip.config.settings import PORT
+from flip.config.validation.partial import PartialDocument, usable
+from flip.config.validation.warnings import Host, warnings
 from flip.config.values import Config, Problem
-from flip.config.warnings import Host, warnings
 from flip.errors import ConfigError
 
 INTERFACES = "/proc/sys/net/ipv4/conf"

@@ -11,14 +11,14 @@ import json
 import sys
 from collections.abc import Iterable, Sequence
 
-from flip.config.address_settings import CONFIG
-from flip.config.checks import CHECK
 from flip.config.declarations import REQUIRED, Setting
-from flip.config.http import HTTP
-from flip.config.keepalived_notify import ENTRY
+from flip.config.sections.address_settings import CONFIG
+from flip.config.sections.checks import CHECK
+from flip.config.sections.http import HTTP
+from flip.config.sections.keepalived_notify import ENTRY
+from flip.config.sections.witness_settings import WITNESS
 from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import POINT, SYSTEM
-from flip.config.witness_settings import WITNESS
 
 HEAD = """\
 # Configuration

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from flip.config.checks import CHECK
-from flip.config.conformance import conforms, is_address
 from flip.config.locations import JsonPath, ValidationIssue, closest, meant, place, shown
+from flip.config.sections.checks import CHECK
 from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import POINT, SYSTEM
+from flip.config.validation.conformance import conforms, is_address
 
 if TYPE_CHECKING:
     from jsonschema.exceptions import ValidationError

@@ -27,10 +27,10 @@ from flip.config.declarations import (
     value_of,
     whole,
 )
-from flip.config.http import HTTP
-from flip.config.realtime import REALTIME
+from flip.config.sections.http import HTTP
+from flip.config.sections.realtime import REALTIME
+from flip.config.sections.witness_settings import WITNESS
 from flip.config.system_settings import SYSTEM
-from flip.config.witness_settings import WITNESS
 
 PORT = 2200
 
@@ -277,5 +277,7 @@ def schema() -> dict[str, Any]:
         },
         "description": "an object with the systems",
     }
-    top["required"].remove("key")  # `key_file` can replace it: see `flip.config.rules.key_given`
+    top["required"].remove(
+        "key"
+    )  # `key_file` can replace it: see `flip.config.validation.rules.key_given`
     return {"$schema": "https://json-schema.org/draft/2020-12/schema", **top}

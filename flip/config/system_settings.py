@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from flip.config.address_settings import PROVIDERS
-from flip.config.checks import CHECKS, FAILBACK
 from flip.config.declarations import (
     DATUM,
     EXCLUSIVE_HOOK_TIMEOUT,
@@ -23,7 +21,9 @@ from flip.config.declarations import (
     structure,
     whole,
 )
-from flip.config.keepalived_notify import ENTRIES
+from flip.config.sections.address_settings import PROVIDERS
+from flip.config.sections.checks import CHECKS, FAILBACK
+from flip.config.sections.keepalived_notify import ENTRIES
 
 POINT = (
     Setting(

@@ -13,9 +13,9 @@ import msgspec
 
 from flip.config import Config, Problem
 from flip.config.build import agreed, layout
-from flip.config.canonical import equivalent
-from flip.config.document import Document
+from flip.config.changes.canonical import equivalent
 from flip.config.loading import OWNERS_ONLY, locate
+from flip.config.parsing.document import Document
 from flip.consensus import acceptor_store
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState
 from flip.consensus.host import HostAccess, LocalHost

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from flip.config.canonical import equivalent
-from flip.config.withdrawn import given_up
+from flip.config.changes.canonical import equivalent
+from flip.config.changes.withdrawn import given_up
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.divergence import has_diverged
 from flip.consensus.revision import Values, decode, file_digest

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flip.config.change_rules import differences
+from flip.config.changes.rules import differences
 from flip.consensus.revision import REMEMBERED, decode, digest
 from flip.log import few
 

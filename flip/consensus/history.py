@@ -11,7 +11,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredLock
 
-from flip.config.change_rules import differences
+from flip.config.changes.rules import differences
 from flip.consensus.revision import Revision, verified
 from flip.errors import NoSuchRevision
 from flip.log import Logger, few

@@ -8,9 +8,9 @@ from collections.abc import Container, Iterable, Mapping
 from typing import NamedTuple, Protocol
 
 from flip.config import Config, Problem
-from flip.config.document import Document
 from flip.config.identity import DISCARD, is_local
 from flip.config.loading import from_document, read_document
+from flip.config.parsing.document import Document
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets, subnets_of
@@ -100,7 +100,7 @@ class LocalHost:
         return is_local(ip)
 
     def has_table(self, name: str) -> bool:
-        from flip.kernel.table_names import table_number
+        from flip.kernel.fib.table_names import table_number
 
         return table_number(name) is not None
 
@@ -136,7 +136,7 @@ class LocalHost:
 
     def subnets(self, vips: Container[str]) -> Subnets | None:
         from flip.kernel.blocking import listed
-        from flip.kernel.route_lookup import outgoing
+        from flip.kernel.fib.route_lookup import outgoing
         from flip.kernel.sockets import HostSockets
 
         try:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator
 
-from flip.config.additions import additions, introduced
+from flip.config.changes.additions import additions, introduced
 from flip.config.locations import ValidationIssue
 from flip.consensus.revision import Values
 from flip.log import few

@@ -9,9 +9,9 @@ from typing import Any
 
 import msgspec
 
-from flip.config.canonical import canonical
-from flip.config.partial import PartialDocument, listed
-from flip.config.server_references import restricted
+from flip.config.changes.canonical import canonical
+from flip.config.changes.server_references import restricted
+from flip.config.validation.partial import PartialDocument, listed
 from flip.errors import CannotAgree
 
 # The node-local settings, which each node takes from its own file. All others are cluster-wide.
@@ -64,7 +64,7 @@ class Revision(msgspec.Struct, frozen=True):
     :ivar lost: the addresses of members that a forced reconfiguration has excluded. They may have
         continued on their own, so the cluster keeps looking for them.
     :ivar withdrawn: by digest, the values that the cluster has given up, each with the revision
-        that last did so; see `flip.config.withdrawn`. Older nodes drop it.
+        that last did so; see `flip.config.changes.withdrawn`. Older nodes drop it.
     """
 
     number: int

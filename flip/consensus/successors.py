@@ -8,8 +8,8 @@ from typing import Any
 import msgspec
 
 from flip.config.build import layout
+from flip.config.changes.withdrawn import given_up
 from flip.config.values import ERA
-from flip.config.withdrawn import given_up
 from flip.consensus.default_owners import at_home
 from flip.consensus.fences import fences_after
 from flip.consensus.revision import (

@@ -11,7 +11,7 @@ import math
 from collections.abc import Iterator
 
 from flip.config import Config
-from flip.config.change_rules import split_voters
+from flip.config.changes.rules import split_voters
 from flip.config.locations import ValidationIssue
 from flip.exclusive.lease import kept, majority
 from flip.membership.roster import Roster

@@ -20,10 +20,11 @@ from flip.cutover.responder import NeighbourResponder
 from flip.cutover.routes import add_copies, remove_copies
 from flip.cutover.uplinks import LoopbackCopy, only_sources
 from flip.errors import CutoverFailed
+from flip.kernel.addressing.table import Table
 from flip.kernel.blocking import BlockingRequests, listed
 from flip.kernel.interface import Address, Link, RemoveAddress
-from flip.kernel.link_messages import read_new_link
-from flip.kernel.rtnetlink import (
+from flip.kernel.netlink.link_messages import read_new_link
+from flip.kernel.netlink.rtnetlink import (
     ACK,
     HOST,
     LINK_HEADER,
@@ -40,7 +41,6 @@ from flip.kernel.rtnetlink import (
     promote_secondaries,
 )
 from flip.kernel.sockets import HostSockets
-from flip.kernel.table import Table
 from flip.kernel.unmanaged import CUTOVER_INTERFACE
 
 SET_INTERFACE, TUN = 0x400454CA, 0x0001  # TUNSETIFF, IFF_TUN

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from flip.errors import AddressError
 from flip.kernel.blocking import BlockingRequests
-from flip.kernel.rtnetlink import (
+from flip.kernel.netlink.rtnetlink import (
     ACK,
     CREATE,
     DUMP,

@@ -11,9 +11,9 @@ import struct
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 
-from flip.kernel import frames
-from flip.kernel.announcement import forwards
-from flip.kernel.probe import ADVERTISEMENT, ARP, LINK_LOCAL_HOPS, READ, SIZE, read_arp
+from flip.kernel.arp_ndp import frames
+from flip.kernel.arp_ndp.announcement import forwards
+from flip.kernel.arp_ndp.probe import ADVERTISEMENT, ARP, LINK_LOCAL_HOPS, READ, SIZE, read_arp
 from flip.kernel.sockets import HostSockets, listen_to_arp
 
 SOL_PACKET, ADD_MEMBERSHIP, UNICAST = 263, 1, 3

@@ -13,8 +13,9 @@ from ipaddress import ip_interface
 
 from flip.errors import AddressError
 from flip.kernel.blocking import BlockingRequests
+from flip.kernel.fib.routes import GET_RULE, ORIGIN
 from flip.kernel.interface import PROTOCOL, Address
-from flip.kernel.route_messages import (
+from flip.kernel.netlink.route_messages import (
     DESTINATION,
     GET_ROUTE,
     INTERFACE,
@@ -23,8 +24,7 @@ from flip.kernel.route_messages import (
     ON_LINK,
     ROUTE_HEADER,
 )
-from flip.kernel.routes import GET_RULE, ORIGIN
-from flip.kernel.rtnetlink import (
+from flip.kernel.netlink.rtnetlink import (
     ACK,
     CREATE,
     DUMP,

@@ -14,12 +14,12 @@ from contextlib import ExitStack
 from ipaddress import ip_address
 
 from flip.errors import CutoverFailed
+from flip.kernel.addressing.sources import CUTOVER_LABEL, leads_nowhere
+from flip.kernel.addressing.table import Table
 from flip.kernel.blocking import BlockingRequests
 from flip.kernel.interface import Address, is_macvlan
-from flip.kernel.rtnetlink import delete_address, new_address
-from flip.kernel.sources import CUTOVER_LABEL, leads_nowhere
+from flip.kernel.netlink.rtnetlink import delete_address, new_address
 from flip.kernel.subnets import VRRP_MACS
-from flip.kernel.table import Table
 
 LIFETIME, RENEWAL = 10, 1.0  # seconds
 LOOPBACK = 1  # its interface index
@@ -46,7 +46,8 @@ def only_sources(table: Table, addresses: Collection[Address]) -> list[Address]:
 def yielding(table: Table, addresses: Collection[Address]) -> list[str]:
     """Return the VIPs that are sources under keepalived, but not under flip.
 
-    See the shared addresses of `flip.kernel.sources`. The hold treats them as keepalived does.
+    See the shared addresses of `flip.kernel.addressing.sources`. The hold treats them as keepalived
+    does.
     """
     sources = table.order.sources
     sources.expect({one.ip for one in addresses})

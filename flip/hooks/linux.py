@@ -14,7 +14,8 @@ from flip.hooks import request
 from flip.hooks.failure import FAILED, REFUSED, HookError
 from flip.hooks.handover import handed_over
 from flip.hooks.reannounce import announce_again
-from flip.kernel.announcement import Gateways, announcement
+from flip.kernel.addressing.table import Table
+from flip.kernel.arp_ndp.announcement import Gateways, announcement
 from flip.kernel.blocking import BlockingRequests
 from flip.kernel.capabilities import CAPABILITIES, refusal
 from flip.kernel.interface import (
@@ -25,10 +26,9 @@ from flip.kernel.interface import (
     is_copy,
     room_for_label,
 )
-from flip.kernel.link_messages import LinkMessage, read_new_link
-from flip.kernel.rtnetlink import RUNNING, UP, one_link
+from flip.kernel.netlink.link_messages import LinkMessage, read_new_link
+from flip.kernel.netlink.rtnetlink import RUNNING, UP, one_link
 from flip.kernel.sockets import FrameSockets, HostSockets
-from flip.kernel.table import Table
 
 # Errors for an unknown interface name, depending on its length and the kernel version.
 NO_INTERFACE = {errno.ENODEV, errno.EINVAL, errno.ERANGE}

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from flip.config.keepalived_notify import PROGRAMS, SETTING
+from flip.config.sections.keepalived_notify import PROGRAMS, SETTING
 
 DIRECTIVES = PROGRAMS  # the directives that `settings` converts
 

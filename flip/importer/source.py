@@ -7,7 +7,7 @@ import stat
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from flip.config.encoding import UndecodableFile, decode
+from flip.config.parsing.encoding import UndecodableFile, decode
 from flip.errors import FlipError
 from flip.escaping import escape_line
 

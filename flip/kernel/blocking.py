@@ -9,12 +9,14 @@ from types import TracebackType
 from typing import TypeVar
 
 from flip.errors import AddressError, MalformedMessage
-from flip.kernel.device_routes import emptied, read_route, restoring, routes_through
+from flip.kernel.addressing.device_routes import emptied, read_route, restoring, routes_through
+from flip.kernel.addressing.plans import plan
+from flip.kernel.addressing.scope import answers_for_host
+from flip.kernel.addressing.table import Table
 from flip.kernel.interface import AddAddress, RemoveAddress
-from flip.kernel.link_messages import LinkMessage, read_new_link
-from flip.kernel.plans import plan
-from flip.kernel.queries import Batch, Listing, NetlinkQuery
-from flip.kernel.rtnetlink import (
+from flip.kernel.netlink.link_messages import LinkMessage, read_new_link
+from flip.kernel.netlink.queries import Batch, Listing, NetlinkQuery
+from flip.kernel.netlink.rtnetlink import (
     ADDRESS_HEADER,
     AddressMessage,
     Message,
@@ -28,9 +30,7 @@ from flip.kernel.rtnetlink import (
     split,
     unpack,
 )
-from flip.kernel.scope import answers_for_host
 from flip.kernel.sockets import LARGEST, HostSockets, Sockets
-from flip.kernel.table import Table
 
 ANSWERED_WITHIN = 5.0  # seconds; the kernel normally replies before send() returns
 ATTEMPTS = 5  # for a dump that concurrent changes keep interrupting

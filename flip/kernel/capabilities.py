@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from flip.advice import sysctl_command
 from flip.errors import AddressError
 from flip.kernel.interface import Address, is_macvlan
-from flip.kernel.rtnetlink import RequestResult
+from flip.kernel.netlink.rtnetlink import RequestResult
 
 CAPABILITIES = (
     "run flip as root, or give its systemd unit AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW"

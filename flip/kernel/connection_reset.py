@@ -6,15 +6,15 @@ import socket
 from collections.abc import Hashable, Sequence
 from functools import partial
 
+from flip.kernel.addressing.plans import routing
+from flip.kernel.addressing.table import Table
 from flip.kernel.connections import TcpConnection, TcpConnections
-from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import AddAddress, Address, RemoveAddress, Renewal, is_link_local
-from flip.kernel.plans import routing
+from flip.kernel.netlink.exchange import KernelRequests
+from flip.kernel.netlink.route_messages import DESTINATION, INTERFACE, ROUTE_HEADER, TABLE
+from flip.kernel.netlink.rtnetlink import ACK, NUMBER, Request, attribute, new_address, pack
 from flip.kernel.readers import TimeSlicer
-from flip.kernel.route_messages import DESTINATION, INTERFACE, ROUTE_HEADER, TABLE
-from flip.kernel.rtnetlink import ACK, NUMBER, Request, attribute, new_address, pack
 from flip.kernel.sockets import DELETE_ROUTE
-from flip.kernel.table import Table
 from flip.log import Logger, few
 
 LOCAL_TABLE, LOCAL = 255, 2  # RT_TABLE_LOCAL, RTN_LOCAL

@@ -14,8 +14,8 @@ from contextlib import closing
 from typing import NamedTuple
 
 from flip.errors import MalformedMessage
-from flip.kernel.queries import Listing
-from flip.kernel.rtnetlink import (
+from flip.kernel.netlink.queries import Listing
+from flip.kernel.netlink.rtnetlink import (
     DUMP,
     ERROR,
     Message,

@@ -13,12 +13,12 @@ from enum import Enum
 from typing import TYPE_CHECKING, NamedTuple, Protocol, overload
 
 from flip.errors import AddressError
-from flip.kernel.frames import BROADCAST
+from flip.kernel.arp_ndp.frames import BROADCAST
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred  # the hooks must not import Twisted
 
-    from flip.kernel.routing import Routing
+    from flip.kernel.fib.routing import Routing
 
 # The mark on flip's IPv4 and IPv6 addresses (IFA_PROTO, since Linux 5.18). Values up to 3 are
 # reserved for the kernel; see iproute2's rt_addrprotos.
@@ -110,7 +110,8 @@ class AddAddress(NamedTuple):
     """A request to add an address, or to set the valid lifetime of an existing one.
 
     IPv6 addresses skip duplicate address detection. A /128 is added as deprecated (preferred
-    lifetime 0), so that it is not the source of this host's packets; see `flip.kernel.sources`.
+    lifetime 0), so that it is not the source of this host's packets; see
+    `flip.kernel.addressing.sources`.
 
     :ivar valid: the valid lifetime in seconds (1 to 2**32 - 2); None: infinite.
     :ivar label: IPv4 only, see `label_fits`. An existing address keeps its label.
@@ -356,7 +357,7 @@ class Kernel(Protocol):
         """Register an observer for all later changes."""
 
     def supervise_order(self, changed: Callable[[], None]) -> None:
-        """Add IPv4 /32 addresses behind the host's own from now on; see `flip.kernel.order`.
+        """Add IPv4 /32 addresses behind the host's own from now on; see `addressing.order`.
 
         :param changed: must schedule an `AddAddress` for each `misplaced` address.
         """
@@ -389,7 +390,7 @@ class Kernel(Protocol):
         """Call a function whenever `setting_obstacle` may have changed, until `stop`."""
 
     def routing(self, removed: Callable[[], None]) -> Routing:
-        """Return a `flip.kernel.routing.Routing` for routes and rules; call after `start`.
+        """Return a `flip.kernel.fib.routing.Routing` for routes and rules; call after `start`.
 
         :raises AddressError: the notification socket cannot be opened.
         """

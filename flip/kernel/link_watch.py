@@ -7,12 +7,12 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from flip.kernel.exchange import KernelRequests
+from flip.kernel.addressing.table import Table
+from flip.kernel.addressing.watch import ChangeNotifier, KernelWatch
 from flip.kernel.interface import AddressObserver, Link
+from flip.kernel.netlink.exchange import KernelRequests
 from flip.kernel.readers import TimeSlicer
 from flip.kernel.sockets import HostSockets
-from flip.kernel.table import Table
-from flip.kernel.watch import ChangeNotifier, KernelWatch
 
 
 class LinkWatch:

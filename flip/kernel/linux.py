@@ -12,12 +12,22 @@ from twisted.internet.defer import CancelledError, Deferred
 from flip.advice import sysctl_name
 from flip.errors import AddressError
 from flip.kernel import capabilities
-from flip.kernel.announcement import Gateways, announcement
-from flip.kernel.changes import Changes
+from flip.kernel.addressing.changes import Changes
+from flip.kernel.addressing.plans import misplaced
+from flip.kernel.addressing.scope import answers_for_host, is_promoting, sysctl
+from flip.kernel.addressing.table import Table
+from flip.kernel.addressing.watch import ChangeNotifier, KernelWatch
+from flip.kernel.arp_ndp.announcement import Gateways, announcement
+from flip.kernel.arp_ndp.frames import ETHERNET, SIZES, reverse_request
+from flip.kernel.arp_ndp.muting import Muting, close_prolonged
+from flip.kernel.arp_ndp.neighbours import cached_ips, cached_on
+from flip.kernel.arp_ndp.packets import Packets
+from flip.kernel.arp_ndp.probe import AdvertisementReader, ArpReader, PendingProbes, question
 from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.connections import TcpConnections
-from flip.kernel.exchange import KernelRequests
-from flip.kernel.frames import ETHERNET, SIZES, reverse_request
+from flip.kernel.fib.route_lookup import outgoing
+from flip.kernel.fib.routes import LinuxRouting
+from flip.kernel.fib.routing import Routing
 from flip.kernel.host_settings import flaw, obstacle, sharing_obstacle
 from flip.kernel.interface import (
     AddAddress,
@@ -32,22 +42,12 @@ from flip.kernel.interface import (
     Renewal,
     parent_of,
 )
-from flip.kernel.macvlan_deletion import MacvlanDeleter
-from flip.kernel.macvlans import Macvlans
-from flip.kernel.muting import Muting, close_prolonged
-from flip.kernel.neighbours import cached_ips, cached_on
-from flip.kernel.packets import Packets
-from flip.kernel.plans import misplaced
-from flip.kernel.probe import AdvertisementReader, ArpReader, PendingProbes, question
+from flip.kernel.macvlan.deletion import MacvlanDeleter
+from flip.kernel.macvlan.devices import Macvlans
+from flip.kernel.netlink.exchange import KernelRequests
 from flip.kernel.readers import Reader, TimeSlicer
-from flip.kernel.route_lookup import outgoing
-from flip.kernel.routes import LinuxRouting
-from flip.kernel.routing import Routing
-from flip.kernel.scope import answers_for_host, is_promoting, sysctl
 from flip.kernel.settings_watch import SettingsWatch
 from flip.kernel.sockets import HostSockets, Sockets
-from flip.kernel.table import Table
-from flip.kernel.watch import ChangeNotifier, KernelWatch
 
 PROBED = SIZES[ETHERNET]  # hardware address length of links that can be probed
 PROBE_LIMIT = 0.2  # seconds; a neighbour on the same Ethernet answers within a few milliseconds

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable
 
-from flip.kernel.frames import BROADCAST
+from flip.kernel.addressing.scope import sysctl
+from flip.kernel.addressing.table import Table
+from flip.kernel.arp_ndp.frames import BROADCAST
 from flip.kernel.host_settings import obstacle
 from flip.kernel.interface import AddAddress, Address, InterfaceVips, Macvlan
-from flip.kernel.scope import sysctl
-from flip.kernel.table import Table
 
 
 def obstacles(puts: Iterable[AddAddress], table: Table, ours: Container[str]) -> dict[Address, str]:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.kernel.macvlans import Macvlans
+from flip.kernel.macvlan.devices import Macvlans
 from flip.log import Logger
 
 SHORTEST = 0.005  # seconds between two checks, for each macvlan

@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Protocol
 
-from flip.kernel import frames
+from flip.kernel.arp_ndp import frames
 from flip.kernel.interface import PROTOCOL
-from flip.kernel.rtnetlink import REPEATED
+from flip.kernel.netlink.rtnetlink import REPEATED
 
 NETLINK_ROUTE, NETLINK_SOCK_DIAG, NETLINK_NETFILTER = 0, 4, 12
 SOL_NETLINK, NETLINK_CAP_ACK, NETLINK_EXT_ACK = 270, 10, 11

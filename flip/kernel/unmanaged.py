@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Container, Sequence
 
 from flip.advice import command
+from flip.kernel.addressing.scope import answers_elsewhere
+from flip.kernel.addressing.sources import CUTOVER_LABEL
 from flip.kernel.interface import Address, Assigned, is_macvlan
-from flip.kernel.scope import answers_elsewhere
-from flip.kernel.sources import CUTOVER_LABEL
 from flip.log import few
 
 CUTOVER_INTERFACE = "flip-cutover"  # has a copy of each VIP while `flip cutover` runs

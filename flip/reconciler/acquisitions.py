@@ -8,9 +8,9 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from flip.config import System
-from flip.config.address_settings import OWN
 from flip.config.declarations import value_of
 from flip.config.hosts import host
+from flip.config.sections.address_settings import OWN
 
 PLACE = frozenset(setting.name for setting in OWN)  # settings that locate an address
 

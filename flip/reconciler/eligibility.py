@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.config.checks import PENALTY_ROOM, penalty_size
+from flip.config.sections.checks import PENALTY_ROOM, penalty_size
 from flip.journal.journal import Journal
 from flip.log import Logger
 from flip.membership.roster import Roster

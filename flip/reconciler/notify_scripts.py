@@ -16,7 +16,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import Config
-from flip.config.keepalived_notify import DEFAULT_PRIORITY, hook_key
+from flip.config.sections.keepalived_notify import DEFAULT_PRIORITY, hook_key
 from flip.journal.journal import Journal
 from flip.journal.store import ProgramFailure
 from flip.log import Logger

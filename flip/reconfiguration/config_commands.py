@@ -10,8 +10,8 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
 
 from flip.config import Config
-from flip.config.canonical import equivalent
-from flip.config.change_rules import changes, obstacles, own_obstacles
+from flip.config.changes.canonical import equivalent
+from flip.config.changes.rules import changes, obstacles, own_obstacles
 from flip.consensus import older_nodes
 from flip.consensus.active_config import configure
 from flip.consensus.proposer import Decision, Outcome

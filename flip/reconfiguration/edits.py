@@ -8,12 +8,12 @@ from typing import NamedTuple
 
 import msgspec
 
-from flip.config.canonical import equivalent
-from flip.config.change_rules import differences, own_obstacles
+from flip.config.changes.canonical import equivalent
+from flip.config.changes.merge import MergeConflict, merge
+from flip.config.changes.rules import differences, own_obstacles
+from flip.config.changes.server_references import restricted
+from flip.config.changes.withdrawn import restored
 from flip.config.locations import place
-from flip.config.merge import MergeConflict, merge
-from flip.config.server_references import restricted
-from flip.config.withdrawn import restored
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.active_config import configure
 from flip.consensus.base import base_of, withdrawn_since_base

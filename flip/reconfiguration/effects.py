@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from flip.config import Config, System
 from flip.config.resources import exclusive_slots, linked_slots, resource_of, slots
-from flip.config.route_syntax import Network
+from flip.config.sections.route_syntax import Network
 from flip.consensus.revision import Revision
 from flip.exclusive.lease import majority
 from flip.log import few

@@ -12,7 +12,7 @@ from flip.addresses.links import interfaces
 from flip.addresses.managed import assignment
 from flip.config import Check, Config, System
 from flip.config.locations import ValidationIssue, shown
-from flip.config.routes import unknown_sources, unknown_tables
+from flip.config.sections.routes import unknown_sources, unknown_tables
 from flip.consensus.host import HostAccess
 from flip.errors import HookFailed
 from flip.kernel.interface import AddAddress

@@ -12,16 +12,16 @@ from twisted.internet.defer import Deferred, DeferredLock
 from flip.checks.prober import Prober
 from flip.config import Config
 from flip.config.build import ABOVE_FILES, layout
-from flip.config.canonical import equivalent
-from flip.config.change_rules import (
+from flip.config.changes.canonical import equivalent
+from flip.config.changes.rules import (
     changes,
     counts_otherwise,
     moved_exclusive,
     obstacles,
     own_obstacles,
 )
-from flip.config.document import Document
 from flip.config.locations import ValidationIssue
+from flip.config.parsing.document import Document
 from flip.consensus import older_nodes
 from flip.consensus.active_config import (
     ActiveConfig,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_network
 
-from flip.config.route_syntax import MAIN, REJECTS, Network, Words
+from flip.config.sections.route_syntax import MAIN, REJECTS, Network, Words
 from flip.config.values import RouteOrRule
 
 MAIN_PRIORITY = 32766  # of the kernel's own rule for the main table

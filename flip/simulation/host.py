@@ -11,9 +11,9 @@ from typing import Any
 
 from flip.config import Config, Problem, System
 from flip.config.build import seen_by
-from flip.config.document import Document
-from flip.config.keepalived_notify import programs_of
 from flip.config.loading import OWNERS_ONLY, assemble
+from flip.config.parsing.document import Document
+from flip.config.sections.keepalived_notify import programs_of
 from flip.config.values import Program
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorStore, read
 from flip.consensus.host import Programs

@@ -9,6 +9,8 @@ from functools import partial
 from twisted.internet.defer import Deferred, succeed
 
 from flip.errors import AddressError
+from flip.kernel.addressing.watch import ChangeNotifier
+from flip.kernel.fib.routing import Entry, Reroute, Route, Routing, RoutingState
 from flip.kernel.interface import (
     AddAddress,
     Address,
@@ -20,10 +22,8 @@ from flip.kernel.interface import (
     Macvlan,
     RemoveAddress,
 )
+from flip.kernel.netlink.rtnetlink import pack
 from flip.kernel.readers import TimeSlicer
-from flip.kernel.routing import Entry, Reroute, Route, Routing, RoutingState
-from flip.kernel.rtnetlink import pack
-from flip.kernel.watch import ChangeNotifier
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 
@@ -40,7 +40,7 @@ class SimulatedKernel:
     As in a real process, the first `AT_ONCE` changes are applied synchronously, and the rest in
     batches interleaved with other events. Notifications queue up while the process is frozen and
     are dropped once it is dead. After a socket overrun (`Machine.overruns`), the full state is read
-    again. Observers are notified through `flip.kernel.watch`, as in production.
+    again. Observers are notified through `flip.kernel.addressing.watch`, as in production.
     """
 
     def __init__(self, machine: Machine, reactor: VirtualReactor) -> None:

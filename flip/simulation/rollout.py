@@ -8,7 +8,7 @@ from functools import partial
 
 from flip.config import Config
 from flip.config.build import seen_by
-from flip.config.change_rules import counts_otherwise, obstacles
+from flip.config.changes.rules import counts_otherwise, obstacles
 from flip.errors import ConfigError
 from flip.simulation.environment import Environment
 from flip.simulation.machine import Machine

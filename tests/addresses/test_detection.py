@@ -5,7 +5,7 @@ import json
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, none
 
 from flip.addresses.detection import GRACE
-from flip.config.routes import companions
+from flip.config.sections.routes import companions
 from flip.journal.journal import Held
 from flip.kernel.interface import Assigned
 from flip.wire.claims import Phase

@@ -5,7 +5,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_length, 
 from flip.addresses.conflicts import ConflictDetector
 from flip.addresses.duplicates import DuplicateWatch
 from flip.addresses.managed import Assignment, ManagedAddresses, ManagedPoint
-from flip.kernel.probe import RANGES, covering
+from flip.kernel.arp_ndp.probe import RANGES, covering
 from tests.addresses.case import addresses
 from tests.addresses.test_outside import RosterCase
 from tests.kernel.fake import FakeKernel, on

@@ -8,8 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.routes import AGAIN, Routes
 from flip.config.values import RouteOrRule
+from flip.kernel.fib.routing import Reroute, Route, Rule
 from flip.kernel.interface import Assigned, Link
-from flip.kernel.routing import Reroute, Route, Rule
 from tests.addresses.case import addresses
 from tests.kernel.fake import ETH0, FakeKernel, on
 

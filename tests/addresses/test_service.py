@@ -18,7 +18,7 @@ from flip.addresses.service import RETRY, AddressService
 from flip.config import System
 from flip.config.values import RouteOrRule
 from flip.journal.journal import Held
-from flip.kernel.routing import Route
+from flip.kernel.fib.routing import Route
 from flip.programs.call import Hook
 from flip.reconciler.reconciler import Reconciler
 from flip.wire.claims import Phase

@@ -12,8 +12,8 @@ from flip.addresses import unmanaged
 from flip.addresses.managed import Assignment, ManagedAddresses, ManagedPoint
 from flip.addresses.unmanaged import UnmanagedAddressCheck, strangers_here
 from flip.kernel import unmanaged as rules
+from flip.kernel.addressing.table import Table
 from flip.kernel.interface import Address, Assigned, RemoveAddress
-from flip.kernel.table import Table
 from tests.addresses.case import WELL, ProviderCase, addresses
 from tests.kernel.fake import FakeKernel, on
 from tests.matchers import all_of

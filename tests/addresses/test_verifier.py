@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.addresses.resolution import RoundOutcome, outcome
 from flip.addresses.verifier import OwnAddresses, Verifier
 from flip.kernel.interface import Assigned
-from flip.kernel.rtnetlink import pack
+from flip.kernel.netlink.rtnetlink import pack
 from flip.wire.messages import ProbeRequest
 from tests.addresses.case import addresses
 from tests.configuration import config

@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.addresses`, and for what ``flip check`` says of the privileges they take."""
+"""Tests for `flip.cli.inspection.addresses`, and for the privilege test of ``flip check``."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cli.addresses import MOST_LINES, show
+from flip.cli.inspection.addresses import MOST_LINES, show
 from flip.cli.page import Page
 from flip.kernel import capabilities
 from tests.cli.case import CommandCase

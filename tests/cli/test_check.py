@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.check`."""
+"""Tests for `flip.cli.installation.check`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.confirm_down`."""
+"""Tests for `flip.cli.maintenance.confirm_down`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ from typing import Any
 from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cli import confirm_down, main
+from flip.cli import main
+from flip.cli.maintenance import confirm_down
 from tests.waiting import LIMIT
 
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.exclusive`."""
+"""Tests for `flip.cli.inspection.exclusive`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 from hamcrest import assert_that, contains_string, empty, equal_to, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cli.exclusive import MOST_POINTS, show
+from flip.cli.inspection.exclusive import MOST_POINTS, show
 from flip.cli.page import Page
 from tests.matchers import has_item, is_not
 

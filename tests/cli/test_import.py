@@ -8,7 +8,7 @@ from pathlib import Path
 
 from hamcrest import assert_that, contains_string, empty, equal_to, not_, starts_with
 
-from flip.cli import import_settings, init
+from flip.cli.installation import import_settings, init
 from flip.config import identity, load, paths
 from tests.cli.case import CommandCase
 

@@ -21,7 +21,7 @@ from unittest import SkipTest
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, starts_with
 
 import flip
-from flip.cli import init, init_settings, invitation
+from flip.cli.installation import init, init_settings, invitation
 from flip.config import identity, paths
 from flip.config.loading import read_document
 from tests.cli.case import CommandCase

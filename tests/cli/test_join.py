@@ -27,7 +27,7 @@ from hamcrest import (
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip.control.client
-from flip.cli import invitation
+from flip.cli.installation import invitation
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.revision import encode, first
 from flip.errors import NoFirstRevision

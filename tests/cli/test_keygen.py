@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.keygen`."""
+"""Tests for `flip.cli.installation.keygen`."""
 
 from __future__ import annotations
 

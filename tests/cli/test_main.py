@@ -12,7 +12,8 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, equal_to, less_than, starts_with
 
 import flip
-from flip.cli import COMMANDS, keygen
+from flip.cli import COMMANDS
+from flip.cli.installation import keygen
 from flip.errors import HookFailed
 from tests.cli.case import CommandCase
 from tests.matchers import has_item

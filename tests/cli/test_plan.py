@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.plan`."""
+"""Tests for `flip.cli.evaluation.plan`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cli.plan import add
+from flip.cli.evaluation.plan import add
 from tests.matchers import has_item, has_items, is_not
 
 HOOKS = {"alive": "ip_up", "down": "ip_down"}

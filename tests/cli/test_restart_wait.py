@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cli import restart
+from flip.cli.maintenance import restart
 from flip.control import client
 
 

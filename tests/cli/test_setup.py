@@ -10,7 +10,7 @@ from unittest import SkipTest
 
 from hamcrest import assert_that, calling, contains_string, equal_to, raises
 
-from flip.cli.setup import check_usable
+from flip.cli.installation.setup import check_usable
 from flip.errors import SetupFailed
 from tests.cli.case import CommandCase
 from tests.required import require

@@ -19,7 +19,7 @@ from hamcrest import (
     starts_with,
 )
 
-from flip.cli import simulate, simulation_input
+from flip.cli.evaluation import simulate, simulation_input
 from flip.simulation.faults import KINDS
 from flip.simulation.playback import RecordedRun, rehearse
 from flip.simulation.schedules import Schedule

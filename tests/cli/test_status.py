@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.status`."""
+"""Tests for `flip.cli.inspection.status`."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from twisted.trial.unittest import SynchronousTestCase
 import flip.control.client
 import flip.version
 from flip.cli import main
+from flip.cli.inspection.status import show
 from flip.cli.page import Page
-from flip.cli.status import show
 from flip.errors import ControlUnavailable
 from tests.matchers import has_item, is_not
 

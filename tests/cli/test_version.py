@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.version`."""
+"""Tests for `flip.cli.installation.version`."""
 
 from __future__ import annotations
 

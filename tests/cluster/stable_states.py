@@ -12,7 +12,7 @@ from multiprocessing import Pool
 
 from twisted.logger import globalLogBeginner
 
-from flip.config.points import id_of
+from flip.config.sections.points import id_of
 from flip.monitoring.status import status
 from flip.simulation.faults import schedule_faults
 from flip.simulation.observer import WorldObserver

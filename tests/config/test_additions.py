@@ -4,7 +4,7 @@ import copy
 
 from hamcrest import assert_that, empty, equal_to
 
-from flip.config.additions import additions, introduced
+from flip.config.changes.additions import additions, introduced
 from tests.config.case import ConfigurationCase
 
 VIP = "192.168.0.1"

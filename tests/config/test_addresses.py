@@ -1,4 +1,4 @@
-"""Tests for `flip.config.addresses`."""
+"""Tests for `flip.config.sections.addresses`."""
 
 from __future__ import annotations
 

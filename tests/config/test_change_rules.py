@@ -1,4 +1,4 @@
-"""Tests for `flip.config.change_rules`: what may follow on a running cluster, and what changes."""
+"""Tests for `flip.config.changes.rules`: what may follow on a running cluster, and what changes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from flip.config import Config
-from flip.config.change_rules import changes, counts_otherwise, obstacles
+from flip.config.changes.rules import changes, counts_otherwise, obstacles
 from tests.config.case import ConfigurationCase
 from tests.samples import examples
 

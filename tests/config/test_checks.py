@@ -1,4 +1,4 @@
-"""Tests for `flip.config.checks`: the settings of health checks and failback."""
+"""Tests for `flip.config.sections.checks`: the settings of health checks and failback."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from flip.config import Check
-from flip.config.checks import host_and_port
+from flip.config.sections.checks import host_and_port
 from flip.errors import ConfigError
 from flip.programs.hooks import find_hooks
 from tests.config.case import ConfigurationCase

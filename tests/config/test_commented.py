@@ -1,4 +1,4 @@
-"""Tests for `flip.config.encoding`, which have Python's json to compare with."""
+"""Tests for `flip.config.parsing.encoding`, which have Python's json to compare with."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.encoding import plain
+from flip.config.parsing.encoding import plain
 from tests.config.strategies import anything
 from tests.samples import examples
 

@@ -1,14 +1,14 @@
-"""`flip.config.conformance` agrees with jsonschema."""
+"""`flip.config.validation.conformance` agrees with jsonschema."""
 
 from hamcrest import assert_that, equal_to
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.address_settings import CONFIG
-from flip.config.conformance import _KEYWORDS, conforms
 from flip.config.schema import _validator
+from flip.config.sections.address_settings import CONFIG
 from flip.config.settings import schema
+from flip.config.validation.conformance import _KEYWORDS, conforms
 from tests.samples import examples
 
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.config.document`."""
+"""Tests for `flip.config.parsing.document`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.document import MAX_SIZE, UnparsableDocument, parse, read
+from flip.config.parsing.document import MAX_SIZE, UnparsableDocument, parse, read
 from tests.config.strategies import anything
 from tests.samples import examples
 

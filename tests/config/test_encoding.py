@@ -1,4 +1,4 @@
-"""Tests for `flip.config.encoding`."""
+"""Tests for `flip.config.parsing.encoding`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.encoding import UndecodableFile, decode
+from flip.config.parsing.encoding import UndecodableFile, decode
 
 TEXT = '{\n "größe": "日本"\n}'
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.config.exclusive`: the settings of exclusive systems."""
+"""Tests for `flip.config.sections.exclusive`: the settings of exclusive systems."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flip.config.declarations import MAX_VOTERS
-from flip.config.exclusive import MAX_DATUM, hook_timeout, lease, shortest_lease
+from flip.config.sections.exclusive import MAX_DATUM, hook_timeout, lease, shortest_lease
 from tests.config.case import ConfigurationCase
 from tests.matchers import has_item, is_not
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.config.http`: where a node is read."""
+"""Tests for `flip.config.sections.http`: where a node is read."""
 
 from __future__ import annotations
 

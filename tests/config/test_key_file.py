@@ -1,4 +1,4 @@
-"""Tests for `flip.config.key_file`."""
+"""Tests for `flip.config.sections.key_file`."""
 
 import json
 import os

@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import flip
 from flip.config import Config, load
-from flip.config.points import id_of, members_of
+from flip.config.sections.points import id_of, members_of
 from flip.errors import ConfigError
 from tests.config.case import ENVIRON, ConfigurationCase
 from tests.config.strategies import anything, good, nearly_good

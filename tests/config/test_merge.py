@@ -1,4 +1,4 @@
-"""Tests for `flip.config.merge`."""
+"""Tests for `flip.config.changes.merge`."""
 
 import copy
 
@@ -7,9 +7,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.canonical import equivalent
-from flip.config.change_rules import differences
-from flip.config.merge import merge
+from flip.config.changes.canonical import equivalent
+from flip.config.changes.merge import merge
+from flip.config.changes.rules import differences
 from tests.samples import examples
 
 

@@ -6,8 +6,8 @@ from hamcrest import assert_that, contains_exactly, contains_string, empty, equa
 
 from flip.allocation import plan
 from flip.config.build import seen_by
-from flip.config.change_rules import changes
-from flip.config.merge import merge
+from flip.config.changes.merge import merge
+from flip.config.changes.rules import changes
 from tests.config.case import ConfigurationCase
 
 

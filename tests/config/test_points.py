@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.points import id_of, members_of
+from flip.config.sections.points import id_of, members_of
 from flip.config.values import Point, Points
 from tests.config.case import ConfigurationCase
 

@@ -5,7 +5,7 @@ import copy
 from hamcrest import assert_that, contains_exactly, contains_string, equal_to, has_item, not_
 
 from flip.config import load
-from flip.config.merge import merge
+from flip.config.changes.merge import merge
 from flip.errors import ConfigError
 from tests.config.case import ENVIRON, ConfigurationCase
 

@@ -13,7 +13,7 @@ from flip.config import load
 from flip.config.reference import EXAMPLE, RULES, reference
 from flip.config.settings import SERVER, TOP
 from flip.config.system_settings import SYSTEM
-from flip.config.warnings import DOUBTS
+from flip.config.validation.warnings import DOUBTS
 from tests.matchers import only_contains
 
 PAGE = Path(flip.__file__).parent.parent / "docs" / "reference" / "configuration.md"

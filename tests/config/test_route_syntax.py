@@ -5,8 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.route_syntax import READERS, ROUTE, RULE, unsupported
-from flip.config.routes import extensions, outliving
+from flip.config.sections.route_syntax import READERS, ROUTE, RULE, unsupported
+from flip.config.sections.routes import extensions, outliving
 from tests.config.test_routes import CompanionCase
 
 VALUES = "default default6 all inet inet6 lock type 0 7 0x 1/0 / 10.0.0.1 10.0.0.0/8 ::/0 ::1 ² a"

@@ -6,7 +6,7 @@ from typing import Any
 
 from hamcrest import assert_that, contains_exactly, empty, equal_to, has_entries, has_length
 
-from flip.config.routes import former, outliving
+from flip.config.sections.routes import former, outliving
 from flip.config.values import RouteOrRule
 from tests.config.test_address_provider import PLACE, ProviderCase
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.config.rules`: what the settings must be to one another."""
+"""Tests for `flip.config.validation.rules`: what the settings must be to one another."""
 
 from __future__ import annotations
 

@@ -1,14 +1,14 @@
-"""Tests for `flip.config.server_references`."""
+"""Tests for `flip.config.changes.server_references`."""
 
 import json
 
 from hamcrest import assert_that, contains_string, empty, equal_to, is_not
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config import per_server
+from flip.config.changes.server_references import restricted
 from flip.config.declarations import ID
 from flip.config.loading import assemble
-from flip.config.server_references import restricted
+from flip.config.sections import per_server
 from flip.config.settings import schema
 
 IDS = ("alpha", "beta", "gamma")

@@ -1,4 +1,4 @@
-"""Tests for `flip.config.syntax`: what is told of broken JSON."""
+"""Tests for `flip.config.parsing.syntax`: what is told of broken JSON."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.config.warnings`: what is told, and does not keep a node from starting."""
+"""Tests for `flip.config.validation.warnings`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from hypothesis import strategies as st
 
 import flip
 from flip.config import loading
-from flip.config.insecure_keys import everybody_knows
+from flip.config.validation.insecure_keys import everybody_knows
 from tests.config.case import ConfigurationCase
 from tests.matchers import is_not
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.config.witness` and `realtime`: the witness, and being real-time."""
+"""Tests for `flip.config.sections.witness` and `realtime`: the witness, and being real-time."""
 
 from __future__ import annotations
 

@@ -12,9 +12,9 @@ import msgspec
 from hamcrest import assert_that, calling, contains_string, equal_to, raises
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.checks import CHECK
 from flip.config.declarations import HOOK
-from flip.config.keepalived_notify import ENTRY, SETTING
+from flip.config.sections.checks import CHECK
+from flip.config.sections.keepalived_notify import ENTRY, SETTING
 from flip.config.system_settings import SYSTEM
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.consensus.active_config import read, start

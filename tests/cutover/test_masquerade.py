@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cutover import masquerade as ct
 from flip.errors import AddressError
-from flip.kernel.rtnetlink import DUMP, Message, RequestResult, attribute, attributes, pack
+from flip.kernel.netlink.rtnetlink import DUMP, Message, RequestResult, attribute, attributes, pack
 
 VIP, CLIENT, SERVER = "198.51.100.10", "10.0.0.5", "203.0.113.1"
 UDP, ASSURED = b"\x11", 4

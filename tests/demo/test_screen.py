@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.demo`: what a user sees."""
+"""Tests for `flip.cli.evaluation.demo`: what a user sees."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from typing import Any
 from hamcrest import assert_that, contains_string, equal_to, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cli import demo
-from flip.cli.demo import Screen
+from flip.cli.evaluation import demo
+from flip.cli.evaluation.demo import Screen
 from flip.demo import scenario, session
 from flip.demo.reporting import DemoEvent
 from flip.demo.session import DemoOutcome

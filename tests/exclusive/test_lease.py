@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config import declarations
-from flip.config.exclusive import shortest_lease
+from flip.config.sections.exclusive import shortest_lease
 from flip.exclusive.lease import DRIFT, NOTICE, LeaseTerms, kept, majority, voters_hash
 from flip.guard.interface import RESOLUTION
 from tests.configuration import system

@@ -23,8 +23,8 @@ from pathlib import Path
 from random import Random
 
 from flip import cli
-from flip.config.encoding import plain
 from flip.config.loading import load
+from flip.config.parsing.encoding import plain
 from flip.errors import BAD_CONFIGURATION
 from tests.importer.fuzz_seeds import CLUSTERS, FLAGS, LINES, WORDS
 from tests.waiting import LIMIT

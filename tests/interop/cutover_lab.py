@@ -8,7 +8,7 @@ from pathlib import Path
 from subprocess import PIPE, STDOUT
 from tempfile import TemporaryDirectory
 
-from flip.cli.keygen import new_key
+from flip.cli.installation.keygen import new_key
 from tests.hosts import connections
 from tests.hosts.traffic import Pings
 from tests.network.namespaces import Lan

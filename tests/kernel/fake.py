@@ -14,6 +14,7 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.task import Clock
 
 from flip.errors import AddressError
+from flip.kernel.fib.routing import Reroute, Route, Rule
 from flip.kernel.interface import (
     AddAddress,
     Address,
@@ -25,7 +26,6 @@ from flip.kernel.interface import (
     Macvlan,
     RemoveAddress,
 )
-from flip.kernel.routing import Reroute, Route, Rule
 from flip.simulation.kernel import SimulatedRoutes
 from tests.kernel.scripted import MACS
 

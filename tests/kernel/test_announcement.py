@@ -8,7 +8,7 @@ import socket
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.kernel import announcement
+from flip.kernel.arp_ndp import announcement
 
 
 def little(address: str) -> str:

@@ -7,9 +7,9 @@ import socket
 
 from hamcrest import assert_that, equal_to
 
-from flip.kernel import plans
+from flip.kernel.addressing import plans
 from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
-from flip.kernel.rtnetlink import ACK
+from flip.kernel.netlink.rtnetlink import ACK
 from tests.kernel.test_changes import ChangesTestCase
 
 PLACES = [(2, bytes((10, 1, 0, n)), 32) for n in range(10)]

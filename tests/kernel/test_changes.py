@@ -10,10 +10,10 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_length, 
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
-from flip.kernel import plans
-from flip.kernel.exchange import ANSWER_LIMIT, ATTEMPTS
+from flip.kernel.addressing import plans
 from flip.kernel.interface import PROTOCOL, AddAddress, Address, RemoveAddress
-from flip.kernel.rtnetlink import ACK, HOST, REQUEST
+from flip.kernel.netlink.exchange import ANSWER_LIMIT, ATTEMPTS
+from flip.kernel.netlink.rtnetlink import ACK, HOST, REQUEST
 from tests.kernel.scripted import (
     DELETE_ADDRESS,
     ERROR,

@@ -9,8 +9,8 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
-from flip.kernel.exchange import ATTEMPTS
 from flip.kernel.interface import PROTOCOL, AddAddress, Address, RemoveAddress
+from flip.kernel.netlink.exchange import ATTEMPTS
 from tests.kernel.scripted import Bench, Entry
 from tests.samples import examples
 

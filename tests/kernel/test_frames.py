@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.kernel import frames
+from flip.kernel.arp_ndp import frames
 
 MAC = bytes.fromhex("020000000001")
 ADDRESS = ipaddress.ip_address("192.0.2.7").packed

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from hamcrest import assert_that, contains_exactly, empty, equal_to, has_item, has_length
 
-from flip.kernel import plans, renewing, subnet_routes
+from flip.kernel.addressing import plans, renewing, subnet_routes
 from flip.kernel.blocking import BlockingRequests
 from flip.kernel.interface import PROTOCOL, AddAddress, Address, RemoveAddress, Renewal
-from flip.kernel.link_messages import read_new_link
-from flip.kernel.rtnetlink import one_link
+from flip.kernel.netlink.link_messages import read_new_link
+from flip.kernel.netlink.rtnetlink import one_link
 from tests.kernel.scripted import (
     DELETE_ADDRESS,
     DELETE_ROUTE,

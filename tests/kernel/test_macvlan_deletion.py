@@ -1,4 +1,4 @@
-"""Tests for `flip.kernel.macvlan_deletion`, with a thread pool that runs on demand."""
+"""Tests for `flip.kernel.macvlan.deletion`, with a thread pool that runs on demand."""
 
 import struct
 from types import SimpleNamespace
@@ -8,8 +8,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.kernel.macvlan_deletion import DELAY, MacvlanDeleter
-from flip.kernel.rtnetlink import ERROR, HEADER, LINK_HEADER
+from flip.kernel.macvlan.deletion import DELAY, MacvlanDeleter
+from flip.kernel.netlink.rtnetlink import ERROR, HEADER, LINK_HEADER
 
 ACKNOWLEDGEMENT = HEADER.pack(36, ERROR, 0, 1, 0) + struct.pack("=i", 0) + HEADER.pack(16, *[0] * 4)
 

@@ -6,14 +6,16 @@ import struct
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_length, none
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.kernel import macvlan_requests, macvlans, scope
+from flip.kernel.addressing import scope
+from flip.kernel.addressing.subnet_routes import restore_route
 from flip.kernel.interface import AddAddress, Address, InterfaceVips, RemoveAddress
-from flip.kernel.link_messages import NEW_SETTINGS, LinkMessage
-from flip.kernel.macvlan_damage import AGAIN, routes_of
-from flip.kernel.macvlan_deletion import DELAY
-from flip.kernel.rtnetlink import NO_ARP, RUNNING, UP, RequestResult
+from flip.kernel.macvlan import devices as macvlans
+from flip.kernel.macvlan import requests as macvlan_requests
+from flip.kernel.macvlan.damage import AGAIN, routes_of
+from flip.kernel.macvlan.deletion import DELAY
+from flip.kernel.netlink.link_messages import NEW_SETTINGS, LinkMessage
+from flip.kernel.netlink.rtnetlink import NO_ARP, RUNNING, UP, RequestResult
 from flip.kernel.settings_watch import LONGEST, SHORTEST
-from flip.kernel.subnet_routes import restore_route
 from tests.kernel.scripted import MACS, Bench, Interface, attribute
 from tests.kernel.test_host_settings import MACVLAN, host
 

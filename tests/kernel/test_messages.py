@@ -15,10 +15,10 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError, MalformedMessage
-from flip.kernel import link_messages, rtnetlink
-from flip.kernel import rtnetlink as messages
 from flip.kernel.interface import Address, label_fits
-from flip.kernel.rtnetlink import Message, Request, RequestResult
+from flip.kernel.netlink import link_messages, rtnetlink
+from flip.kernel.netlink import rtnetlink as messages
+from flip.kernel.netlink.rtnetlink import Message, Request, RequestResult
 from tests.samples import examples
 
 LITTLE = sys.byteorder == "little"

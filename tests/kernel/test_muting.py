@@ -12,8 +12,8 @@ from hamcrest import assert_that, calling, equal_to, raises
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
-from flip.kernel.muting import Muting, close_prolonged
-from flip.kernel.rtnetlink import ERROR, Request, attribute, frame
+from flip.kernel.arp_ndp.muting import Muting, close_prolonged
+from flip.kernel.netlink.rtnetlink import ERROR, Request, attribute, frame
 from tests.kernel.fake import ETH0, on
 
 

@@ -14,7 +14,8 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
-from flip.kernel import announcement, cooked_socket, frames, probe
+from flip.kernel import cooked_socket
+from flip.kernel.arp_ndp import announcement, frames, probe
 from flip.kernel.interface import Address, AnnouncementKind
 from flip.kernel.linux import PROBE_LIMIT
 from flip.kernel.sockets import ICMPV6_FILTER, SO_ATTACH_FILTER

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from hamcrest import assert_that, contains_string, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.kernel import scope
+from flip.kernel.addressing import scope
 from flip.kernel.interface import AddAddress, Address, Assigned, Link, Macvlan
 from flip.kernel.obstacles import obstacles
 

@@ -8,9 +8,9 @@ import struct
 from hamcrest import assert_that, equal_to, has_length, same_instance
 
 from flip.errors import AddressError
-from flip.kernel.exchange import ANSWER_LIMIT
 from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
-from flip.kernel.rtnetlink import ACK, REQUEST
+from flip.kernel.netlink.exchange import ANSWER_LIMIT
+from flip.kernel.netlink.rtnetlink import ACK, REQUEST
 from tests.kernel.scripted import ERROR, HEADER, NEW_ADDRESS, Entry, Interface, message
 from tests.kernel.test_changes import ADDRESS, ADDRESS6, OTHER, PLACE, PLACE6, ChangesTestCase
 from tests.matchers import not_

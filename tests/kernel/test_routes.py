@@ -17,8 +17,8 @@ from hamcrest import (
 )
 
 from flip.errors import AddressError
+from flip.kernel.fib.routing import Reroute, Route, Rule
 from flip.kernel.interface import PROTOCOL
-from flip.kernel.routing import Reroute, Route, Rule
 from tests.kernel.scripted import DELETE_ROUTE, DELETE_RULE, NEW_ROUTE, NEW_RULE, parse
 from tests.kernel.test_changes import ChangesTestCase
 

@@ -4,10 +4,11 @@ from random import Random
 
 from hamcrest import assert_that, contains_string, empty, equal_to, none
 
-from flip.kernel import linux, plans, scope
+from flip.kernel import linux
+from flip.kernel.addressing import plans, scope
+from flip.kernel.addressing.sources import PATIENCE, SourceRule
 from flip.kernel.interface import AddAddress, Address, RemoveAddress
-from flip.kernel.rtnetlink import HOST, UNIVERSE, AddressMessage, pack
-from flip.kernel.sources import PATIENCE, SourceRule
+from flip.kernel.netlink.rtnetlink import HOST, UNIVERSE, AddressMessage, pack
 from tests.kernel.fake import ETH0
 from tests.kernel.scripted import NO_ARP, RUNNING, UP, Entry, Interface
 from tests.kernel.test_changes import ADDRESS, ADDRESS6, PLACE, PLACE6, ChangesTestCase

@@ -5,7 +5,7 @@ from pathlib import Path
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.kernel.table_names import table_number
+from flip.kernel.fib.table_names import table_number
 
 
 class TableNameTests(SynchronousTestCase):

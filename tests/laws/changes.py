@@ -5,10 +5,10 @@ from typing import Any, NamedTuple
 
 from twisted.python.failure import Failure
 
-from flip.config.address_settings import ANNOUNCE
 from flip.config.declarations import REQUIRED
-from flip.config.points import id_of
 from flip.config.reference import SECTIONS
+from flip.config.sections.address_settings import ANNOUNCE
+from flip.config.sections.points import id_of
 from flip.consensus.revision import OWN
 from flip.errors import ConfigError, FlipError
 from flip.simulation.host import validated

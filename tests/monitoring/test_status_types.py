@@ -13,8 +13,8 @@ from hamcrest import assert_that, contains_string, equal_to, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.alarms import AlarmCode
+from flip.cli.inspection.status import show
 from flip.cli.page import Page
-from flip.cli.status import show
 from flip.errors import UnknownAnswer
 from flip.monitoring import status_types
 from flip.monitoring.ownership import where

@@ -28,6 +28,8 @@ from twisted.protocols.basic import LineOnlyReceiver
 from flip.errors import AddressError
 from flip.kernel.blocking import BlockingRequests
 from flip.kernel.capabilities import missing
+from flip.kernel.fib.route_plan import plan_changes
+from flip.kernel.fib.routing import Route, Rule
 from flip.kernel.interface import (
     AddAddress,
     Address,
@@ -38,11 +40,9 @@ from flip.kernel.interface import (
     RemoveAddress,
     Renewal,
 )
-from flip.kernel.link_messages import read_new_link
 from flip.kernel.linux import LinuxKernel
-from flip.kernel.route_plan import plan_changes
-from flip.kernel.routing import Route, Rule
-from flip.kernel.rtnetlink import one_link, pack
+from flip.kernel.netlink.link_messages import read_new_link
+from flip.kernel.netlink.rtnetlink import one_link, pack
 from flip.kernel.sockets import HostSockets
 
 NOBODY = 65534

@@ -18,7 +18,7 @@ from hamcrest import assert_that, close_to, contains_string, equal_to, has_lengt
 from hamcrest import greater_than_or_equal_to as at_least
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.kernel import frames
+from flip.kernel.arp_ndp import frames
 from tests.matchers import all_of, has_entries, has_item, has_items, not_
 from tests.network import addressing
 from tests.network.namespaces import Host, Lan, unavailable

@@ -7,7 +7,7 @@ import signal
 
 from hamcrest import assert_that, empty, equal_to, has_entries
 
-from flip.kernel.routing import Route, Rule
+from flip.kernel.fib.routing import Route, Rule
 from tests.network.host import NODE, VIP, HostTestCase
 from tests.network.test_addresses import LayerTestCase
 

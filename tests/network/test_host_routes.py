@@ -8,7 +8,7 @@ from ipaddress import ip_interface
 
 from hamcrest import assert_that, empty, equal_to, has_entries, has_key
 
-from flip.kernel.subnet_routes import ADVERTISED
+from flip.kernel.addressing.subnet_routes import ADVERTISED
 from tests.matchers import not_
 from tests.network.namespaces import Lan
 from tests.network.test_addresses import LayerTestCase

@@ -8,9 +8,9 @@ from typing import Any
 
 from hamcrest import assert_that, contains_string, empty, equal_to, none
 
-from flip.kernel import frames
+from flip.kernel.arp_ndp import frames
 from flip.kernel.host_settings import INHERITED
-from flip.kernel.rtnetlink import pack
+from flip.kernel.netlink.rtnetlink import pack
 from tests.network.test_addresses import LayerTestCase
 from tests.network.test_macvlans import FOUR, MAC, NAME, SIX, VIPS, macvlans
 from tests.required import require

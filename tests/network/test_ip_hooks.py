@@ -16,7 +16,7 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, equal_to, has_item, has_items, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.kernel import frames
+from flip.kernel.arp_ndp import frames
 from flip.programs.hooks import OWN
 from tests.matchers import all_of, contains_exactly, not_
 from tests.network.namespaces import Host, Lan, unavailable

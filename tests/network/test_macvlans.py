@@ -18,7 +18,7 @@ from hamcrest import (
     has_item,
 )
 
-from flip.kernel.frames import reverse_request
+from flip.kernel.arp_ndp.frames import reverse_request
 from flip.kernel.interface import Macvlan
 from tests.network.namespaces import Host
 from tests.network.test_addresses import Agent, LayerTestCase

@@ -4,7 +4,7 @@ import random
 
 from hamcrest import assert_that, contains_string, equal_to
 
-from flip.kernel.routing import WHOLE_MARK, Route, Rule
+from flip.kernel.fib.routing import WHOLE_MARK, Route, Rule
 from tests.network.host import NODE, HostTestCase
 from tests.network.test_addresses import LayerTestCase
 

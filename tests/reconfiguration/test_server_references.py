@@ -4,7 +4,7 @@ import copy
 
 from hamcrest import assert_that, equal_to
 
-from flip.config.server_references import restricted
+from flip.config.changes.server_references import restricted
 from tests.cluster.case import larger
 from tests.reconfiguration.case import ReconfigurationCase, with_system
 

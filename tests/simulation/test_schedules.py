@@ -24,7 +24,7 @@ from twisted.python.reflect import namedAny
 from twisted.trial.reporter import TestResult
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.change_rules import obstacles
+from flip.config.changes.rules import obstacles
 from flip.errors import BadSchedule
 from flip.membership.dissemination import SMALL
 from flip.reconciler.reconciler import Reconciler

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Literal
 
-from flip.config.address_provider import label_fits
 from flip.config.hosts import host, never_of_one
+from flip.config.sections.address_provider import label_fits
 from flip.importer.keepalived.ledger import Ledger, quoted
 from flip.importer.syntax import Directive
 

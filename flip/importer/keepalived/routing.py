@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from ipaddress import ip_network
 from itertools import count, pairwise
 
-from flip.config.route_syntax import READERS, ROUTE_WORDS, RULE_WORDS, unsupported
+from flip.config.sections.route_syntax import READERS, ROUTE_WORDS, RULE_WORDS, unsupported
 from flip.importer.keepalived.ledger import Ledger
 from flip.importer.keepalived.resources import InstanceLink
 from flip.importer.syntax import Directive

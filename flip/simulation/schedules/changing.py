@@ -10,8 +10,8 @@ from dataclasses import replace
 from typing import Any
 
 from flip.config import Config
-from flip.config.change_rules import obstacles
-from flip.config.points import id_of
+from flip.config.changes.rules import obstacles
+from flip.config.sections.points import id_of
 from flip.errors import ConfigError
 from flip.simulation.scaling import configured
 from flip.simulation.schedules.clusters import INTERFACE, STATE_HOOKS

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from flip.config.points import id_of
+from flip.config.sections.points import id_of
 from flip.simulation.faults.notation import Span
 from flip.simulation.schedules.changing import changing
 from flip.simulation.schedules.claim_races import haste

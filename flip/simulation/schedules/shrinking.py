@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any
 
-from flip.config.points import id_of
+from flip.config.sections.points import id_of
 from flip.errors import BadFault, ConfigError
 from flip.simulation.schedules.play import play
 from flip.simulation.schedules.schedule import Schedule

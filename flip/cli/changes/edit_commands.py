@@ -1,0 +1,217 @@
+"""``flip data``, ``server`` and ``revert``: edit the cluster configuration without a file."""
+
+from __future__ import annotations
+
+import argparse
+import copy
+import sys
+from collections.abc import Callable, Collection
+from typing import Any
+
+from flip.cli.arguments import add_node, control_socket
+from flip.cli.changes.apply import OVERTAKEN, add_answers, earlier, propose
+from flip.cli.help_text import add_command
+from flip.config.locations import meant, shown
+from flip.config.settings import PORT
+from flip.config.validation.partial import listed
+from flip.errors import BAD_CONFIGURATION
+
+TRIES = 10  # attempts when concurrent changes conflict
+
+File = dict[str, Any]
+Amend = Callable[[argparse.Namespace, File], str | None]
+
+
+def add(subparsers: Any) -> None:
+    add_data, remove_data = "flip data add ip 192.0.2.10", "flip data remove ip 192.0.2.10"
+    data = _group(subparsers, "data", "add or remove data points", [add_data, remove_data])
+    for name, amend, help, example in (
+        ("add", _add_data, "add data points to a system", add_data),
+        ("remove", _remove_data, "release data points and remove them from a system", remove_data),
+    ):
+        parser = _command(data, name, help, amend, [example])
+        parser.add_argument("system", metavar="SYSTEM", help="name of the system")
+        parser.add_argument("data", metavar="DATA_POINT", nargs="+", help="such as a virtual IP")
+    add_one, remove_one = "flip server add web4 192.0.2.4 --systems ip", "flip server remove web4"
+    server = _group(subparsers, "server", "add or remove a server", [add_one, remove_one])
+    add_server(
+        _command(server, "add", "add a server, which joins when it starts", with_server, [add_one])
+    )
+    parser = _command(
+        server, "remove", "release a server's resources and remove it", _remove_server, [remove_one]
+    )
+    parser.add_argument("server", metavar="ID", help="ID of the server")
+    examples = ["flip revert", "flip revert 7 --dry-run"]
+    parser = _command(subparsers, "revert", "roll back to an earlier revision", None, examples)
+    parser.add_argument(
+        "revision",
+        metavar="N",
+        nargs="?",
+        type=int,
+        help="revision number from 'flip config --history' (default: undo the last change)",
+    )
+
+
+def add_server(parser: argparse.ArgumentParser, *, known: bool = False) -> None:
+    """Add the arguments that describe a server.
+
+    :param known: whether the address is optional, because the server may already be configured.
+    """
+    parser.add_argument("server", metavar="ID", help="ID of the server")
+    parser.add_argument("ip", metavar="IP", nargs="?" if known else None, help="gossip address")
+    parser.add_argument("--port", type=int, default=PORT, help=f"gossip port (default: {PORT})")
+    parser.add_argument(
+        "--systems",
+        metavar="NAME[,NAME]",
+        default="",
+        help="systems that the server may serve (default: none, which makes it an arbiter)",
+    )
+
+
+def _group(subparsers: Any, name: str, help: str, examples: list[str]) -> Any:
+    parser = add_command(
+        subparsers, name, help=help, description=f"{help.capitalize()}.", examples=examples
+    )
+
+    def print_help(args: argparse.Namespace) -> int:
+        parser.print_help()
+        return BAD_CONFIGURATION
+
+    parser.set_defaults(run=print_help)
+    return parser.add_subparsers(title="commands", metavar="COMMAND")
+
+
+def _command(
+    subparsers: Any, name: str, help: str, amend: Amend | None, examples: list[str]
+) -> argparse.ArgumentParser:
+    parser = add_command(
+        subparsers,
+        name,
+        help=help,
+        description=f"{help.capitalize()}. The change is committed on all nodes, as with"
+        " 'flip apply'.",
+        examples=examples,
+    )
+    add_node(parser)
+    add_answers(parser)
+    parser.set_defaults(run=lambda args: _repeat(args, amend))
+    return parser
+
+
+def _repeat(args: argparse.Namespace, amend: Amend | None) -> int:
+    """Run an edit; with ``--yes``, retry on the latest configuration after a conflict."""
+    for _ in range(TRIES - 1 if args.yes and amend is not None else 0):
+        status = _run(args, amend, last=False)
+        if status != OVERTAKEN:
+            return status
+    return _run(args, amend, last=True)
+
+
+def _run(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> int:
+    from flip.control.client import request
+
+    answer = request(control_socket(args), "config")
+    file: File = copy.deepcopy(answer["file"])
+    problem = _revert(args, file, answer["former"]) if amend is None else amend(args, file)
+    if problem:
+        print(f"flip {args.command}: {problem}", file=sys.stderr)
+        return BAD_CONFIGURATION
+    status = propose(args, file, answer.get("seen"), last=last)
+    if amend is with_server and status == 0 and not (args.dry_run or args.json):
+        print(f"'flip invite {args.server}' prints what it needs to start.")
+    return status
+
+
+def _revert(args: argparse.Namespace, file: File, former: File | None) -> str | None:
+    """Replace `file` with an earlier revision, except the key: the old one may have leaked."""
+    if args.revision is not None:
+        former = earlier(args, args.revision)
+    if former is None:
+        return "this node does not have the previous revision; see 'flip config --history'"
+    key = file["key"]
+    if former["key"] != key:
+        print("The cluster key is not reverted.", file=sys.stderr)
+    file.clear()
+    file.update(former | {"key": key})
+    return None
+
+
+def _system(args: argparse.Namespace, file: File) -> tuple[list[Any], str | None]:
+    """Return the ``data`` list of the selected system, and an error message if there is none."""
+    systems = file.get("cluster", {}).get("system", {})
+    if args.system not in systems:
+        return [], f"there is no system {shown(args.system)}{meant(args.system, systems)}"
+    data: list[Any] = systems[args.system]["data"]
+    return data, None
+
+
+def _add_data(args: argparse.Namespace, file: File) -> str | None:
+    from flip.config.sections.points import id_of
+
+    data, problem = _system(args, file)
+    known = set(map(id_of, data))
+    data += [one for one in dict.fromkeys(args.data) if one not in known]
+    return problem
+
+
+def _remove_data(args: argparse.Namespace, file: File) -> str | None:
+    from flip.config.sections.points import id_of
+
+    data, problem = _system(args, file)
+    known = {*map(id_of, data)}
+    for datum in args.data:
+        if datum not in known and not problem:
+            _note_missing(args, f"data point of {args.system}", datum, known)
+    data[:] = [one for one in data if id_of(one) not in args.data]
+    return problem
+
+
+def with_server(args: argparse.Namespace, file: File) -> str | None:
+    """Add the server given in `args` to `file`; return an error message on conflict."""
+    wanted: File = {"ip": args.ip, "port": args.port}
+    if args.systems:
+        wanted["systems"] = args.systems.split(",")
+    count = len(file["servers"])
+    known = file["servers"].setdefault(args.server, wanted)
+    _recount(file, count)
+    if _described(known) == _described(wanted):
+        return None
+    return (
+        f"server {shown(args.server)} already exists as {_described(known)}, not"
+        f" {_described(wanted)}. To change it, run 'flip config > FILE', edit the file, and run"
+        " 'flip apply FILE'"
+    )
+
+
+def _recount(file: File, count: int) -> None:
+    """Adjust a quorum that was a simple majority to the new number of servers.
+
+    :param count: the number of servers before the edit.
+    """
+    if file.get("quorum") == count // 2 + 1:
+        file["quorum"] = len(file["servers"]) // 2 + 1
+
+
+def _described(server: File) -> str:
+    """Describe a server by its address, port and systems."""
+    systems = ", ".join(sorted(listed(server))) or "no systems"
+    return f"{server['ip']} port {server['port']} with {systems}"
+
+
+def _remove_server(args: argparse.Namespace, file: File) -> str | None:
+    from flip.config.changes.server_references import restricted
+
+    count = len(file["servers"])
+    if file["servers"].pop(args.server, None) is None:
+        _note_missing(args, "server", args.server, file["servers"])
+    kept = restricted(file, file["servers"])
+    file.clear()
+    file.update(kept)
+    _recount(file, count)
+    return None
+
+
+def _note_missing(args: argparse.Namespace, what: str, name: str, known: Collection[str]) -> None:
+    """Warn about an unknown name, which may be a typo. Not an error: removal is idempotent."""
+    text = f"flip {args.command}: there is no {what} {shown(name)}{meant(name, known)}"
+    print(text, file=sys.stderr)

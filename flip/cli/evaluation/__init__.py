@@ -1,0 +1,1 @@
+"""Commands that try out flip or a configuration without a cluster."""

@@ -1,0 +1,230 @@
+"""``flip simulate``: test a configuration against faults in virtual time."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import sys
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from flip.cli.arguments import add_placement
+from flip.cli.help_text import add_command
+from flip.cli.page import Cell, Page
+from flip.errors import BAD_CONFIGURATION, BadFault, BadSchedule, ConfigError, UnusableOption
+
+if TYPE_CHECKING:
+    from flip.cli.evaluation.simulation_input import SimulationInput
+    from flip.simulation.playback import RecordedRun
+    from flip.simulation.report.answers import Answers
+
+VIOLATED = 1
+OWNERLESS = 3
+INTERRUPTED = 130
+
+DESCRIPTION = (
+    "Run all nodes of a configuration in virtual time, inject faults, and report the results:"
+    " failure detection times, failover times, periods with two owners or none, unnecessary moves,"
+    " and network traffic. The simulation opens no sockets, runs no hooks and writes no node"
+    " state. If a node on this host has a revision of this cluster, the run starts from its"
+    " committed placement. The same seed gives the same run."
+)
+NOTES = (
+    "NODE is a node ID from the configuration. TIME is in seconds from the start. A fault lasts"
+    " until the second TIME, or to the end of the run. Faults can be repeated and given in any"
+    " order.",
+    "exit status: 0 success, 1 a safety rule was violated, 2 invalid input, 3 a data point ends"
+    " without a live owner, 130 interrupted by Ctrl-C",
+)
+EXAMPLES = (
+    "flip simulate -c etc/flip.json --kill flip1@20 --restart flip1@40",
+    "flip simulate -c etc/flip.json --cut flip,flip2/flip1@30-45 --picture cut.svg",
+    "flip simulate -c etc/flip.json --kill flip1@20 --repeat 1000",
+)
+
+
+def add(subparsers: Any) -> None:
+    from flip.simulation.faults import KINDS
+
+    parser = add_command(
+        subparsers,
+        "simulate",
+        help="test a configuration against faults in virtual time",
+        description=DESCRIPTION,
+        notes=NOTES,
+        examples=EXAMPLES,
+        usage="flip simulate -c FILE [--FAULT ...]... [options]",
+    )
+    option = parser.add_argument
+    option("-c", "--config", metavar="FILE", help="configuration file")
+    option(
+        "--schedule",
+        type=Path,
+        metavar="FILE",
+        help="replay a schedule file (see tests/schedules), which sets cluster, seed and faults",
+    )
+    add_placement(parser)
+    option("--seed", type=int, metavar="N", help="random seed (default: 1)")
+    option(
+        "--duration",
+        type=float,
+        metavar="SECONDS",
+        help="simulated time (default: until 30 s after the last fault, at least 60 s)",
+    )
+    option("--repeat", type=int, metavar="N", help="run with N seeds; report median, p95 and max")
+    option(
+        "--workers",
+        type=int,
+        default=len(os.sched_getaffinity(0)),
+        metavar="N",
+        help="worker processes for --repeat (default: one per CPU)",
+    )
+    option("--nodes", type=int, metavar="N", help="grow the cluster to N nodes, adding n4, n5 ...")
+    option(
+        "--hook-time",
+        metavar="LEAST-MOSTms",
+        help="hook duration, such as 100-800ms (default: 5-40ms, like the bundled hooks)",
+    )
+    option(
+        "--gossip-interface",
+        metavar="NAME",
+        help="interface that carries gossip, so that --link and --unplug on it also isolate the"
+        " node; 'none' for a separate network (default: the interface whose addresses best match"
+        " the server addresses)",
+    )
+    option(
+        "--picture",
+        type=Path,
+        metavar="FILE",
+        help="write a timeline chart (.svg or .html); with --repeat, of the longest outage",
+    )
+    option("--json", action="store_true", help="print the full result as JSON")
+    faults = parser.add_argument_group("faults")
+    for kind, cls in KINDS.items():
+        if not cls.offered:
+            continue
+        faults.add_argument(
+            f"--{kind}",
+            dest="faults",
+            action="append",
+            type=_Kind(kind),
+            metavar=cls.form,
+            help=f"{cls.meaning} Example: {cls.example}".replace("%", "%%"),
+        )
+    parser.set_defaults(run=run)
+
+
+class _Kind:
+    """An argparse type that prefixes an option's value with the fault kind."""
+
+    def __init__(self, kind: str) -> None:
+        self._kind = kind
+
+    def __call__(self, text: str) -> str:
+        return f"{self._kind} {text}"
+
+
+def run(args: argparse.Namespace) -> int:
+    from flip.cli.evaluation.simulation_input import read_input
+    from flip.simulation.workers import ignore_logs
+
+    ignore_logs()
+    try:
+        asked = read_input(args)
+    except ConfigError as error:
+        print(error, file=sys.stderr)
+        return BAD_CONFIGURATION
+    except (BadFault, BadSchedule, UnusableOption) as error:
+        print(f"flip simulate: {error}", file=sys.stderr)
+        return BAD_CONFIGURATION
+    if asked.source and not args.json:
+        Page().paragraph(Cell("Placement:"), f"{asked.source}.")
+    return _run_once(args, asked) if args.repeat is None else _run_often(args, asked)
+
+
+def _run_once(args: argparse.Namespace, asked: SimulationInput) -> int:
+    from flip.cli.evaluation.simulation_progress import following
+
+    with following(asked.schedule.duration, silent=args.json) as watch:
+        rehearsal = asked.play(asked.schedule, watch=watch)
+    if args.json:
+        from flip.simulation.report.timeline import timeline
+
+        lines = [line.as_json() for line in timeline(rehearsal.recording)]
+        print(
+            json.dumps(
+                rehearsal.answers.as_json() | {"timeline": lines, "placement": asked.source},
+                indent=2,
+            )
+        )
+    else:
+        from flip.cli.evaluation.simulation_page import show
+
+        show(Page(), rehearsal)
+    if args.picture is not None:
+        _draw(args.picture, rehearsal)
+    return _status([rehearsal.answers])
+
+
+def _run_often(args: argparse.Namespace, asked: SimulationInput) -> int:
+    from flip.cli.evaluation.simulation_page import show_spreads
+    from flip.cli.evaluation.simulation_progress import counting
+    from flip.simulation.repetition import repeated, spreads
+
+    answers: list[Answers] = []
+    stopped = False
+    try:
+        # Start the worker processes first, because the progress bar starts a thread.
+        with (
+            repeated(asked.play, asked.schedule, args.repeat, args.workers) as runs,
+            counting(args.repeat, silent=args.json) as advance,
+        ):
+            for found in runs:
+                answers.append(found)
+                advance()
+    except KeyboardInterrupt:
+        stopped = True
+    if not answers:
+        return INTERRUPTED
+    spread = spreads(answers)
+    if args.json:
+        each = [found.as_json() for found in answers]
+        print(
+            json.dumps(
+                {"runs": len(answers)}
+                | spread.as_json()
+                | {"each": each, "placement": asked.source},
+                indent=2,
+            )
+        )
+    else:
+        show_spreads(Page(), spread, answers)
+    if args.picture is not None and not stopped:
+        worst = max(answers, key=lambda found: (found.violation is not None, found.longest_gap))
+        _draw(args.picture, asked.play(replace(asked.schedule, seed=worst.seed)))
+    return INTERRUPTED if stopped else _status(answers)
+
+
+def _draw(path: Path, rehearsal: RecordedRun) -> None:
+    """Write the timeline chart as SVG or HTML.
+
+    :raises OSError: the file cannot be written.
+    """
+    from flip.simulation.picture import draw, page
+    from flip.simulation.report.timeline import timeline
+
+    picture = draw(rehearsal.recording, rehearsal.answers)
+    if path.suffix == ".html":
+        picture = page(picture, timeline(rehearsal.recording))
+    path.write_text(picture, encoding="utf-8")
+    print(f"Wrote {path}", file=sys.stderr)
+
+
+def _status(answers: Sequence[Answers]) -> int:
+    """Return the exit status for the results of one or more runs."""
+    if any(found.violation is not None for found in answers):
+        return VIOLATED
+    return OWNERLESS if any(found.ownerless for found in answers) else 0

@@ -1,0 +1,279 @@
+"""``flip status``: show the health, peers and resources of a running node."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+import time
+from collections.abc import Container, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+import flip
+from flip.cli.arguments import add_node, control_socket
+from flip.cli.help_text import add_command
+from flip.cli.inspection import addresses, exclusive, ownership
+from flip.cli.page import Cell, Page, Row, lasted, listing, when
+from flip.errors import ControlUnavailable
+from flip.monitoring.check_status import checks_of, title
+
+if TYPE_CHECKING:
+    from flip.monitoring.status_types import NodeStatus
+
+STYLES = {"alive": "green", "probably_down": "yellow", "down": "red", "left": "dim"}
+MOST_LINES = 10  # failed data points listed per system; likewise for waiting ones
+MOST_EVENTS = 5
+INTERVAL = 2.0  # seconds between refreshes with --watch
+OUTSIDERS = {"/witness": "the witness", "/operator": "an operator"}  # voters that are not nodes
+# Display names for the JSON values that are not shown as they are.
+LABELS = {"probably_down": "probably down", "fit": "healthy", "unfit": "unhealthy"}
+Status: TypeAlias = "NodeStatus"
+
+
+def add(subparsers: Any) -> None:
+    parser = add_command(
+        subparsers,
+        "status",
+        help="show health, alarms, nodes and resource owners",
+        description="Show a running node's view of the cluster: first whether it is healthy, or"
+        " each problem with the action to take, then its nodes, systems and recent events.",
+        examples=["flip status", "flip status 192.0.2.10", "flip status --watch"],
+    )
+    add_node(parser)
+    parser.add_argument(
+        "what",
+        nargs="?",
+        metavar="NAME",
+        help="show only who owns this data point, since when and why; or list the data points of"
+        " this system or node",
+    )
+    parser.add_argument("--json", action="store_true", help="print the full status as JSON")
+    parser.add_argument(
+        "--verbose",
+        action="store_true",
+        help="also show the incarnation, boot ID and configuration digest",
+    )
+    parser.add_argument(
+        "--watch", action="store_true", help=f"refresh every {INTERVAL:g} s until interrupted"
+    )
+    parser.set_defaults(run=run)
+
+
+def run(args: argparse.Namespace) -> int:
+    path, page = control_socket(args), Page()
+    if not args.watch:
+        return _print_response(_ask(path, args.what), args, page)
+    while True:
+        try:
+            answer = _ask(path, args.what)
+        except ControlUnavailable as error:  # the node may be restarting
+            print(f"flip status: {error}", file=sys.stderr)
+        else:
+            if not args.json:
+                page.begin()
+                page.line(Cell(when(time.time()), "dim"))
+            _print_response(answer, args, page)
+            page.end()
+        time.sleep(INTERVAL)
+
+
+def _ask(path: Path, what: str | None) -> Any:
+    from flip.control.client import request
+
+    return request(path, "status") if what is None else request(path, "where", what=what)
+
+
+def _print_response(answer: Any, args: argparse.Namespace, page: Page) -> int:
+    from flip.monitoring.status_types import read
+
+    if args.json:
+        print(json.dumps(answer, indent=None if args.watch else 2))  # --watch: one object per line
+    elif args.what is None:
+        show(read(answer), page, verbose=args.verbose)
+    else:
+        ownership.show(answer, page)
+    return ownership.found(answer, args.what) if args.what is not None else 0
+
+
+def show(status: Status, page: Page, *, verbose: bool = False) -> None:
+    """Print a human-readable status: the verdict first, then nodes, systems and events.
+
+    :param verbose: also print the incarnation, boot ID and configuration digest.
+    """
+    from flip.monitoring.problems import unreached
+
+    _show_verdict(status, page)
+    _show_node(status, page, verbose=verbose)
+    _show_members(status, unreached(status), page)
+    _show_systems(status, page)
+    addresses.show(status, page)
+    page.line()
+    exclusive.show(status, page)
+    for event in sorted(status["events"], key=lambda event: event["time"])[-MOST_EVENTS:]:
+        page.paragraph(Cell(when(event["time"]), "dim"), event["text"])
+
+
+def _show_verdict(status: Status, page: Page) -> None:
+    """Print that the cluster is healthy, or each problem with its remedy, worst first."""
+    from flip.alarms import Severity
+    from flip.monitoring.problems import headline, troubles
+
+    found = troubles(status)
+    if not found:
+        page.line(Cell(headline(status, found), "green"))
+    for problem in found:
+        critical = problem.severity is Severity.CRITICAL
+        marker = "ALARM" if critical or problem.cure is not None else "WAIT"
+        page.paragraph(Cell(marker, "bold red" if critical else "bold yellow"), problem.line)
+    page.line()
+
+
+def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
+    needed = f"(needs {status['quorum']} of {len(status['members'])})"
+    quorum = Cell(f"has quorum {needed}", "green")
+    if not status["in_touch"]:
+        quorum = Cell(f"NO QUORUM {needed}: cannot acquire resources", "bold red")
+    elif not status["settled"]:
+        quorum = Cell(f"has quorum {needed}, NOT SETTLED: waiting for peers", "yellow")
+    page.line(Cell(status["id"], "bold"), f" is {status['status']}, ", quorum)
+    witness = status["witness"]
+    if witness is not None and witness["reached"]:
+        answers = [one for one, ago in witness["answered"].items() if ago is not None]
+        page.line(f"witness reachable: {', '.join(answers)}")
+    config = status["config"]
+    version = f" (config_version {config['version']})" if config["version"] else ""
+    if config.get("revision"):  # older nodes do not report one
+        version = f" (revision {config['revision']})"
+    page.paragraph(
+        Cell(f"up for {lasted(status['uptime'])},"),
+        f"flip {status['version']}, {config['path']}{version}",
+    )
+    if verbose:
+        page.paragraph(
+            Cell(f"incarnation {status['incarnation']},"),
+            f"boot ID {status['boot']}, digest {config['digest']}",
+        )
+    notes = [*config.get("notes", ())]
+    if status["version"] != flip.__version__:
+        notes.append(f"flip {flip.__version__} is installed; run 'flip restart' to switch to it")
+    for note in notes:
+        page.paragraph(Cell("note:", "yellow"), note)
+    page.line()
+
+
+def _show_members(status: Status, silent: Container[str], page: Page) -> None:
+    rows: list[Row] = [["NODE", "STATE", "VOTES", "LAST ACK", "HOLDS"]]
+    problems: list[tuple[str, str]] = []
+    systems = {name for member in status["members"].values() for name in member["systems"]}
+    for id, member in status["members"].items():
+        me = id == status["id"]
+        state, votes = member["state"], member["votes"]
+        # The claims of an absent node are stale.
+        stale = "was: " if id in silent or state in ("down", "left") else ""
+        style = STYLES.get(state, "")
+        if id in silent and state == "alive":
+            # Without a quorum an unreachable node is never declared down.
+            state, style = "UNREACHABLE", "bold red"
+        # A peer has no status until its first packet arrives.
+        lifecycle = member["status"] or ("" if id in silent else "never seen")
+        label = _label(state)
+        if lifecycle not in ("", "active", state):
+            label = f"{label}, {lifecycle}"
+        rows.append(
+            [
+                f"{id} (me)" if me else id,
+                Cell(label, style),
+                f"{len(votes)} of {status['quorum']}: {_voter_names(votes)}" if votes else "-",
+                "-" if me else _ago(member["last_ack"]),
+                listing(_claims(member["systems"], named=len(systems) > 1), stale),
+            ]
+        )
+        if not me:
+            problems += [(id, problem) for problem in _member_problems(member)]
+    page.table(rows)
+    for id, problem in problems:
+        page.paragraph(Cell(f"{id}:", "yellow"), problem)
+    page.line()
+
+
+def _label(value: str) -> str:
+    return LABELS.get(value, value)
+
+
+def _voter_names(votes: list[str]) -> str:
+    return ", ".join(OUTSIDERS.get(voter, voter) for voter in votes)
+
+
+def _claims(systems: Mapping[str, Any], *, named: bool) -> list[str]:
+    claims = []
+    for name, system in systems.items():
+        phases = dict.fromkeys(system["held"], "held") | system["claims"]
+        for datum, phase in phases.items():
+            claim = f"{name} {datum}" if named else datum
+            claims.append(claim if phase == "held" else f"{claim} ({phase})")
+    return claims
+
+
+def _ago(seconds: float | None) -> str:
+    return "never" if seconds is None else f"{lasted(seconds)} ago"
+
+
+def _member_problems(member: Mapping[str, Any]) -> list[str]:
+    problems = []
+    if member["config"] == "differs":
+        problems.append("runs a different configuration")
+    out = [
+        f"{name} ({_label(system['standing'])})"
+        for name, system in member["systems"].items()
+        if not system["eligible"]
+    ]
+    if out:
+        problems.append(f"not eligible for {', '.join(out)}")
+    problems += [
+        f"penalty {system['penalty']} for {name}"
+        for name, system in member["systems"].items()
+        if system.get("penalty")
+    ]
+    return problems
+
+
+def _show_systems(status: Status, page: Page) -> None:
+    if not status["systems"]:
+        page.line("This node is an arbiter: it votes but has no systems.")
+    else:
+        rows: list[Row] = [["SYSTEM", "TYPE", "WANTED", "HELD", "FAILED", "WAITING"]]
+        for name, system in status["systems"].items():
+            failed = len(system["failed"])
+            differs = set(system["wanted"]) != set(system["held"]) or not system["held"]
+            rows.append(
+                [
+                    name,
+                    system["type"],
+                    listing(system["wanted"]) if differs else "as held",
+                    listing(system["held"]),
+                    Cell(str(failed), "bold red" if failed else ""),
+                    str(len(system["waiting"])),
+                ]
+            )
+        page.table(rows)
+    if status.get("drained"):
+        page.line("This node is drained until 'flip undrain', also for systems that are added.")
+    for name, system in status["systems"].items():
+        if system["ineligible"]:
+            lead = f"{name}: {_label(system['standing']).upper()}, NOT ELIGIBLE:"
+            page.paragraph(Cell(lead, "bold red"), system["ineligible"])
+        for check in checks_of(system):
+            if check["reason"]:
+                effect = f"penalty {check['penalty']}" if check["penalty"] else "unhealthy"
+                health = "still healthy" if check["fit"] else f"{effect} for {lasted(check['for'])}"
+                page.paragraph(Cell(f"{name} {title(check)} ({health}):", "red"), check["reason"])
+        for word, style, points in (
+            ("failed", "red", system["failed"]),
+            ("waiting", "yellow", system["waiting"]),
+        ):
+            reasons = list(points.items())
+            for datum, reason in reasons[:MOST_LINES]:
+                page.paragraph(Cell(f"{name} {datum} {word}:", style), reason)
+            if len(reasons) > MOST_LINES:
+                page.line(f"{name}: {len(reasons) - MOST_LINES} more {word}; --json shows all")

@@ -1,0 +1,1 @@
+"""Commands that set up a host or a cluster."""

@@ -1,0 +1,103 @@
+"""``flip import``: convert the configuration of keepalived or vippy."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from typing import Any
+
+from flip.cli.help_text import add_command
+from flip.cli.installation import init
+from flip.cli.installation.keygen import new_key
+from flip.config import paths
+from flip.errors import BAD_CONFIGURATION, UnusableOption
+
+REPORT = "import-report.txt"
+NARROWEST = 60  # columns of the report on a terminal
+
+
+def add(subparsers: Any) -> None:
+    parser = add_command(
+        subparsers,
+        "import",
+        help="convert the configuration of keepalived or vippy",
+        description=f"Write flip.json, flip.key and {REPORT} from the keepalived.conf or vippy.conf"
+        " of one node or of all, and print the command that writes the configuration on the other"
+        " hosts. That command contains the cluster key: keep it secret. Nothing in the files is"
+        " executed, and existing files are never overwritten.",
+        notes=[
+            "exit status: 0 the files are in place, and the report says what is left to do; 1 they"
+            " cannot be written; 2 invalid input"
+        ],
+        examples=[
+            "flip import a.conf b.conf --node a=10.0.0.1 --node b=10.0.0.2 --dry-run",
+            "flip import /etc/keepalived/keepalived.conf --witness 192.0.2.254 --dry-run",
+        ],
+    )
+    option = parser.add_argument
+    option("files", nargs="+", metavar="FILE", help="a node's configuration file")
+    option(
+        "--node",
+        action="append",
+        metavar="ID=IP",
+        help="a host that runs keepalived or vippy; repeat for each, in the order of the files"
+        " (default: the unicast addresses in the files)",
+    )
+    option(
+        "--witness",
+        action="append",
+        metavar="IP",
+        help="tiebreaker for two nodes, such as their gateway; can be repeated",
+    )
+    option(
+        "--arbiter",
+        action="append",
+        metavar="ID=IP",
+        help="an additional node that only votes; can be repeated",
+    )
+    init.add_port(parser)
+    init.add_directory(parser)
+    option(
+        "--dry-run",
+        action="store_true",
+        help="print the configuration and the report, and write nothing",
+    )
+    parser.set_defaults(run=run)
+
+
+def run(args: argparse.Namespace) -> int:
+    import shutil
+
+    from flip.cli.installation.import_settings import convert
+    from flip.cli.installation.init_settings import KEY_FILE, commented
+    from flip.importer import report
+    from flip.importer.source import ImportRefused
+
+    file = args.directory / paths.SYSTEM_FILE.name
+    key_file, report_file = file.with_name(KEY_FILE), file.with_name(REPORT)
+    try:
+        cluster = convert(args, file)
+    except UnusableOption as error:
+        print(f"flip import: {error.details}", file=sys.stderr)
+        return BAD_CONFIGURATION
+    except ImportRefused as error:
+        print(f"flip import: {error}", file=sys.stderr)
+        return BAD_CONFIGURATION
+    text = commented(cluster.settings, cluster.comments)
+    if args.dry_run:
+        print(text, report.full(cluster.conversion), sep="\n", end="")
+        return 0
+    key = init.earlier_key(key_file, file, text) or new_key()
+    files = {file: text, key_file: f"{key}\n", report_file: report.full(cluster.conversion)}
+    init.write(cluster.config, files)
+    width = min(max(shutil.get_terminal_size().columns, NARROWEST), report.WIDTH)
+    print(report.summary(cluster.conversion, width), file=sys.stderr)
+    role = f"this host as node {cluster.here}" if cluster.here else "other hosts, not this one"
+    print(f"{file} and {KEY_FILE} configure {role}.", file=sys.stderr)
+    print(f"{report_file} repeats this, and accounts for every directive.", file=sys.stderr)
+    if others := [id for id in cluster.settings["servers"] if id != cluster.here]:
+        print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
+        directory = args.directory if cluster.here else paths.SYSTEM_FILE.parent
+        print(init.command(directory, cluster.settings, key, cluster.comments), flush=True)
+    print(f"\n{init.CUTOVER_ADVICE}", file=sys.stderr)
+    return 0

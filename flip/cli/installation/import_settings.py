@@ -1,0 +1,189 @@
+"""The validated settings of a new cluster, from the files and options of ``flip import``."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import flip.importer.keepalived.conversion
+from flip.cli.installation.init_settings import (
+    KEY_FILE,
+    SYSTEM_COMMENTS,
+    TOP_COMMENTS,
+    Comments,
+    read_nodes,
+)
+from flip.cli.installation.keygen import new_key
+from flip.config import Config, Problem
+from flip.config.hosts import host
+from flip.config.identity import UnidentifiedHost, identify, is_local
+from flip.config.loading import assemble
+from flip.config.locations import place, shown
+from flip.config.sections.points import members_at, written_points
+from flip.config.sections.routes import unknown_tables
+from flip.config.settings import PORT
+from flip.errors import ConfigError, HookNotFound, UnusableOption
+from flip.importer import vippy
+from flip.importer.detect import FileFormat, importable_format
+from flip.importer.model import Conversion, ImportOptions, ReportNote
+from flip.importer.source import ImportRefused, Location, Obstacle
+from flip.kernel.fib.table_names import table_number
+from flip.programs.hooks import find_hook
+
+CONVERTERS = {
+    FileFormat.KEEPALIVED: flip.importer.keepalived.conversion.convert,
+    FileFormat.VIPPY: vippy.convert,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ImportedCluster:
+    """The result of an import.
+
+    :ivar settings: the JSON value of the configuration file.
+    :ivar here: the ID of this host, if it is a node.
+    :ivar config: the configuration of this host, or else of the first node.
+    """
+
+    conversion: Conversion
+    settings: Mapping[str, Any]
+    comments: Comments
+    here: str | None
+    config: Config
+
+
+def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
+    """Convert the files, and validate the result as the content of `file`.
+
+    :raises UnusableOption: an option is malformed.
+    :raises ImportRefused: the files cannot be converted, or options are missing.
+    """
+    options = _options(args)
+    conversion = CONVERTERS[_format(args.files)](args.files, options)
+    if problem := options.witness_problem(len(conversion.nodes)):
+        raise ImportRefused.at(None, problem)
+    settings = _settings(conversion, options, PORT if args.port is None else args.port)
+    here = _this_host({**conversion.nodes, **options.arbiters})
+    id = here or next(iter(conversion.nodes))
+    try:
+        config = assemble(file, {**settings, "key": new_key()}, id=id)
+    except ConfigError as error:
+        raise ImportRefused(_located(error.problems, conversion)) from None
+    obstacles = [*_shared_addresses(settings), *_missing_programs(conversion, here, file)]
+    if here:
+        tables = (issue.problem for issue in unknown_tables(config, table_number))
+        obstacles += _located(tables, conversion)
+    if obstacles:
+        raise ImportRefused(obstacles)
+    if here:
+        conversion.actions += (ReportNote("warning", str(warning)) for warning in config.warnings)
+    return ImportedCluster(conversion, settings, _comments(conversion), here, config)
+
+
+def _options(args: argparse.Namespace) -> ImportOptions:
+    nodes, arbiters = read_nodes(args.node or ()), read_nodes(args.arbiter or (), "--arbiter")
+    return ImportOptions(nodes, tuple(args.witness or ()), arbiters, _this_host(nodes))
+
+
+def _this_host(nodes: Mapping[str, str]) -> str | None:
+    try:
+        id = identify({id: {"ip": ip} for id, ip in nodes.items()})
+    except UnidentifiedHost:
+        return None
+    return id if is_local(nodes[id]) else None
+
+
+def _format(files: Sequence[str]) -> FileFormat:
+    """Return the format that all files have."""
+    formats: dict[str, FileFormat] = {}
+    obstacles: list[Obstacle] = []
+    for file in files:
+        try:
+            found = importable_format(file)
+        except ImportRefused as error:
+            obstacles += error.obstacles
+            continue
+        if os.path.realpath(file) in formats:
+            obstacles.append(Obstacle(Location(file), "is given twice; give each node's file once"))
+        elif (first := next(iter(formats.values()), found)) is not found:
+            problem = f"is for {found.value}, but the first file is for {first.value}"
+            obstacles.append(Obstacle(Location(file), f"{problem}; import them separately"))
+        formats[os.path.realpath(file)] = found
+    if obstacles:
+        raise ImportRefused(obstacles)
+    return next(iter(formats.values()))
+
+
+def _settings(conversion: Conversion, options: ImportOptions, port: int) -> dict[str, Any]:
+    for id in options.arbiters.keys() & conversion.nodes.keys():
+        raise UnusableOption(f"--arbiter {shown(id)} is also a node; each needs its own ID")
+    servers: dict[str, dict[str, Any]] = {
+        id: {"ip": ip, "port": port} for id, ip in {**conversion.nodes, **options.arbiters}.items()
+    }
+    for name, system in conversion.systems.items():
+        for id in system.servers:
+            servers[id].setdefault("systems", []).append(name)
+        for id, config in system.overrides.items():
+            servers[id].setdefault("system_config", {})[name] = config
+    settings: dict[str, Any] = {"key_file": KEY_FILE, "servers": servers}
+    if options.witness:
+        settings["witness"] = {"ping": [*options.witness]}
+    systems = {name: system.settings for name, system in conversion.systems.items()}
+    return settings | conversion.settings | {"cluster": {"system": systems}}
+
+
+def _comments(conversion: Conversion) -> Comments:
+    comments = dict(TOP_COMMENTS)
+    for name, text in conversion.comments.items():
+        comments[name,] = text
+    lease = ("config", "kernel_lease")
+    for number, (name, system) in enumerate(conversion.systems.items()):
+        explained = {} if number else {lease: SYSTEM_COMMENTS[lease]}
+        for path, text in (explained | system.comments).items():
+            comments["cluster", "system", name, *path] = text
+    return comments
+
+
+def _located(problems: Iterable[Problem], conversion: Conversion) -> Iterator[Obstacle]:
+    """Yield the errors in the new settings, each at the origin of its system."""
+    for problem in problems:
+        origins = (
+            system.origin
+            for name, system in conversion.systems.items()
+            if f"{problem.place}.".startswith(f"{place(('cluster', 'system', name))}.")
+        )
+        yield Obstacle(next(origins, None), f"the configuration would be invalid: {problem}")
+
+
+def _shared_addresses(settings: Mapping[str, Any]) -> Iterator[Obstacle]:
+    """Yield an obstacle for each node or witness whose address serves a second purpose."""
+    uses = [
+        (member, "a VIP")
+        for system in settings["cluster"]["system"].values()
+        for _, point in written_points(system)
+        for _, member in members_at(point)
+    ]
+    uses += ((server["ip"], f"node {id}") for id, server in settings["servers"].items())
+    uses += ((ip, "the witness") for ip in settings.get("witness", {}).get("ping", ()))
+    first: dict[bytes, str] = {}
+    for text, use in uses:
+        if (address := host(text)) and (other := first.setdefault(address.packed, use)) != use:
+            yield Obstacle(None, f"{text} is both {other} and {use}; each needs its own address")
+
+
+def _missing_programs(conversion: Conversion, here: str | None, file: Path) -> Iterator[Obstacle]:
+    """Yield an obstacle for each program for which ``flip check`` would fail on this host."""
+    path = os.environ.get("PATH", os.defpath)
+    for program in dict.fromkeys(one for one in conversion.programs if one.node == here):
+        try:
+            find_hook(program.name, base=file.absolute().parent, hook_dir=None, path=path)
+        except HookNotFound as error:
+            yield Obstacle(
+                program.location,
+                f"this host, {here}, cannot run {error.details} Install or repair the program, or"
+                " remove its use from the file",
+            )

@@ -1,0 +1,248 @@
+"""``flip init``: write the configuration and key of a new cluster."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shlex
+import socket
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from flip.cli.help_text import add_command
+from flip.cli.installation import invitation, private_files
+from flip.cli.installation.keygen import new_key
+from flip.config import Config, paths
+from flip.config.identity import UnidentifiedHost, identify, is_local
+from flip.config.loading import assemble
+from flip.config.settings import PORT
+from flip.errors import BAD_CONFIGURATION, ConfigError, NotWritten, UnusableOption
+
+if TYPE_CHECKING:
+    from flip.cli.installation.init_settings import Comments
+
+Settings = Mapping[str, Any]  # the JSON value of a configuration file
+
+CLUSTER_OPTIONS = ("node", "vip", "interface", "witness", "port")
+CUTOVER_ADVICE = (
+    "Do not start flip beside the daemon that it replaces. Run 'flip check' on each node, then\n"
+    "follow docs/guides/migration.md."
+)
+
+
+def add(subparsers: Any) -> None:
+    parser = add_command(
+        subparsers,
+        "init",
+        help="write the configuration and key of a new cluster",
+        description="Write flip.json and flip.key for a new cluster that serves VIPs, and print the"
+        " command that writes the same files on the other hosts. That command contains the cluster"
+        " key: keep it secret. Existing files are never overwritten.",
+        notes=["exit status: 0 the files are in place; 1 they cannot be written; 2 invalid input"],
+        examples=[
+            "flip init --node web1=192.0.2.1 --node web2=192.0.2.2 --vip 192.0.2.10",
+            "flip init --from -",
+        ],
+    )
+    option = parser.add_argument
+    option("--node", action="append", metavar="ID=IP", help="a node; repeat for each host")
+    option("--vip", action="append", metavar="IP", help="a VIP; can be repeated")
+    option("--interface", metavar="NAME", help="interface of the VIPs (default: by their subnet)")
+    option(
+        "--witness",
+        action="append",
+        metavar="IP",
+        help="tiebreaker for two nodes; can be repeated (default: the default gateway)",
+    )
+    add_port(parser)
+    option(
+        "--from",
+        dest="invitation",
+        metavar="INVITATION",
+        help="write the files of the host that printed this; '-' reads it from standard input,"
+        " which keeps the key out of the process list and the shell history",
+    )
+    add_directory(parser)
+    parser.set_defaults(run=run)
+
+
+def add_port(parser: argparse.ArgumentParser) -> None:
+    """Add the option ``--port``."""
+    parser.add_argument("--port", type=int, help=f"UDP and TCP port of the nodes (default: {PORT})")
+
+
+def add_directory(parser: argparse.ArgumentParser) -> None:
+    """Add the option ``--directory``."""
+    parser.add_argument(
+        "--directory",
+        type=Path,
+        default=paths.SYSTEM_FILE.parent,
+        metavar="DIR",
+        help=f"directory to write to (default: {paths.SYSTEM_FILE.parent})",
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    from flip.cli.installation.init_settings import COMMENTS, KEY_FILE, commented, from_options
+    from flip.programs.hooks import find_hooks
+
+    file = args.directory / paths.SYSTEM_FILE.name
+    key_file = args.directory / KEY_FILE
+    settings: Settings
+    imported = None  # the comments of a configuration from `flip import`
+    try:
+        if args.invitation is None:
+            settings = from_options(args)
+            key = earlier_key(key_file, file, commented(settings)) or new_key()
+        else:
+            settings, key, imported = _received(args)
+        config = _validated(file, settings, key)
+        _check_interfaces(config, imported is not None)
+        find_hooks(config, os.environ.get("PATH", os.defpath))
+    except UnusableOption as error:
+        print(f"flip init: {error.details}", file=sys.stderr)
+        return BAD_CONFIGURATION
+    except ConfigError as error:
+        for problem in error.problems:
+            print(f"flip init: the configuration would be invalid: {problem}", file=sys.stderr)
+        return BAD_CONFIGURATION
+    write(config, {file: commented(settings, imported or COMMENTS), key_file: f"{key}\n"})
+    _report(config, key_file)
+    others = [id for id in config.servers if id != config.id]
+    if others and args.invitation is None:
+        print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
+        print(command(args.directory, settings, key), flush=True)
+    print(f"\n{CUTOVER_ADVICE if imported else start_advice(file)}", file=sys.stderr)
+    return 0
+
+
+def start_advice(file: Path) -> str:
+    """Return the instructions for starting the node that a new file configures."""
+    if file.absolute() != paths.SYSTEM_FILE:
+        return f"Start the node:\n  twistd -n flip -c {shlex.quote(str(file))}"
+    setup = "flip setup && " if private_files.service_group() is None else ""
+    return f"Start the node:\n  {setup}systemctl enable --now flip"
+
+
+def earlier_key(key_file: Path, file: Path, text: str) -> str | None:
+    """Return the key of an earlier run with the same options, whose line is then printed again."""
+    with suppress(OSError, ValueError):  # `write` reports files that are in the way
+        if private_files.has_content(file, text) and key_file.is_file():
+            (key,) = key_file.read_text(encoding="utf-8").splitlines()
+            return key
+    return None
+
+
+def command(directory: Path, settings: Settings, key: str, comments: Comments | None = None) -> str:
+    """Return the command line for the other hosts.
+
+    :param comments: those of an imported configuration.
+    """
+    content: dict[str, Any] = {"settings": settings, "key": key}
+    if comments:
+        content["comments"] = [*comments.items()]
+    words = ["flip", "init", "--from", invitation.write(content)]
+    if directory.absolute() != paths.SYSTEM_FILE.parent:
+        words += ["--directory", str(directory)]
+    return shlex.join(words)
+
+
+def _received(args: argparse.Namespace) -> tuple[Settings, str, Comments | None]:
+    """Return the settings, key and comments in the invitation of ``--from``."""
+    for name in CLUSTER_OPTIONS:
+        if getattr(args, name) is not None:
+            raise UnusableOption(f"--{name} cannot be used with --from: all hosts share one file")
+    lines = invitation.from_stdin() if args.invitation == "-" else [os.fsencode(args.invitation)]
+    try:
+        content = invitation.read(lines)
+    except ValueError as error:
+        raise UnusableOption(str(error)) from None
+    match content:
+        case {"settings": {"servers": dict(), "cluster": dict()} as settings, "key": str(key)}:
+            comments = {tuple(path): text for path, text in content.get("comments", ())}
+            return settings, key, comments or None
+    raise UnusableOption("this invitation is for a running cluster; pass it to 'flip join'")
+
+
+def _validated(file: Path, settings: Settings, key: str) -> Config:
+    """Return the configuration of this host's node.
+
+    :raises ConfigError: the settings are invalid.
+    :raises UnusableOption: this host is not exactly one of the nodes.
+    """
+    remedy = "run this command on one of the nodes, or correct the --node options"
+    try:
+        id = identify(settings["servers"])
+    except UnidentifiedHost as error:
+        raise UnusableOption(f"{error}; {remedy}") from None
+    config = assemble(file, {**settings, "key": key}, id=id)
+    if not is_local(config.me.ip):
+        raise UnusableOption(f"this host is named {id}, but does not have {config.me.ip}; {remedy}")
+    return config
+
+
+def _interfaces(config: Config) -> dict[str, str]:
+    """Return the interface of each of this node's VIPs, unless it is left to detection."""
+    configs = {
+        vip: system.special[vip].config if vip in system.special else system.config
+        for system in map(config.systems.__getitem__, config.me.systems)
+        for vip in system.data
+    }
+    return {vip: one["interface"] for vip, one in configs.items() if "interface" in one}
+
+
+def _check_interfaces(config: Config, imported: bool) -> None:
+    """Refuse a configuration that names an interface that this host lacks."""
+    named = {*_interfaces(config).values()}
+    if config.witness is not None:
+        named |= {ip.partition("%")[2] for ip in config.witness.addresses if "%" in ip}
+    present = [name for _, name in socket.if_nameindex()]
+    if missing := sorted(named.difference(present)):
+        remedy = (
+            "Import again, with the files of all nodes in the order of --node"
+            if imported
+            else "The name must be the same on all hosts: rename the interface, or start over with"
+            " --interface NAME"
+        )
+        raise UnusableOption(
+            f"this host has no interface {', '.join(missing)}, only {', '.join(present)}. {remedy}"
+        )
+
+
+def write(config: Config, files: Mapping[Path, str]) -> None:
+    """Create the files.
+
+    :raises NotWritten: they cannot be written, or the node would not use them.
+    """
+    from flip.consensus.acceptor_store import AGREEMENT
+
+    if os.path.exists(config.state_dir / AGREEMENT) and not os.path.lexists(config.path):
+        raise NotWritten(
+            f"{config.state_dir} has the state of an earlier cluster, which would take precedence"
+            " over the new files. Stop that node, and move the directory away."
+        )
+    try:
+        private_files.create(files)
+    except FileExistsError as error:
+        raise NotWritten(
+            f"{error.filename} already exists. To start over, move it away; to add a node to a"
+            " running cluster, use 'flip invite'."
+        ) from error
+    except OSError as error:
+        raise NotWritten(
+            f"Cannot write to {config.path.parent} ({error.strerror}); use sudo, or choose another"
+            " directory with --directory."
+        ) from error
+
+
+def _report(config: Config, key_file: Path) -> None:
+    """Print what was written and detected; standard output is kept for the command line."""
+    lines = [f"{config.path} and {key_file.name} configure this host as node {config.id}."]
+    lines += (f"  VIP {vip} on {interface}" for vip, interface in _interfaces(config).items())
+    if config.witness is not None:
+        lines.append(f"  witness {', '.join(config.witness.addresses)}, which must answer pings")
+    lines += (f"warning: {warning}" for warning in config.warnings)
+    print("\n".join(lines), file=sys.stderr)

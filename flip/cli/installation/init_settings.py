@@ -1,0 +1,152 @@
+"""The settings of a new cluster, derived from the options of ``flip init``, and their file."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from ipaddress import ip_address, ip_interface
+from typing import Any
+
+from flip.cli.installation.host_network import default_gateways, interfaces_for
+from flip.config.locations import JsonPath, shown
+from flip.config.settings import PORT
+from flip.errors import UnusableOption
+from flip.escaping import escape_line
+
+KEY_FILE = "flip.key"
+SYSTEM = "ip"
+KERNEL_LEASE = 3000  # milliseconds
+
+HEADER = """\
+// The configuration of a flip cluster, the same on every host. Each node finds its
+// own entry by host name or address. After an edit, run 'flip check' and 'flip reload'.
+// All settings: flip.json(5), or docs/reference/configuration.md.
+"""
+WIDTH = 100  # columns beyond which a list or object is written on several lines
+
+Comments = Mapping[JsonPath, str]
+
+TOP_COMMENTS: Comments = {
+    ("key_file",): "The cluster key, which encrypts the traffic between nodes. Keep it secret.",
+    ("servers",): "The nodes, by ID. Open each port for UDP and TCP between the hosts.",
+    ("witness",): "The tiebreaker: a node without its peer takes over only if this answers pings.",
+}
+SYSTEM_COMMENTS: Comments = {
+    ("type",): '"shard" spreads the VIPs over the nodes; "failover" keeps them together.',
+    ("config", "interface"): "The interface must have this name on every host.",
+    ("config", "kernel_lease"): (
+        "If flip is killed or stalls, the kernel removes the VIPs after this many milliseconds."
+    ),
+    ("data",): "The VIPs.",
+}
+COMMENTS: Comments = {
+    **TOP_COMMENTS,
+    **{("cluster", "system", SYSTEM, *path): text for path, text in SYSTEM_COMMENTS.items()},
+}
+
+
+def from_options(args: argparse.Namespace) -> dict[str, Any]:
+    """Return the settings of a new cluster, without its key. They are not validated yet.
+
+    :raises UnusableOption: an option is malformed, or one that cannot be detected is missing.
+    :raises AddressError: the host's network configuration cannot be read.
+    """
+    if not args.node or not args.vip:
+        raise UnusableOption("specify each node with --node ID=IP, and each VIP with --vip IP")
+    nodes = read_nodes(args.node)
+    vips = [_vip(text) for text in args.vip]
+    for vip in vips:
+        if vip in (*nodes.values(), *(args.witness or ())):
+            raise UnusableOption(
+                f"--vip {vip} is also a node or witness; a VIP needs its own address"
+            )
+    port = PORT if args.port is None else args.port
+    servers = {id: {"ip": ip, "port": port, "systems": [SYSTEM]} for id, ip in nodes.items()}
+    settings: dict[str, Any] = {"key_file": KEY_FILE, "servers": servers}
+    if len(nodes) == 2:
+        settings["witness"] = {"ping": args.witness or [_gateway([*nodes.values(), *vips])]}
+    elif args.witness:
+        raise UnusableOption(f"--witness is only for two nodes, not for {len(nodes)}; omit it")
+    interfaces = [_interface(vip) if args.interface is None else args.interface for vip in vips]
+    data = [
+        vip if interface == interfaces[0] else {"id": vip, "config": {"interface": interface}}
+        for vip, interface in zip(args.vip, interfaces, strict=True)
+    ]
+    config = {"interface": interfaces[0], "kernel_lease": KERNEL_LEASE}
+    system = {"provider": "address", "type": "shard", "config": config, "data": data}
+    return settings | {"cluster": {"system": {SYSTEM: system}}}
+
+
+def read_nodes(options: Iterable[str], flag: str = "--node") -> dict[str, str]:
+    """Return the address of each node, by ID.
+
+    :raises UnusableOption: an option is malformed or repeated.
+    """
+    nodes: dict[str, str] = {}
+    for option in options:
+        id, _, ip = option.rpartition("=")
+        problem = f"{flag} {shown(option)}: expected ID=IP, such as web1=192.0.2.1"
+        if not id:
+            raise UnusableOption(problem)
+        if id in nodes:
+            raise UnusableOption(f"{flag} {shown(id)} is given twice; each node needs its own ID")
+        try:
+            nodes[id] = str(ip_address(ip))
+        except ValueError:
+            raise UnusableOption(problem) from None
+    return nodes
+
+
+def _vip(option: str) -> str:
+    """Return the address of a VIP, without its prefix length."""
+    try:
+        return str(ip_interface(option).ip)
+    except ValueError:
+        raise UnusableOption(f"--vip {shown(option)}: expected an IPv4 or IPv6 address") from None
+
+
+def _interface(vip: str) -> str:
+    found = interfaces_for(vip)
+    if len(found) == 1:
+        return found[0]
+    which = f"several interfaces ({', '.join(found)}) are" if found else "no interface is"
+    raise UnusableOption(
+        f"on this host, {which} in the subnet of {vip}; check the address, or specify"
+        " --interface NAME"
+    )
+
+
+def _gateway(own: Collection[str]) -> str:
+    """Return a default gateway that is not one of the cluster's addresses, in their IP version."""
+    for version in dict.fromkeys(ip_address(ip).version for ip in own):
+        for gateway in default_gateways(version):
+            if gateway.partition("%")[0] not in own:
+                return gateway
+    raise UnusableOption(
+        "two nodes need a witness as a tiebreaker, and this host has no default gateway outside the"
+        " cluster; specify an address that both nodes can ping with --witness IP, or add a third"
+        " node"
+    )
+
+
+def commented(settings: Mapping[str, Any], comments: Comments = COMMENTS) -> str:
+    """Return the text of a configuration file, with a comment above each setting that has one."""
+    opened = {("servers",), *(path[:length] for path in comments for length in range(len(path)))}
+
+    def lines(path: JsonPath, start: str, value: Any, comma: str) -> Iterator[str]:
+        indent = "  " * len(path)
+        if path in comments:
+            yield f"{indent}// {escape_line(comments[path])}"
+        line = f"{indent}{start}{json.dumps(value, ensure_ascii=False)}{comma}"
+        if not isinstance(value, dict | list) or (path not in opened and len(line) <= WIDTH):
+            yield line
+            return
+        is_object = isinstance(value, dict)
+        yield indent + start + ("{" if is_object else "[")
+        for number, step in enumerate(value if is_object else range(len(value)), 1):
+            name = f"{json.dumps(step, ensure_ascii=False)}: " if is_object else ""
+            yield from lines((*path, step), name, value[step], "," if number < len(value) else "")
+        yield indent + ("}" if is_object else "]") + comma
+
+    return HEADER + "\n".join(lines((), "", dict(settings), "")) + "\n"

@@ -1,0 +1,96 @@
+"""``flip invite``: add a server to the cluster and print its invitation."""
+
+from __future__ import annotations
+
+import argparse
+import copy
+import sys
+from contextlib import redirect_stdout, suppress
+from typing import Any
+
+from flip.cli.arguments import add_node, control_socket
+from flip.cli.changes.apply import PATIENCE, propose
+from flip.cli.changes.edit_commands import add_server, with_server
+from flip.cli.help_text import add_command
+from flip.cli.installation import invitation
+from flip.config.locations import shown
+from flip.errors import BAD_CONFIGURATION, FlipError
+
+MOST_SERVERS = 20  # peers listed in an invitation; terminals limit a line to 4,095 characters
+
+
+def add(subparsers: Any) -> None:
+    parser = add_command(
+        subparsers,
+        "invite",
+        help="add a server and print an invitation for 'flip join'",
+        description="Add a server to the cluster, as 'flip server add' does, and print a one-line"
+        " invitation for 'flip join' on the new host. The invitation contains the cluster key:"
+        " keep it secret.",
+        examples=["flip invite web4 192.0.2.4 --systems ip | ssh web4 flip join"],
+    )
+    add_node(parser)
+    add_server(parser, known=True)
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument(
+        "--force", action="store_true", help="commit even if the checks predict an outage"
+    )
+    parser.set_defaults(run=run, dry_run=False, json=False)
+
+
+def run(args: argparse.Namespace) -> int:
+    from flip.control.client import request
+
+    path = control_socket(args)
+    answer = request(path, "config")
+    file = copy.deepcopy(answer["file"])
+    problem = None
+    if args.ip is not None:
+        problem = with_server(args, file)
+    elif args.server not in file["servers"]:
+        problem = f"there is no server {shown(args.server)} yet; specify its IP address too"
+    if problem:
+        print(f"flip invite: {problem}", file=sys.stderr)
+        return BAD_CONFIGURATION
+    # Inviting an existing server changes nothing, and must work while the quorum depends on it.
+    if file != answer["file"]:
+        with redirect_stdout(sys.stderr):  # stdout may be piped to `flip join`
+            status = propose(args, file, answer.get("seen"))
+        if status:
+            return status
+    answer = request(path, "config")  # the key may have changed in the meantime
+    if not answer["revision"]:
+        with suppress(FlipError):  # a node that joins can fetch only a revision
+            answer["revision"] = request(path, "first-revision", timeout=PATIENCE)
+    if not answer["revision"]:
+        print(
+            f"flip invite: the cluster has no revision yet, and {args.server} is already in this"
+            " node's configuration file; copy that file to the new host instead",
+            file=sys.stderr,
+        )
+        return BAD_CONFIGURATION
+    print(f"Invitation for 'flip join' on {args.server} (contains the key):", file=sys.stderr)
+    print(
+        invitation.write(
+            _needed(
+                args.server,
+                file | {"key": answer["file"]["key"]},
+                request(path, "status")["witness"],
+            )
+        )
+    )
+    return 0
+
+
+def _needed(id: str, file: dict[str, Any], witness: dict[str, Any] | None) -> dict[str, Any]:
+    """Return the minimal configuration with which a new node can contact its peers."""
+    servers = file["servers"]
+    listed = [id, *(one for one in servers if one != id)][: MOST_SERVERS + 1]
+    needed = {
+        "id": id,
+        "key": file["key"],
+        "servers": {one: {name: servers[one][name] for name in ("ip", "port")} for one in listed},
+    }
+    if witness is not None:
+        needed["witness"] = {"ping": [*witness["answered"]]}
+    return needed

@@ -1,0 +1,95 @@
+"""``flip join``: write a new node's configuration from an invitation."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import shlex
+import sys
+from pathlib import Path
+from typing import Any
+
+from flip.cli.help_text import add_command
+from flip.cli.installation import invitation, private_files
+from flip.cli.installation.init import start_advice
+from flip.config import paths
+from flip.errors import BAD_CONFIGURATION, FlipError
+
+FAILED = 1
+
+
+def add(subparsers: Any) -> None:
+    parser = add_command(
+        subparsers,
+        "join",
+        help="write a new node's configuration from an invitation",
+        description="Read an invitation printed by 'flip invite' from standard input, and write"
+        " the minimal configuration that this node needs to start. The node fetches the rest from"
+        " its peers.",
+        examples=["flip join", "flip invite web4 192.0.2.4 --systems ip | ssh web4 flip join"],
+    )
+    parser.add_argument(
+        "-c",
+        "--config",
+        type=Path,
+        default=paths.SYSTEM_FILE,
+        metavar="FILE",
+        help=f"file to write (default: {paths.SYSTEM_FILE})",
+    )
+    parser.add_argument("line", nargs="*", help=argparse.SUPPRESS)
+    parser.set_defaults(run=run)
+
+
+def run(args: argparse.Namespace) -> int:
+    path: Path = args.config
+    typed = shlex.quote(str(path))
+    try:
+        if args.line:
+            raise ValueError(
+                "the invitation contains the cluster key, and arguments are visible to all users"
+                " of this host; run 'flip join' without it, then paste it"
+            )
+        needed = invitation.read(invitation.from_stdin())
+        if "id" not in needed:
+            raise ValueError("this invitation is for a new cluster; use 'flip init --from -'")
+    except ValueError as error:
+        print(f"flip join: {error}", file=sys.stderr)
+        return BAD_CONFIGURATION
+    try:
+        private_files.create({path: json.dumps(needed, indent=2, ensure_ascii=False) + "\n"})
+    except FileExistsError:
+        print(
+            f"flip join: {path} already exists with different content. Move it away, or choose"
+            f" another file with -c:\n  mv {typed} {typed}.old",
+            file=sys.stderr,
+        )
+        return FAILED
+    except OSError as error:
+        print(
+            f"flip join: cannot write {path} ({error.strerror}); use sudo, or choose"
+            " another file with -c",
+            file=sys.stderr,
+        )
+        return FAILED
+    _set_aside_stale_state(path, needed)
+    print(f"{path} configures this host as node {needed['id']}. {start_advice(path)}")
+    return 0
+
+
+def _set_aside_stale_state(path: Path, needed: dict[str, Any]) -> None:
+    """Move the stored cluster configuration aside if it lacks the invitation's key."""
+    from flip.config.loading import load
+    from flip.consensus.acceptor_store import AGREEMENT, read
+    from flip.consensus.revision import decode
+
+    try:
+        known = load(path, id=needed["id"], environ=os.environ).state_dir / AGREEMENT
+        page = read(known.read_bytes(), str)
+        if page.number and needed["key"] not in decode(page.document).keys:
+            known.replace(known.with_suffix(".former"))
+            print(f"{known} has an outdated key; moved it to {known.with_suffix('.former')}.")
+    except FileNotFoundError:
+        pass  # normal for a new node
+    except (FlipError, OSError, ValueError) as error:
+        print(f"flip join: existing state was left in place: {error}", file=sys.stderr)

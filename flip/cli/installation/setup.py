@@ -1,0 +1,211 @@
+"""``flip setup``: install what a package would, for a flip that was installed with pip."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import shutil
+import stat
+import subprocess
+import sys
+import sysconfig
+from hashlib import sha256
+from pathlib import Path
+from typing import Any
+
+import flip
+from flip.cli.help_text import add_command
+from flip.cli.installation.private_files import ACCOUNT, DIRECTORY_MODE, FILE_MODE
+from flip.errors import SetupFailed
+
+ROOT = Path("/")
+# Relative to the root directory.
+CONFIGURATION = Path("etc/flip")
+UNIT_DIRECTORY = Path("etc/systemd/system")
+PACKAGED_UNIT = Path("usr/lib/systemd/system/flip.service")
+LINK = Path("usr/local/bin/flip")
+
+USER = f'u {ACCOUNT} - "flip failover daemon" /var/lib/flip'  # in the format of sysusers.d
+UNITS = ("flip.service", "flip@.service")
+PLACEHOLDER = "/opt/flip/bin/"  # the directory of the programs in the distributed units
+STAMP = "# Installed by 'flip setup'; change it with 'systemctl edit'. Checksum: "
+HOMES = ("/home", "/root")  # hidden from the service by its sandbox
+
+
+def add(subparsers: Any) -> None:
+    parser = add_command(
+        subparsers,
+        "setup",
+        help="install the system service after 'pip install'",
+        description=f"Create the user {ACCOUNT}, /{CONFIGURATION}, the systemd units and the link"
+        f" /{LINK}. Run it as root after each installation or upgrade with pip; the Debian package"
+        " does not need it. It starts nothing, and does not replace files that were modified.",
+        notes=["exit status: 0 everything is in place; 1 otherwise"],
+        examples=["/opt/flip/bin/flip setup"],
+    )
+    parser.add_argument(
+        "--force", action="store_true", help="replace modified files, and keep them as FILE.old"
+    )
+    parser.add_argument(
+        "--root", type=Path, default=ROOT, metavar="DIR", help="install below this directory"
+    )
+    parser.set_defaults(run=run)
+
+
+def run(args: argparse.Namespace) -> int:
+    if os.geteuid() != 0:
+        raise SetupFailed("Only root can install a system service; use sudo.")
+    if not args.root.is_dir():
+        raise SetupFailed(f"--root {args.root} is not a directory; create it first.")
+    umask = os.umask(0o022)
+    try:
+        _install(args.root.resolve(), force=args.force)
+    except OSError as error:
+        raise SetupFailed(f"{error}. Correct this, and run 'flip setup' again.") from error
+    finally:
+        os.umask(umask)
+    configured = (args.root / CONFIGURATION / "flip.json").exists()
+    print(f"flip is set up.{'' if configured else ' To create a cluster, run: flip init --help'}")
+    return 0
+
+
+def _install(root: Path, *, force: bool) -> None:
+    if (root / PACKAGED_UNIT).exists():
+        raise SetupFailed(
+            f"{root / PACKAGED_UNIT} shows that a package provides the service. Use that"
+            " installation, which needs no setup, or remove the package."
+        )
+    command = Path(sysconfig.get_path("scripts"), "flip")
+    if root == ROOT:
+        check_usable(command)
+    units = {root / UNIT_DIRECTORY / name: _unit(name, command.parent) for name in UNITS}
+    link = root / LINK
+    needs_link = link.resolve() != command.resolve()
+    foreign = [path for path in units if os.path.lexists(path) and not _is_unmodified(path)]
+    if needs_link and os.path.lexists(link):
+        foreign.append(link)
+    _set_aside(foreign, force=force)
+    _share_configuration(root / CONFIGURATION, _create_account(root))
+    for path, text in units.items():
+        _write_unit(path, text)
+    if needs_link:
+        link.parent.mkdir(parents=True, exist_ok=True)
+        link.symlink_to(command)
+        print(f"Linked {link} to {command}.")
+    if root == ROOT and Path("/run/systemd/system").is_dir():  # systemd is running
+        _call("systemctl", "daemon-reload")
+
+
+def check_usable(command: Path) -> None:
+    """Check that the service's user can run the installation that `command` belongs to.
+
+    :raises SetupFailed: it cannot.
+    """
+    remedy = "Install flip in a virtual environment such as /opt/flip, with umask 022."
+    for needed in (command, command.with_name("twistd"), Path(sys.executable), Path(flip.__file__)):
+        if not needed.exists():
+            raise SetupFailed(f"{needed} does not exist. {remedy}")
+        for directory in needed.resolve().parents:
+            if str(directory) in HOMES or not directory.stat().st_mode & stat.S_IXOTH:
+                raise SetupFailed(f"The service cannot access {directory} for {needed}. {remedy}")
+
+
+def _unit(name: str, programs: Path) -> str:
+    """Return the text of a unit for this installation, with a checksum in its first line."""
+    if not re.fullmatch(r"[\w/.+@-]+", str(programs)):
+        raise SetupFailed(
+            f"{programs} has characters that are special in a unit; install elsewhere."
+        )
+    checkout = Path(flip.__file__).parent.parent
+    base = checkout if (checkout / "setup.py").exists() else _shared_files()
+    text = (base / "etc" / name).read_text(encoding="utf-8").replace(PLACEHOLDER, f"{programs}/")
+    return _stamp(text) + text
+
+
+def _shared_files() -> Path:
+    return Path(sysconfig.get_path("data"), "share/flip")
+
+
+def _stamp(text: str) -> str:
+    return f"{STAMP}{sha256(text.encode()).hexdigest()[:16]}\n"
+
+
+def _is_unmodified(unit: Path) -> bool:
+    """Return whether any version of ``flip setup`` wrote a unit, and nobody has changed it."""
+    if unit.is_symlink() or not unit.is_file():  # for example, a masked unit
+        return False
+    first, newline, rest = unit.read_text(encoding="utf-8", errors="replace").partition("\n")
+    return first + newline == _stamp(rest)
+
+
+def _set_aside(paths: list[Path], *, force: bool) -> None:
+    """Rename files that ``flip setup`` does not own, or refuse before anything has changed."""
+    if paths and not force:
+        raise SetupFailed(
+            f"Modified, or not installed by this command: {', '.join(map(str, paths))}. Nothing was"
+            " changed. Run 'flip setup --force' to replace each and keep it as FILE.old; keep"
+            " changes to a unit in a drop-in ('systemctl edit')."
+        )
+    backups = {path: path.with_name(f"{path.name}.old") for path in paths}
+    for backup in filter(os.path.lexists, backups.values()):
+        raise SetupFailed(f"The backup {backup} already exists. Move it away.")
+    for path, backup in backups.items():
+        path.rename(backup)
+        print(f"Moved {path} to {backup}.")
+
+
+def _create_account(root: Path) -> int:
+    """Create the service's user and group unless they exist, and return the group's ID."""
+    if _account_id(root, "passwd") is None or _account_id(root, "group") is None:
+        (root / "etc").mkdir(exist_ok=True)
+        elsewhere = [] if root == ROOT else [f"--root={root}"]
+        _call("systemd-sysusers", *elsewhere, "--inline", USER)
+        print(f"Created the user and group {ACCOUNT}.")
+    group = _account_id(root, "group")
+    if group is None:
+        raise SetupFailed(f"{root / 'etc/group'} has no group {ACCOUNT}. Create it there.")
+    return group
+
+
+def _account_id(root: Path, database: str) -> int | None:
+    """Return the service's ID in the passwd or group file below `root`."""
+    file = root / "etc" / database
+    text = file.read_text(errors="replace") if file.exists() else ""
+    entry = re.search(rf"^{ACCOUNT}:[^:]*:(\d+):", text, re.MULTILINE)
+    return int(entry[1]) if entry else None
+
+
+def _share_configuration(directory: Path, group: int) -> None:
+    """Create the directory, and let the service read it and its files if only root can."""
+    directory.mkdir(mode=0o700, exist_ok=True)
+    files = dict.fromkeys((directory / "flip.json", directory / "flip.key"), FILE_MODE)
+    for path, mode in {directory: DIRECTORY_MODE, **files}.items():
+        if not path.exists():
+            continue
+        found = path.stat()
+        if (found.st_uid, found.st_gid) == (0, 0) and not found.st_mode & stat.S_IROTH:
+            os.chown(path, 0, group)
+            path.chmod(mode)
+            print(f"Set {path} to root:{ACCOUNT}, mode {mode:04o}.")
+
+
+def _write_unit(path: Path, text: str) -> None:
+    if path.exists() and path.read_text(encoding="utf-8") == text:
+        return
+    path.parent.mkdir(parents=True, exist_ok=True)
+    new = path.with_name(f".{path.name}.new")
+    new.write_text(text, encoding="utf-8")
+    new.replace(path)
+    print(f"Installed {path}.")
+
+
+def _call(program: str, *arguments: str) -> None:
+    if shutil.which(program) is None:
+        raise SetupFailed(
+            f"{program} is not installed. Install it; on a host without systemd, have your"
+            " service manager run 'twistd -n flip' instead."
+        )
+    result = subprocess.run([program, *arguments], capture_output=True, text=True, check=False)
+    if result.returncode:
+        raise SetupFailed(f"{program} exited with {result.returncode}: {result.stderr.strip()}")

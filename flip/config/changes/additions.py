@@ -1,0 +1,109 @@
+"""Finds the cluster-wide settings in a file that nodes of an earlier release do not support.
+
+The names below are those that the last such release accepts, so a setting that is added later
+needs no entry here. A new form of an existing setting does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from flip.config.locations import JsonPath, place
+from flip.config.sections import per_server, routes
+from flip.config.sections.address_settings import CONFIG
+from flip.config.validation.partial import PartialDocument, Section
+
+PROGRAMS = ("alive", "down", "verify", "notify")
+SERVER = {"ip", "port", "systems", "system", "priority", "weight"}
+SYSTEM = {
+    *PROGRAMS, "provider", "type", "config", "data", "delay", "hook_timeout", "hook_concurrency",
+    "remove_on_start", "on_isolation", "alive_attempts", "retry_after", "check", "all_unfit",
+    "failback", "check_interval", "exclusive", "lease", "voters",
+}  # fmt: skip
+CHECK = {"run", "tcp", "http", "expect", "send", "interval", "timeout", "rise", "fall"}
+POINT = {"id", "members", "prefer", "config"}
+ADDRESSES = {
+    "interface", "prefix", "label", "kernel_lease", "wait_for_lease", "shared_lease", "announce",
+    "on_conflict", "reset_connections", "routes", "rules",
+}  # fmt: skip
+
+
+class Addition(NamedTuple):
+    """A use of something that older nodes do not support.
+
+    :ivar what: its name in a sentence. Values are left out, because they may be secret.
+    """
+
+    path: JsonPath
+    what: str = "this setting"
+
+    def __str__(self) -> str:
+        return place(self.path)
+
+    @property
+    def key(self) -> tuple[object, ...]:
+        """Its identity, which does not change when the items of a list move."""
+        return (*(step for step in self.path if isinstance(step, str)), self.what)
+
+
+def additions(file: Section) -> list[Addition]:
+    """Return what older nodes do not support in a valid file; each kind once per system."""
+    found: dict[object, Addition] = {}
+    for one in _additions(PartialDocument(file)):
+        found.setdefault(one.key, one)
+    return [*found.values()]
+
+
+def introduced(before: Section, after: Section) -> list[Addition]:
+    """Return the `additions` of a valid file that the previous one does not have."""
+    known = {one.key for one in additions(before)}
+    return [one for one in additions(after) if one.key not in known]
+
+
+def _additions(parts: PartialDocument) -> Iterator[Addition]:
+    for id, server in parts.servers.items():
+        yield from _unknown(("servers", id), server, SERVER)
+    for name, system in parts.systems.items():
+        path: JsonPath = ("cluster", "system", name)
+        yield from _unknown(path, system, SYSTEM)
+        yield from _argument_lists(path, system, PROGRAMS)
+        if isinstance(check := system.get("check", {}), list):
+            yield Addition((*path, "check"), "a list of checks")
+        else:
+            yield from _unknown((*path, "check"), check, CHECK)
+            yield from _argument_lists((*path, "check"), check, ("run",))
+        for at, written in enumerate(system["data"]):
+            if isinstance(written, dict):
+                yield from _unknown((*path, "data", at), written, POINT)
+        if "provider" in system:
+            yield from _addresses(path, system, per_server.merged(parts, name))
+
+
+def _addresses(
+    path: JsonPath, system: Section, config: per_server.MergedConfig
+) -> Iterator[Addition]:
+    # An older node would silently ignore these in `cluster.config`.
+    for setting in CONFIG:
+        if setting.name in config.values and setting.name not in ADDRESSES:
+            yield Addition(config.places[setting.name])
+    if config.values.get("label") is False:
+        yield Addition(config.places["label"], "the value false")
+    for at, written in enumerate(system["data"]):
+        own = written.get("config", {}) if isinstance(written, dict) else {}
+        yield from _unknown((*path, "data", at, "config"), own, ADDRESSES)
+        if own.get("label") is False:
+            yield Addition((*path, "data", at, "config", "label"), "the value false")
+        if "interface" not in own and "interface" not in config.values:
+            yield Addition((*path, "config", "interface"), "omitting this setting")
+    for name, at, words in routes.extensions(system, config.values):
+        yield Addition((*config.places[name], at), f'"{words}" here')
+
+
+def _unknown(path: JsonPath, section: Mapping[str, object], known: set[str]) -> Iterator[Addition]:
+    return (Addition((*path, name)) for name in section if name not in known)
+
+
+def _argument_lists(path: JsonPath, section: Section, names: Iterable[str]) -> Iterator[Addition]:
+    listed = (name for name in names if isinstance(section.get(name), list))
+    return (Addition((*path, name), "an argument list") for name in listed)

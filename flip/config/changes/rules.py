@@ -1,0 +1,189 @@
+"""Differences between two configurations, and the rules for changing a running cluster.
+
+During a rollout, some nodes run the new file and others still run the old one. Any quorum under the
+old configuration must therefore intersect any quorum under the new one, both for failure votes and
+for lease voters.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import fields
+from typing import Any
+
+from flip.config.changes.canonical import Values, by_name, canonical, identical, is_name_list
+from flip.config.locations import JsonPath, ValidationIssue, place
+from flip.config.resources import exclusive_slots
+from flip.config.values import Config, System
+from flip.log import few
+
+NAMES = {"keys": "key", "common_config": "config"}  # field name -> setting name, where they differ
+DERIVED = {  # fields that are computed, or whose changes are reported separately
+    "id", "path", "warnings", "digest", "revision", "homes", "joining", "addressing", "fenced",
+    "key_file",
+}  # fmt: skip
+LISTED = 5  # maximum number of names in one line
+
+
+def obstacles(before: Config, after: Config) -> Iterator[ValidationIssue]:
+    """Yield the reasons why changing from `before` to `after` requires a full cluster restart."""
+    yield from own_obstacles(before, after)
+    yield from _keys(before, after)
+    quorums = before.quorum, after.quorum
+    if not before.two_sided and not _intersect(quorums, before.servers, after.servers):
+        yield ValidationIssue(
+            ("servers",), _split_message(quorums, before.servers, after.servers, "server")
+        )
+    yield from split_voters(before, after)
+
+
+def split_voters(before: Config, after: Config) -> Iterator[ValidationIssue]:
+    """Yield an error for each exclusive system whose old and new majorities can be disjoint."""
+    for name, system in after.systems.items():
+        former = before.systems.get(name)
+        if former is None or not (former.exclusive and system.exclusive):
+            continue
+        majorities = len(former.voters) // 2 + 1, len(system.voters) // 2 + 1
+        if not _intersect(majorities, former.voters, system.voters):
+            message = _split_message(majorities, former.voters, system.voters, "voter")
+            yield ValidationIssue(("cluster", "system", name, "voters"), message)
+
+
+def moved_exclusive(before: Config, after: Config) -> Iterator[ValidationIssue]:
+    """Yield an error for each exclusive data point that gains a resource from a different one.
+
+    Only a revision can fence the old lease, so nodes must not make such a change one by one.
+    """
+    old, new = exclusive_slots(before.systems), exclusive_slots(after.systems)
+    left = {one.resource for one in old - new}
+    moved = sorted({(one.system, one.datum) for one in new - old if one.resource in left})
+    for system, datum in moved[:LISTED]:
+        message = (
+            f"{datum} would have two leases while the nodes reload one by one: remove it on all"
+            " nodes, wait for its lease to end, then add it"
+        )
+        yield ValidationIssue(("cluster", "system", system, "data"), message)
+
+
+def own_obstacles(before: Config, after: Config) -> Iterator[ValidationIssue]:
+    """Yield the reasons why this node cannot apply `after` without a restart."""
+    if after.state_dir != before.state_dir:
+        message = f"cannot be changed without a restart; the node is using {before.state_dir}"
+        yield ValidationIssue(("state_dir",), message)
+
+
+def counts_otherwise(before: Config, after: Config) -> bool:
+    """Return whether the quorum, the set of servers or the lease voters differ.
+
+    Such a change is safe only once the previous change is active on every node.
+    """
+    return (before.quorum, before.servers.keys(), _voters(before)) != (
+        after.quorum,
+        after.servers.keys(),
+        _voters(after),
+    )
+
+
+def changes(before: Config, after: Config) -> list[str]:
+    """Describe the changes from `before` to `after` by setting path, without the values."""
+    skipped = {"servers", "systems"} | ({"config_version"} if after.revision else set())
+    found = _settings((), before, after, skipped)
+    found += _name_changes("servers", before.servers, after.servers)
+    for id, server in before.servers.items():
+        if id in after.servers:
+            found += _settings(("servers", id), server, after.servers[id], {"id"})
+    found += _name_changes("cluster.system", before.systems, after.systems)
+    for name in sorted(before.systems.keys() & after.systems.keys()):
+        path, old, new = ("cluster", "system", name), before.systems[name], after.systems[name]
+        found += _name_changes(
+            place((*path, "data")), dict.fromkeys(old.data), dict.fromkeys(new.data)
+        )
+        found += _settings(path, old, new, {"name", "data", "config", "special"})
+        if _options(old) != _options(new):
+            found.append(f"{place((*path, 'data'))}: changed")
+        if set(old.data) == set(new.data) and old.data != new.data:
+            found.append(f"{place((*path, 'data'))}: reordered")
+    return found
+
+
+def differences(before: Values, after: Values, path: JsonPath = ()) -> list[str]:
+    """List the differences between two valid files, without values, which may be secret."""
+    if not path:
+        before, after = canonical(before), canonical(after)
+    found = []
+    for name in sorted({**before, **after}):
+        old, new, here = before.get(name), after.get(name), (*path, name)
+        if identical(old, new):
+            continue
+        if isinstance(old, dict) and isinstance(new, dict):
+            found += differences(old, new, here)
+        elif is_name_list(here) and old is not None and new is not None:
+            found += _name_changes(place(here), by_name(old), by_name(new)) or [
+                f"{place(here)}: changed"
+            ]
+        else:
+            change = "added" if old is None else "removed" if new is None else "changed"
+            found.append(f"{place(here)}: {change}")
+    return found
+
+
+def _keys(before: Config, after: Config) -> Iterator[ValidationIssue]:
+    if before.keys[0] in after.keys and after.keys[0] in before.keys:
+        return
+    message = (
+        "nodes with the new key could not communicate with nodes that have the old one; rotate the"
+        ' key in three steps, each on all nodes: ["OLD", "NEW"], then ["NEW", "OLD"], then "NEW"'
+    )
+    yield ValidationIssue(("key",), message)
+
+
+def _intersect(quorums: tuple[int, int], before: Iterable[str], after: Iterable[str]) -> bool:
+    """Return whether old and new quorums of the given sizes always intersect."""
+    return sum(quorums) > len({*before, *after})
+
+
+def _split_message(
+    quorums: tuple[int, int], before: Collection[str], after: Collection[str], what: str
+) -> str:
+    former, new = quorums
+    changed = len(set(before) ^ set(after))
+    remedy = f"add or remove one {what} at a time, and apply each step on all nodes"
+    if what == "server" and changed < 2:
+        remedy = f"set quorum to at least {len(after) // 2 + 1}, or omit it to use a majority"
+    return (
+        f"{former} of the old {what}s and {new} of the new {what}s could form separate quorums"
+        f" (split brain); {remedy}"
+    )
+
+
+def _options(system: System) -> dict[str, object]:
+    """Return what the data points specify themselves, which is the same on every server."""
+    return {id: (one.members, one.prefer, one.own_config) for id, one in system.special.items()}
+
+
+def _voters(config: Config) -> dict[str, tuple[str, ...]]:
+    return {name: system.voters for name, system in config.systems.items() if system.exclusive}
+
+
+def _name_changes(
+    what: str, before: Mapping[str, object], after: Mapping[str, object]
+) -> list[str]:
+    """Describe the names that were added and removed."""
+    added = [name for name in after if name not in before]
+    removed = [name for name in before if name not in after]
+    found = []
+    if added:
+        found.append(f"{what}: {few(added, LISTED)} added")
+    if removed:
+        found.append(f"{what}: {few(removed, LISTED)} removed")
+    return found
+
+
+def _settings(path: tuple[str, ...], before: Any, after: Any, skipped: set[str]) -> list[str]:
+    """Describe the fields that differ between two dataclasses, except those that are skipped."""
+    return [
+        f"{place((*path, NAMES.get(one.name, one.name)))}: changed"
+        for one in fields(before)
+        if one.name not in skipped | DERIVED
+        and getattr(before, one.name) != getattr(after, one.name)
+    ]

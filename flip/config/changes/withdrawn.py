@@ -1,0 +1,77 @@
+"""Identifies the values that a change gives up, so that a late reload cannot bring them back.
+
+Values are those that `flip.config.changes.merge` merges: a setting, a server, a data point, the
+order of a list, or the absence of any of these.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
+
+import msgspec
+
+from flip.config.changes.canonical import Values, by_name, canonical, identical, is_name_list
+from flip.config.changes.merge import ABSENT, MergeConflict
+from flip.config.locations import JsonPath
+
+
+class Replacement(NamedTuple):
+    """A difference between two configurations, at the outermost path where one is not an object.
+
+    :ivar digests: identify `old` at this path: one digest for each of the values that it contains.
+    """
+
+    path: JsonPath
+    old: Any
+    new: Any
+    digests: tuple[str, ...]
+
+
+def given_up(before: Values, after: Values) -> Iterator[str]:
+    """Yield the digests of the values that one valid file has and the next does not."""
+    for replacement in _replacements((), canonical(before), canonical(after)):
+        yield from replacement.digests
+
+
+def restored(
+    wanted: Values, committed: Values, withdrawn: Mapping[str, int]
+) -> Iterator[MergeConflict]:
+    """Yield a conflict for each value that `wanted` would bring back.
+
+    :param withdrawn: by digest, the revision that gave up a value.
+    """
+    for path, edited, now, digests in _replacements((), canonical(wanted), canonical(committed)):
+        if all(one in withdrawn for one in digests):
+            yield MergeConflict(path, edited, now, max(withdrawn[one] for one in digests))
+
+
+def _replacements(path: JsonPath, old: Any, new: Any) -> Iterator[Replacement]:
+    if old is new or (old is not ABSENT and new is not ABSENT and identical(old, new)):
+        return
+    if is_name_list(path) and isinstance(old, list) and isinstance(new, list):
+        old, new = by_name(old), by_name(new)
+        orders = [name for name in old if name in new], [name for name in new if name in old]
+        if orders[0] != orders[1]:
+            yield Replacement(path, *orders, (_digest(path, orders[0]),))
+    if isinstance(old, dict) and isinstance(new, dict):
+        for name in old | new:
+            yield from _replacements((*path, name), old.get(name, ABSENT), new.get(name, ABSENT))
+    else:
+        yield Replacement(path, old, new, tuple(_digests(path, old)))
+
+
+def _digests(path: JsonPath, value: Any) -> Iterator[str]:
+    if is_name_list(path) and isinstance(value, list):
+        value = by_name(value)
+    if isinstance(value, dict):
+        yield _digest(path, {})
+        for name, item in value.items():
+            yield from _digests((*path, name), item)
+    else:
+        yield _digest(path) if value is ABSENT else _digest(path, value)
+
+
+def _digest(*parts: object) -> str:
+    return hashlib.sha256(msgspec.json.encode(parts, order="sorted")).hexdigest()[:16]

@@ -1,0 +1,172 @@
+"""Reading and parsing of a configuration file into a JSON value."""
+
+from __future__ import annotations
+
+import errno
+import json
+import math
+import os
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, NoReturn
+
+from flip.config.locations import JsonPath, ValidationIssue, is_text, place
+from flip.config.parsing.encoding import UndecodableFile, decode, plain
+from flip.config.values import Problem
+
+MAX_SIZE = 64 * 1024 * 1024  # bytes
+MAX_DEPTH = 64  # nesting levels of lists and objects
+TOO_DEEP = f"lists and objects are nested more than {MAX_DEPTH} levels deep"
+HALF = "contains an unpaired surrogate, which is not valid Unicode"
+
+
+class UnparsableDocument(Exception):
+    """The file cannot be read or parsed, so its settings cannot be validated."""
+
+    def __init__(self, problem: Problem) -> None:
+        super().__init__(str(problem))
+        self.problem = problem
+
+
+@dataclass(frozen=True, slots=True)
+class Document:
+    """A parsed JSON value and the errors found while parsing it.
+
+    :ivar mode: the file's permission bits.
+    """
+
+    value: Any
+    faults: tuple[ValidationIssue, ...]
+    mode: int
+
+
+def read(path: str) -> Document:
+    """Read and parse a configuration file.
+
+    :raises UnparsableDocument: the file cannot be read, or is not JSON.
+    """
+    try:
+        with open(path, "rb") as file:
+            mode = os.fstat(file.fileno()).st_mode
+            content = file.read(MAX_SIZE + 1)
+    except FileNotFoundError:
+        _fail("no such file; specify the configuration file with -c FILE")
+    except IsADirectoryError:
+        _fail("is a directory; specify the configuration file in it")
+    except PermissionError:
+        _fail(f"permission denied for user {os.geteuid()}; change the file's owner or mode")
+    except (OSError, ValueError) as error:
+        _fail(f"cannot be read: {_reason(error)}")
+    if len(content) > MAX_SIZE:
+        _fail(f"larger than the limit of {MAX_SIZE // 1024 // 1024} MiB; is this the right file?")
+    value, faults = parse(content)
+    return Document(value, faults, mode)
+
+
+def parse(content: bytes) -> tuple[Any, tuple[ValidationIssue, ...]]:
+    """Parse JSON and return the value with the errors found in it at any depth.
+
+    Comments and trailing commas are allowed.
+
+    :raises UnparsableDocument: `content` is not valid JSON.
+    """
+    try:
+        text = decode(content)
+    except UndecodableFile as error:
+        _fail(str(error))
+    if not text.strip():
+        _fail("the file is empty; expected a JSON object")
+    try:
+        # Most files are strict JSON, so try that before paying for comment removal.
+        value, repeated = _parse(text)
+    except json.JSONDecodeError:
+        without = plain(text)
+        try:
+            value, repeated = _parse(without)
+        except json.JSONDecodeError as error:
+            from flip.config.parsing.syntax import problem  # imported only when there is an error
+
+            raise UnparsableDocument(problem(text, without, error)) from None
+    return value, tuple(_inner_faults(value, repeated))
+
+
+def _parse(text: str) -> tuple[Any, dict[int, list[str]]]:
+    """Return the parsed value and the duplicate keys of each object, indexed by its `id()`."""
+    repeated: list[tuple[dict[str, Any], list[str]]] = []
+
+    def build(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        built = dict(pairs)
+        if len(built) < len(pairs):
+            counts = Counter(name for name, _ in pairs)
+            repeated.append((built, [name for name, count in counts.items() if count > 1]))
+        return built
+
+    try:
+        value = json.loads(
+            text, object_pairs_hook=build, parse_constant=_refuse_constant, parse_int=_integer
+        )
+    except RecursionError:
+        _fail(TOO_DEEP)
+    return value, {id(built): names for built, names in repeated}
+
+
+def _fail(message: str) -> NoReturn:
+    raise UnparsableDocument(Problem("", message)) from None
+
+
+def _reason(error: OSError | ValueError) -> str:
+    if isinstance(error, OSError) and error.errno is not None:
+        return f"{error.strerror} ({errno.errorcode.get(error.errno, error.errno)})"
+    return str(error)
+
+
+class _Constant(float):
+    """A NaN or Infinity literal, which JSON does not allow."""
+
+
+def _refuse_constant(name: str) -> float:
+    return _Constant(name.replace("Infinity", "inf"))
+
+
+def _integer(digits: str) -> int | float:
+    # Python refuses to convert thousands of digits; no setting is that large.
+    return int(digits) if len(digits) <= 400 else math.inf
+
+
+def _inner_faults(root: Any, repeated: dict[int, list[str]]) -> Iterator[ValidationIssue]:
+    """Yield an error for each duplicate key, invalid string and non-finite number."""
+    waiting: list[tuple[JsonPath, Any]] = [((), root)]
+    while waiting:
+        path, value = waiting.pop()
+        if len(path) > MAX_DEPTH:
+            raise UnparsableDocument(Problem(f"{place(path[:4])}...", TOO_DEEP))
+        for name in repeated.get(id(value), ()):
+            message = "duplicate key; remove all but one"
+            yield ValidationIssue((*path, name), message, usable=True)
+        for key, inner in _members(value):
+            inside = (*path, key)
+            if isinstance(key, str) and not is_text(key):
+                yield ValidationIssue(inside, f"the name {HALF}")
+            elif isinstance(inner, str):
+                if not is_text(inner):
+                    yield ValidationIssue(inside, HALF)
+            elif isinstance(inner, float):
+                if not math.isfinite(inner):
+                    yield ValidationIssue(inside, _not_finite(inner))
+            elif isinstance(inner, dict | list):
+                waiting.append((inside, inner))
+
+
+def _not_finite(number: float) -> str:
+    if not isinstance(number, _Constant):
+        return "the number is too large"
+    name = "NaN" if math.isnan(number) else str(float(number)).replace("inf", "Infinity")
+    return f"{name} is not a valid JSON number"
+
+
+def _members(value: Any) -> Iterator[tuple[str | int, Any]]:
+    if isinstance(value, dict):
+        yield from value.items()
+    elif isinstance(value, list):
+        yield from enumerate(value)

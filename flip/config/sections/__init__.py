@@ -1,0 +1,1 @@
+"""One module for each group of settings, with its declarations, validation and parsing."""

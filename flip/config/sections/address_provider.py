@@ -1,0 +1,253 @@
+"""Validation and parsing of `"provider": "address"`, with which flip manages VIPs itself.
+
+The provider's settings are in the system's `config`, which otherwise holds hook parameters.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from ipaddress import IPv4Address
+from itertools import accumulate
+from typing import Any
+
+from flip.config.declarations import HOOK, Setting, value_of
+from flip.config.hosts import host, never_of_one
+from flip.config.locations import JsonPath, ValidationIssue, closest, meant, place, shown
+from flip.config.schema import fits
+from flip.config.sections import per_server, routes, virtual_mac
+from flip.config.sections.address_settings import (
+    ANNOUNCE,
+    CONFIG,
+    LONGEST_LABEL,
+    MACVLAN_LABEL,
+    NEEDLESS,
+    OWN,
+    PAUSES,
+    SHARED,
+    UNIFORM,
+    WHOLE_SECOND,
+)
+from flip.config.sections.points import members_at, written_points
+from flip.config.validation.partial import PartialDocument, Section, listed
+from flip.config.values import Addressing
+
+ZONE = 'has a zone index; remove the "%" suffix and set config.interface instead'
+
+
+def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
+    """Return the address settings of a validated system, or None if it has no provider.
+
+    :param config: the system's `config`, merged with `cluster.config`.
+    """
+    if system.get("provider") != "address":
+        return None
+    announce = config.get("announce", {})
+    count, interval, repeat = (value_of(ANNOUNCE, announce, one.name) for one in ANNOUNCE)
+    pauses = (interval / 1000 * PAUSES**power for power in range(int(count) - 1))
+    return Addressing(
+        kernel_lease=int(config.get("kernel_lease", 0)) // WHOLE_SECOND,
+        wait_for_lease=bool(config.get("wait_for_lease")),
+        on_conflict=config.get("on_conflict", "take"),
+        announcements=(0.0, *accumulate(pauses)),
+        repeat=repeat / 1000,
+        companions=routes.companions(system, config),
+        shared_lease=bool(config.get("shared_lease")),
+        peer_probes=bool(value_of(SHARED, config, "peer_probes")),
+    )
+
+
+def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
+    """Yield the errors in each system's provider settings, and missing hooks."""
+    yield from _server_settings(parts)
+    yield from virtual_mac.faults(parts)
+    for name, system in parts.systems.items():
+        path: JsonPath = ("cluster", "system", name)
+        if path in parts.lost or (*path, "provider") in parts.lost:
+            continue
+        if "provider" in system:
+            yield from _faults(parts, name, path)
+            continue
+        for event in ("alive", "down"):
+            if event not in system and (*path, event) not in parts.lost:
+                message = f'missing; expected {HOOK["description"]}, or "provider": "address"'
+                yield ValidationIssue((*path, event), message)
+
+
+def _server_settings(parts: PartialDocument) -> Iterator[ValidationIssue]:
+    """Yield the errors in the names that servers override for systems with the provider."""
+    known = [setting.name for setting in CONFIG]
+    for id, server in parts.servers.items():
+        names = [name for name in listed(server) if "provider" in parts.systems.get(name, {})]
+        for name in names:
+            for path, layer in per_server.overrides(parts, name, id):
+                for key in filter(layer.__contains__, UNIFORM):
+                    message = "must be the same on all servers; set it in the system's config"
+                    yield ValidationIssue((*path, key), message)
+            path, layer = per_server.overrides(parts, name, id)[-1]
+            yield from _unknown_settings(layer, path, CONFIG)
+        # Other names are parameters for programs, but a misspelled interface must not go unnoticed.
+        if names and names == listed(server):
+            misspelled = [key for key in server.get("config", ()) if closest(key, known, alike=0.8)]
+            yield from _unknown_settings(misspelled, ("servers", id, "config"), CONFIG)
+
+
+def _faults(parts: PartialDocument, name: str, path: JsonPath) -> Iterator[ValidationIssue]:
+    system = parts.systems[name]
+    for setting in NEEDLESS:
+        if setting in system:
+            message = 'not allowed with "provider", which replaces the hooks; remove it'
+            yield ValidationIssue((*path, setting), message)
+    yield from _unknown_settings(system.get("config", {}), (*path, "config"), CONFIG)
+    reported: set[ValidationIssue] = set()
+    for config, places, id in per_server.variants(parts, name):
+        for fault in _config(system, config, places, path):
+            if fault not in reported:
+                reported.add(fault)
+                named = id is None or fault.path[0] == "servers"
+                message = f"with the overrides of server {shown(id)}: {fault.message}"
+                yield fault if named else ValidationIssue(fault.path, message)
+
+
+def _config(
+    system: Section, config: Section, places: Mapping[str, JsonPath], path: JsonPath
+) -> Iterator[ValidationIssue]:
+    wrong = [*_invalid_values(config, places)]
+    yield from wrong
+    if not wrong:
+        yield from _lease(system, config, path)
+        yield from routes.faults(system, config, places)
+    yield from _data(system, config, places, path)
+
+
+def _unknown_settings(
+    config: Iterable[str], path: JsonPath, settings: Iterable[Setting]
+) -> Iterator[ValidationIssue]:
+    known = [setting.name for setting in settings]
+    for key in config:
+        if key not in known:
+            yield ValidationIssue((*path, key), f"unknown setting{meant(key, known)}")
+
+
+def _invalid_values(
+    config: Section, places: Mapping[str, JsonPath], settings: Iterable[Setting] = CONFIG
+) -> Iterator[ValidationIssue]:
+    for setting in settings:
+        if setting.name not in config or fits(config[setting.name], setting.schema):
+            continue
+        value, path = config[setting.name], places[setting.name]
+        if setting.name == "announce" and isinstance(value, Mapping):
+            yield from _unknown_settings(value, path, ANNOUNCE)
+            yield from _invalid_values(value, _under(path, value), ANNOUNCE)
+        else:
+            expected = setting.schema["description"]
+            yield ValidationIssue(path, f"expected {expected}, not {shown(value)}")
+
+
+def _lease(system: Section, config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
+    lease = config.get("kernel_lease", False)
+    where = (*path, "config", "kernel_lease")
+    if lease and system.get("exclusive"):
+        message = "not allowed in an exclusive system, whose addresses expire with its `lease`"
+        yield ValidationIssue(where, f"{message}; remove it")
+    elif lease % WHOLE_SECOND:
+        message = f"expected a multiple of 1000, not {lease}; the kernel counts whole seconds"
+        yield ValidationIssue(where, message)
+    if config.get("shared_lease") and not (lease or system.get("exclusive")):
+        message = "requires a lease to share; set kernel_lease as well"
+        yield ValidationIssue((*path, "config", "shared_lease"), message)
+    if config.get("wait_for_lease"):
+        where = (*path, "config", "wait_for_lease")
+        if system.get("exclusive"):
+            message = "not allowed in an exclusive system, which already waits for lease grants"
+            yield ValidationIssue(where, f"{message}; remove it")
+        elif not lease:
+            message = "requires a lease to wait for; set kernel_lease as well"
+            yield ValidationIssue(where, message)
+
+
+def _data(
+    system: Section, config: Section, places: Mapping[str, JsonPath], path: JsonPath
+) -> Iterator[ValidationIssue]:
+    first: dict[bytes, JsonPath] = {}
+    own = {setting.name for setting in OWN}
+    for at, written in written_points(system):
+        if isinstance(written, str) and at:
+            # Errors in the shared config are reported only once.
+            yield from _member(written, config, (*path, "data", at), first)
+            continue
+        special = written.get("config", {}) if isinstance(written, Mapping) else {}
+        here = (*path, "data", at, "config")
+        for key in special:
+            if key in {setting.name for setting in SHARED}:
+                message = "a data point can override only interface, prefix, label and virtual_mac"
+                yield ValidationIssue((*here, key), f"{message}; set this in the system's config")
+        yield from _unknown_settings(special, here, CONFIG)
+        wrong = [
+            *_invalid_values(
+                {key: special[key] for key in special if key in own}, _under(here, own)
+            )
+        ]
+        yield from wrong
+        complete = {**config, **special}
+        if not wrong and (at == 0 or special.keys() & {"label", "interface", "virtual_mac"}):
+            yield from _label(complete, here if special else (*path, "config"))
+        for where, member in members_at(written):
+            yield from _member(member, complete, (*path, "data", at, *where), first)
+
+
+def _under(path: JsonPath, names: Iterable[str]) -> dict[str, JsonPath]:
+    return {name: (*path, name) for name in names}
+
+
+def _label(config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
+    interface, label = config.get("interface"), config.get("label")
+    if config.get("virtual_mac"):
+        if isinstance(label, str) and len(label.encode()) > MACVLAN_LABEL:
+            message = f"expected at most {MACVLAN_LABEL} bytes with virtual_mac, not {shown(label)}"
+            yield ValidationIssue((*path, "label"), message)
+        return
+    if not isinstance(interface, str) or not isinstance(label, str):
+        return
+    if not label_fits(interface, label):
+        size = len(f"{interface}:{label}".encode())
+        message = f"{shown(f'{interface}:{label}')} is {size} bytes long"
+        yield ValidationIssue((*path, "label"), f"{message}; Linux allows at most {LONGEST_LABEL}")
+
+
+def _member(
+    text: str, config: Section, path: JsonPath, first: dict[bytes, JsonPath]
+) -> Iterator[ValidationIssue]:
+    found = host(text)
+    if found is None:
+        message = f"expected an IPv4 or IPv6 address for this provider, not {shown(text)}"
+        if "%" in text and host(text.partition("%")[0]) is not None:
+            message = f"{shown(text)} {ZONE}"
+        yield ValidationIssue(path, message)
+        return
+    if ":" in text and len(found.packed) == 4:
+        mapped = f'is an IPv4-mapped IPv6 address; write "{IPv4Address(found.packed)}"'
+        yield ValidationIssue(path, f"{shown(text)} {mapped}")
+        return
+    if never_of_one(found.packed):
+        yield ValidationIssue(path, f"{shown(text)} {never_of_one(found.packed)}")
+        return
+    prefix, longest = config.get("prefix"), 8 * len(found.packed)
+    if found.prefix is None and isinstance(prefix, int) and prefix > longest:
+        message = f"prefix length {prefix} is too long for an IPv{6 if ':' in text else 4} address"
+        yield ValidationIssue(path, f'{message}; write "{text}/{longest}"')
+    length = found.prefix or prefix
+    if config.get("shared_lease") and longest == 32 and isinstance(length, int) and length < 32:
+        message = (
+            f"{shown(text)} has a prefix length, which requires promote_secondaries on, but"
+            " shared_lease requires it off; remove the prefix length or shared_lease"
+        )
+        yield ValidationIssue(path, message)
+    before = first.setdefault(found.packed, path)
+    if before is not path:
+        advice = "; use a separate system for each link" if found.is_link_local else ""
+        yield ValidationIssue(path, f"{shown(text)} is already listed at {place(before)}{advice}")
+
+
+def label_fits(interface: str, label: str) -> bool:
+    """Return whether "INTERFACE:LABEL" is within Linux's length limit for address labels."""
+    return len(f"{interface}:{label}".encode()) <= LONGEST_LABEL

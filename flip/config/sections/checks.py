@@ -1,0 +1,386 @@
+"""Declarations, validation and parsing of the health check and failback settings."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from urllib.parse import quote, urlsplit
+
+from flip.config.declarations import (
+    FLAG,
+    HOOK,
+    NAME,
+    PATH,
+    Setting,
+    milliseconds,
+    structure,
+    value_of,
+    whole,
+)
+from flip.config.locations import JsonPath, ValidationIssue, place, shown
+from flip.config.sections.address_settings import INTERFACE
+from flip.config.sections.programs import executable
+from flip.config.validation.partial import PartialDocument, Section
+from flip.config.values import Check
+
+# The check types. Each check has exactly one.
+KINDS = ("run", "tcp", "http", "link")
+TIMING = ("interval", "timeout", "rise", "fall")
+TLS = ("server_name", "ca_file", "verify")
+MAX_CHECKS = 32  # per system
+MAX_PENALTY = 255
+PENALTY_ROOM = 2048  # bytes of a node's gossiped record that its penalties may take
+PORTS = 65535
+WELL = 200  # the default expected HTTP status
+LONGEST_TEXT = 1000  # maximum characters in `send` and `expect`
+
+STATUS = whole(100, 599)
+TEXT = {
+    "type": "string",
+    "maxLength": LONGEST_TEXT,
+    "description": f"a string of at most {LONGEST_TEXT} characters",
+}
+_HOST = r"([0-9A-Za-z_-]{1,63}\.)*[0-9A-Za-z_-]{1,63}\.?|\[[0-9A-Fa-f:.]+\]"
+
+CHECK = (
+    Setting(
+        "name",
+        NAME,
+        None,
+        "Names the check in status output, events, alarms and metrics. Each check in a list needs a"
+        " name that is unique in its system.",
+        "none",
+    ),
+    Setting(
+        "run",
+        HOOK,
+        None,
+        "Specifies a program to run. The check passes if it exits with status 0.",
+        "-",
+    ),
+    Setting(
+        "tcp",
+        {
+            "type": "string",
+            "pattern": r"^(\[[0-9A-Fa-f:.]+(%\w+)?\]|[^\s:/\[\]]+):[0-9]{1,5}$",
+            "maxLength": 300,
+            "description": '"host:port" (an IPv6 address in brackets)',
+        },
+        None,
+        "Specifies a TCP endpoint that must accept a connection and, if `expect` or `send` is set,"
+        " respond. Without either setting a hung service passes, because the kernel still accepts"
+        " connections. Prefer an IP address: a host name is resolved for every check.",
+        "-",
+    ),
+    Setting(
+        "http",
+        {
+            "type": "string",
+            "pattern": r"^[Hh][Tt][Tt][Pp][Ss]?://",
+            "maxLength": 2000,
+            "description": 'a URL that begins with "http://" or "https://"',
+        },
+        None,
+        "Specifies a URL that must answer a GET request with the status `expect`. Redirects are not"
+        " followed. HTTPS requires pyOpenSSL (`pip install pyOpenSSL`).",
+        "-",
+    ),
+    Setting(
+        "link",
+        INTERFACE,
+        None,
+        "Specifies a network interface that must be up and have a carrier. The check follows kernel"
+        " events, so `interval`, `timeout`, `rise` and `fall` do not apply.",
+        "-",
+    ),
+    Setting(
+        "penalty",
+        whole(1, MAX_PENALTY),
+        None,
+        "Makes a failure of this check demote the node instead of making it unhealthy. Among the"
+        " healthy nodes, those with the lowest sum of penalties serve.",
+        "none",
+    ),
+    Setting(
+        "expect",
+        {
+            "anyOf": [STATUS, TEXT],
+            "description": f"{STATUS['description']}, or {TEXT['description']}",
+        },
+        None,
+        "With `http`, sets the expected response status. With `tcp`, sets a string that must occur"
+        ' in the greeting of the service or in its response to `send`; `""` accepts any response.',
+        '`200` with `http`, `""` with `send`',
+    ),
+    Setting(
+        "send",
+        TEXT,
+        None,
+        "Specifies the request that a `tcp` check sends after connecting. Include the line ending:"
+        ' `"PING\\r\\n"`.',
+        "none",
+    ),
+    Setting(
+        "host",
+        {
+            "type": "string",
+            "pattern": rf"^({_HOST})(:[0-9]{{1,5}})?$",
+            "not": {"pattern": r"\n"},
+            "maxLength": 260,
+            "description": 'an ASCII host name with an optional port, such as "www.example.com"',
+        },
+        None,
+        "Sets the Host header of an `http` check. It still connects to the host in the URL.",
+        "the host in the URL",
+    ),
+    Setting(
+        "server_name",
+        {
+            "type": "string",
+            "pattern": rf"^({_HOST})$",
+            "not": {"pattern": r"\n"},
+            "maxLength": 253,
+            "description": 'an ASCII host name without a port, such as "www.example.com"',
+        },
+        None,
+        "Sets the name that an HTTPS check requests (SNI) and that the certificate must contain.",
+        "`host`",
+    ),
+    Setting(
+        "ca_file",
+        PATH,
+        None,
+        "Specifies a PEM file with the certificate authorities that an HTTPS check trusts. A"
+        " relative path is resolved against the directory of the configuration file.",
+        "the operating system's authorities",
+    ),
+    Setting(
+        "verify",
+        FLAG,
+        True,
+        "Determines whether an HTTPS check verifies the certificate. If false, it accepts any.",
+    ),
+    Setting("interval", milliseconds(100), 1000, "Sets the interval between checks."),
+    Setting(
+        "timeout",
+        milliseconds(10),
+        1000,
+        "Sets the time after which a check counts as failed. Checks never overlap.",
+    ),
+    Setting(
+        "rise",
+        whole(1, 1000),
+        2,
+        "Sets the number of consecutive successes after which an unhealthy node becomes healthy.",
+    ),
+    Setting(
+        "fall",
+        whole(1, 1000),
+        3,
+        "Sets the number of consecutive failures after which a healthy node becomes unhealthy.",
+    ),
+)
+_ONE = structure("an object with one of run, tcp, http and link", CHECK)
+CHECKS = {
+    "anyOf": [
+        _ONE,
+        {
+            "type": "array",
+            "items": _ONE,
+            "minItems": 1,
+            "maxItems": MAX_CHECKS,
+            "description": f"a list of 1 to {MAX_CHECKS} checks",
+        },
+    ],
+    "description": f"{_ONE['description']}, or a list of such objects",
+}
+_FAILBACK = '"auto", "manual" or {"after": milliseconds}'
+FAILBACK = {
+    "anyOf": [
+        {"type": "string", "enum": ["auto", "manual"], "description": _FAILBACK},
+        {
+            "type": "object",
+            "additionalProperties": False,
+            "required": ["after"],
+            "properties": {"after": milliseconds(0)},
+            "description": _FAILBACK,
+        },
+    ],
+    "description": _FAILBACK,
+}
+
+
+def check(system: Section) -> Check | tuple[Check, ...] | None:
+    """Return the health check or list of checks of a validated system, or None if it has none."""
+    given = system.get("check")
+    if given is None:
+        return None
+    return tuple(map(_check, given)) if isinstance(given, list) else _check(given)
+
+
+def _check(given: Section) -> Check:
+    value = partial(value_of, CHECK, given)
+    kind = next(kind for kind in KINDS if kind in given)
+    expect, send = given.get("expect", ""), given.get("send", "")
+    return Check(
+        kind=kind,
+        target=executable(given[kind]),
+        expect=WELL if isinstance(expect, str) else int(expect),
+        interval=value("interval") / 1000,
+        timeout=value("timeout") / 1000,
+        rise=int(value("rise")),
+        fall=int(value("fall")),
+        send=send.encode(),
+        answer=expect.encode() if kind == "tcp" and given.keys() & {"expect", "send"} else None,
+        name=given.get("name", ""),
+        penalty=int(given.get("penalty", 0)),
+        host=given.get("host"),
+        server_name=given.get("server_name"),
+        ca_file=given.get("ca_file"),
+        verify=value("verify"),
+        arguments=tuple(given["run"][1:]) if isinstance(given.get("run"), list) else None,
+    )
+
+
+def failback(system: Section) -> float:
+    """Return the seconds that a recovered node stays drained; infinity for manual failback."""
+    given = system.get("failback", "auto")
+    if isinstance(given, dict):
+        return float(given["after"]) / 1000
+    return math.inf if given == "manual" else 0.0
+
+
+def penalty_size(system: str) -> int:
+    """Return the most bytes that a system's penalty adds to a node's gossiped record."""
+    return len(system.encode(errors="replace")) + 6
+
+
+def host_and_port(text: str) -> tuple[str, int]:
+    """Split "host:port" into host and port, removing the brackets of an IPv6 address."""
+    host, _, port = text.rpartition(":")
+    return host.strip("[]"), int(port)
+
+
+def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
+    """Yield the errors in each system's `check`, `verify` and `check_interval` settings."""
+    room = PENALTY_ROOM
+    for name, system in parts.systems.items():
+        path = ("cluster", "system", name)
+        given = system.get("check")
+        if isinstance(given, list):
+            yield from _list_faults(parts, (*path, "check"), given)
+        elif given is not None and (*path, "check") not in parts.lost:
+            yield from _faults(parts, (*path, "check"), given)
+        if any("penalty" in one for one in (given if isinstance(given, list) else [given or {}])):
+            room, before = room - penalty_size(name), room
+            if room < 0 <= before:
+                message = "too many systems have penalties; shorten their names, or merge systems"
+                yield ValidationIssue((*path, "check"), message)
+        if "verify" in system and "provider" in system:
+            message = 'not allowed with "provider", which verifies its own addresses; remove it'
+            yield ValidationIssue((*path, "verify"), message)
+        looks = "verify" in system or "provider" in system
+        if "check_interval" in system and not looks and (*path, "verify") not in parts.lost:
+            message = "has no effect without `verify`; set `verify` or remove this setting"
+            yield ValidationIssue((*path, "check_interval"), message)
+
+
+def _list_faults(
+    parts: PartialDocument, path: JsonPath, checks: list[Section]
+) -> Iterator[ValidationIssue]:
+    first: dict[str, JsonPath] = {}
+    places = ((*path, at) for at in count() if (*path, at) not in parts.lost)
+    for given, here in zip(checks, places, strict=False):
+        yield from _faults(parts, here, given)
+        name = given.get("name")
+        if name is None and (*here, "name") not in parts.lost:
+            yield ValidationIssue((*here, "name"), "missing; each check in a list needs a name")
+        elif name is not None and first.setdefault(name, here) != here:
+            message = f"{shown(name)} is already the name of {place(first[name])}; rename one"
+            yield ValidationIssue((*here, "name"), message)
+
+
+def _faults(parts: PartialDocument, path: JsonPath, given: Section) -> Iterator[ValidationIssue]:
+    kinds = [kind for kind in KINDS if kind in given]
+    lost = any((*path, kind) in parts.lost for kind in KINDS)
+    if len(kinds) != 1 and not lost:
+        found = " and ".join(kinds) or "none"
+        yield ValidationIssue(path, f"expected exactly one of {', '.join(KINDS)}; found {found}")
+    if len(kinds) == 1:
+        yield from _answer(path, given, kinds[0])
+        yield from _inapplicable(path, given, kinds[0])
+    if "tcp" in given and not 1 <= host_and_port(given["tcp"])[1] <= PORTS:
+        message = f"expected a port from 1 to {PORTS}, not {shown(given['tcp'])}"
+        yield ValidationIssue((*path, "tcp"), message)
+    if "http" in given:
+        reason = _unusable(given["http"])
+        if reason:
+            yield ValidationIssue((*path, "http"), reason)
+
+
+def _inapplicable(path: JsonPath, given: Section, kind: str) -> Iterator[ValidationIssue]:
+    """Yield an error for each setting that would have no effect in this check."""
+    reasons: dict[str, str] = {}
+    if kind == "link":
+        reason = "not allowed in a link check, which follows kernel events"
+        reasons |= dict.fromkeys((*TIMING, "expect"), reason)
+    if kind != "http":
+        reasons |= dict.fromkeys(("host", *TLS), "allowed only in an http check")
+    elif not given["http"].lower().startswith("https:"):
+        reasons |= dict.fromkeys(TLS, 'allowed only with a URL that begins with "https://"')
+    elif given.get("verify") is False:
+        reasons["ca_file"] = 'has no effect with "verify": false'
+    for name in filter(reasons.__contains__, given):
+        yield ValidationIssue((*path, name), f"{reasons[name]}; remove it")
+
+
+def _answer(path: JsonPath, given: Section, kind: str) -> Iterator[ValidationIssue]:
+    """Yield an error if `send` or `expect` is invalid for the check type."""
+    expect = given.get("expect")
+    if "send" in given and kind != "tcp":
+        yield ValidationIssue((*path, "send"), "allowed only in a tcp check; remove it")
+    if expect is None:
+        return
+    if kind == "run":
+        message = "not allowed in a run check, which always expects exit status 0; remove it"
+        yield ValidationIssue((*path, "expect"), message)
+    elif kind == "http" and isinstance(expect, str):
+        yield ValidationIssue(
+            (*path, "expect"), f"expected an HTTP status, such as {WELL}, not {shown(expect)}"
+        )
+    elif kind == "tcp" and not isinstance(expect, str):
+        message = f'expected a string to find in the response, such as "{expect}", not {expect}'
+        yield ValidationIssue((*path, "expect"), message)
+
+
+def _unusable(url: str) -> str:
+    """Return the problem with a URL, if any, without quoting parts that may be secret."""
+    try:
+        parts = urlsplit(url)
+        port = parts.port
+    except ValueError:
+        return f"expected a valid host (an IPv6 address in brackets) and a port from 1 to {PORTS}"
+    invalid = next((char for char in url if not "!" <= char <= "~"), None)
+    if invalid is not None:
+        what = "a space" if invalid == " " else shown(invalid)
+        return f"a URL must not contain {what}; {_replacement(invalid, parts.hostname or '')}"
+    if not parts.hostname:
+        return "the URL has no host"
+    if port == 0:
+        return f"expected a port from 1 to {PORTS}"
+    if parts.username is not None:
+        return "credentials in a URL are not supported; use a run check instead"
+    return ""
+
+
+def _replacement(character: str, host: str) -> str:
+    """Return the remedy for a character that is not allowed in a URL."""
+    if character.lower() in host and not character.isascii():
+        with suppress(UnicodeError):  # not a valid international name either
+            return f"write the host as {shown(host.encode('idna').decode('ascii'))}"
+    if character in host or not character.isprintable():
+        return "remove it"
+    return f"write {shown(quote(character))} instead"

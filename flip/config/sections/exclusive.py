@@ -1,0 +1,137 @@
+"""Computed defaults and validation of the settings of exclusive systems.
+
+docs/guides/split-brain.md explains leases and their minimum length.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from flip.config.declarations import (
+    EXCLUSIVE_HOOK_TIMEOUT,
+    GUARD_DELAY,
+    MAX_VOTERS,
+    ONE_OWNER,
+    TYPES,
+)
+from flip.config.locations import ValidationIssue, meant, shown
+from flip.config.sections.address_settings import (
+    KERNEL_DELAY,
+    SHORTEST_EXCLUSIVE_LEASE,
+    WHOLE_SECOND,
+)
+from flip.config.sections.points import ids
+from flip.config.settings import ping_timeout
+from flip.config.validation.partial import PartialDocument, Section
+
+MAX_DATUM = 256  # bytes; a lease request for one data point must fit the smallest `max_packet`
+OWN = ("lease", "voters")  # the settings that only exclusive systems have
+
+
+def hook_timeout(system: Section) -> float:
+    """Return a system's `hook_timeout` or its default, in milliseconds."""
+    default = EXCLUSIVE_HOOK_TIMEOUT if system.get("exclusive") else 10_000
+    return float(system.get("hook_timeout", default))
+
+
+def lease(top: Section, system: Section) -> float:
+    """Return an exclusive system's `lease` or its default, in milliseconds."""
+    default = 2 * ping_timeout(top) + 2 * hook_timeout(system)
+    return float(system.get("lease", max(default, shortest_lease(top, system))))
+
+
+def shortest_lease(top: Section, system: Section) -> float:
+    """Return the minimum lease in milliseconds: time for one probe, `alive` and `down`.
+
+    A hook that starts at the last moment is killed at its deadline. `down` then needs its own
+    timeout, and the guard may be late. Before that, the owner must tolerate unresponsive voters for
+    as long as the failure detector tolerates an unresponsive peer.
+
+    With a provider, the kernel enforces the lease. It counts whole seconds and may be late.
+    """
+    if "provider" in system:
+        return max(SHORTEST_EXCLUSIVE_LEASE, ping_timeout(top) + WHOLE_SECOND + KERNEL_DELAY)
+    hook = hook_timeout(system)
+    return ping_timeout(top) + hook + max(hook, GUARD_DELAY)
+
+
+def voters(servers: Sequence[str], system: Section) -> tuple[str, ...]:
+    """Return the sorted IDs of an exclusive system's lease voters; by default, all servers."""
+    return tuple(sorted(system.get("voters", servers)))
+
+
+def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
+    """Yield the errors in the settings that concern exclusive systems."""
+    exclusive = []
+    for name, system in parts.systems.items():
+        path = ("cluster", "system", name)
+        if system.get("exclusive"):
+            exclusive.append(name)
+            yield from _faults(parts, path, system)
+        elif (*path, "exclusive") not in parts.lost:
+            for setting in OWN:
+                if setting in system:
+                    message = 'requires an exclusive system; set "exclusive": true or remove it'
+                    yield ValidationIssue((*path, setting), message)
+    yield from _quorum(parts, exclusive)
+
+
+def _faults(
+    parts: PartialDocument, path: tuple[str, str, str], system: Section
+) -> Iterator[ValidationIssue]:
+    if TYPES.get(system.get("type", ""), "shard") not in ONE_OWNER:
+        message = "an exclusive system requires one owner per data point; expected shard, sharded"
+        yield ValidationIssue(
+            (*path, "type"), f"{message} or failover, not {shown(system['type'])}"
+        )
+    if system.get("on_isolation") == "hold":
+        message = "an exclusive system must release when isolated; expected release, not hold"
+        yield ValidationIssue((*path, "on_isolation"), message)
+    yield from _voters(parts, path, system)
+    yield from _lease(parts, path, system)
+    for at, id in ids(system):
+        size = len(id.encode())
+        if size > MAX_DATUM:
+            message = f"is {size} bytes long; an exclusive system allows at most {MAX_DATUM}"
+            yield ValidationIssue((*path, "data", at), f"{message}, so that it fits in a packet")
+
+
+def _voters(
+    parts: PartialDocument, path: tuple[str, str, str], system: Section
+) -> Iterator[ValidationIssue]:
+    known, lost = parts.servers, (*path, "voters") in parts.lost
+    if "voters" not in system and not lost and len(known) > MAX_VOTERS:
+        message = f"required with {len(known)} servers; list at most {MAX_VOTERS} of them as voters"
+        yield ValidationIssue((*path, "voters"), message)
+    for at, id in enumerate(system.get("voters", ())):
+        if known and id not in known:
+            message = f"unknown server {shown(id)}{meant(id, known)}"
+            yield ValidationIssue((*path, "voters", at), message)
+
+
+def _lease(
+    parts: PartialDocument, path: tuple[str, str, str], system: Section
+) -> Iterator[ValidationIssue]:
+    timings = ((*path, "hook_timeout"), (*path, "lease"), ("ping_timeout",))
+    if any(timing in parts.lost for timing in timings):
+        return
+    ping, hook = ping_timeout(parts.top), hook_timeout(system)
+    least, given = shortest_lease(parts.top, system), lease(parts.top, system)
+    if given < least:
+        terms = f"ping_timeout {ping:g} + hook_timeout {hook:g} + {max(hook, GUARD_DELAY):g}"
+        if "provider" in system:
+            terms = f"the larger of {SHORTEST_EXCLUSIVE_LEASE} and ping_timeout {ping:g}"
+            terms += f" + kernel rounding {WHOLE_SECOND} + kernel delay {KERNEL_DELAY}"
+        yield ValidationIssue(
+            (*path, "lease"), f"expected at least {least:g} ({terms}), not {given:g}"
+        )
+
+
+def _quorum(parts: PartialDocument, exclusive: list[str]) -> Iterator[ValidationIssue]:
+    quorum, count = parts.top.get("quorum"), len(parts.servers)
+    if exclusive and quorum is not None and count and 2 * quorum <= count:
+        message = f"{quorum} of {count} is not a majority, which exclusive systems"
+        least = count // 2 + 1
+        yield ValidationIssue(
+            ("quorum",), f"{message} ({', '.join(exclusive)}) require; expected at least {least}"
+        )

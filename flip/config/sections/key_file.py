@@ -1,0 +1,61 @@
+"""The `key_file` setting, which keeps the cluster key out of the configuration file."""
+
+from __future__ import annotations
+
+import os
+import stat
+from pathlib import Path
+
+from flip.config.locations import ValidationIssue, is_text
+from flip.config.parsing.document import Document
+from flip.config.parsing.encoding import UndecodableFile, decode
+
+SETTING = "key_file"
+MAX_SIZE = 64 * 1024  # bytes
+
+
+def location(setting: str, directory: Path) -> Path:
+    """Return the absolute path of a key file, resolving a relative one against `directory`."""
+    return Path(os.path.abspath(directory / os.path.expanduser(setting)))
+
+
+def with_key(document: Document, directory: Path) -> Document:
+    """Return the document with `key` read from its key file, or with an error if that fails."""
+    setting = document.value.get(SETTING)
+    if not isinstance(setting, str) or not setting or "\0" in setting or not is_text(setting):
+        return document  # the schema reports an invalid value
+    if "key" in document.value:
+        return _failed(document, '"key" is set as well; remove one of the two')
+    path = location(setting, directory)
+    try:
+        keys, mode = _read(path)
+    except OSError as error:
+        return _failed(document, f"{path}: {error.strerror} (user {os.geteuid()})")
+    except (UndecodableFile, ValueError) as error:
+        return _failed(document, f"{path}: {error}")
+    value = {**document.value, "key": keys[0] if len(keys) == 1 else keys}
+    return Document(value, document.faults, mode)
+
+
+def _read(path: Path) -> tuple[list[str], int]:
+    """Return the keys in a file, one per line, and the file's mode."""
+    # O_NONBLOCK, because opening a FIFO would otherwise wait for a writer.
+    descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+    try:
+        mode = os.fstat(descriptor).st_mode
+        if not stat.S_ISREG(mode):
+            raise ValueError("not a regular file")
+        content = os.read(descriptor, MAX_SIZE + 1)
+    finally:
+        os.close(descriptor)
+    if len(content) > MAX_SIZE:
+        raise ValueError(f"larger than {MAX_SIZE // 1024} KiB; expected one key per line")
+    keys = [*dict.fromkeys(filter(None, map(str.strip, decode(content).split("\n"))))]
+    if not keys:
+        raise ValueError("the file is empty; write the output of 'flip keygen' to it")
+    return keys, mode
+
+
+def _failed(document: Document, message: str) -> Document:
+    fault = ValidationIssue((SETTING,), message, usable=True)
+    return Document(document.value, (*document.faults, fault), document.mode)

@@ -1,0 +1,261 @@
+"""Parses one route or rule, as `ip route`, `ip rule` or keepalived spells it.
+
+The result does not depend on the host, so a table name stays a name.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from typing import Any
+
+from flip.config.locations import meant, shown
+from flip.config.sections.address_settings import LONGEST_LABEL, PRIORITY
+
+MAIN, HIGHEST = 254, 0xFFFFFFFF  # RT_TABLE_MAIN; the maximum table, metric, priority or mark
+FIRST_METRIC = {4: 0, 6: 1}  # the most preferred metric by IP version; in IPv6, 0 means 1024
+LEAST_MTU, LARGEST_MTU = 68, 65520  # Linux would silently lower a larger one
+TABLES = {"default": 253, "main": MAIN, "local": 255}  # the same on every host
+SCOPES = {"global": 0, "universe": 0, "site": 200, "link": 253, "host": 254}
+ON_LINK, LOCK = "onlink", "lock"
+REJECTS = ("blackhole", "unreachable", "prohibit")
+TYPES = ("unicast", *REJECTS)
+FAMILIES = {"inet": 4, "inet6": 6}
+EVERYWHERE = ("default", "default6", "all", "any")
+
+ROUTE = ("to", "via", "dev", "src", "table", "metric", ON_LINK, "scope", "mtu", *REJECTS)
+RULE = ("from", "to", "table", "priority", "fwmark", "iif", "oif", *REJECTS)
+OTHER_WORDS = {"gw": "via", "lookup": "table", "pref": "priority", "preference": "priority"}
+# In a route, `pref` is the IPv6 router preference and not the metric.
+ROUTE_WORDS = {
+    **OTHER_WORDS,
+    "pref": "pref",
+    "preference": "metric",
+    "priority": "metric",
+    "oif": "dev",
+}
+RULE_WORDS = {**OTHER_WORDS, "order": "priority", "dev": "iif"}
+# The words that may stand between a keyword and its value.
+INFIXES = {"to": TYPES, "via": tuple(FAMILIES), "mtu": (LOCK,)}
+# The keywords that nodes of protocol version 2 accept.
+FIRST_KEYWORDS = {
+    "routes": {"to", "via", "gw", "dev", "src", "table", "lookup", "metric", ON_LINK},
+    "rules": {"from", "to", "table", "lookup", "priority", "pref", "preference"},
+}
+
+Words = dict[str, Any]
+Network = IPv4Network | IPv6Network
+
+_NUMBER = re.compile(r"0*(?P<decimal>[0-9]{1,10})|0[xX]0*(?P<hex>[0-9a-fA-F]{1,8})")
+_NUMERIC = re.compile(r"[-+]?\d+|0[xX][0-9a-fA-F]*")
+
+
+def unsupported(setting: str, text: str) -> str | None:
+    """Return why flip cannot use an entry of "routes" or "rules", or None if it can."""
+    try:
+        READERS[setting](text)
+    except ValueError as error:
+        return str(error)
+    return None
+
+
+def newer_syntax(setting: str, text: str) -> str | None:
+    """Return the first words of a valid entry that nodes of protocol version 2 cannot parse."""
+    anywhere = "default" if setting == "routes" else "all"
+    terms = [*_terms(setting, text)]
+    for spelled, word, value in terms:
+        if spelled not in FIRST_KEYWORDS[setting]:
+            return spelled
+        numeric = word in ("table", "metric", "priority")
+        if numeric and not re.fullmatch("[0-9]+|main", value):
+            return f"{spelled} {value}"
+        if word in ("from", "to") and value in EVERYWHERE and value != anywhere:
+            return f"{spelled} {value}"
+    selects = any(word in ("from", "to") and value != "all" for _, word, value in terms)
+    return None if selects else "all"
+
+
+def normal(text: str) -> str | None:
+    """Return the canonical spelling of an IP address, or None if the text is not one."""
+    try:
+        return str(ip_address(text))
+    except ValueError:
+        return None
+
+
+def _route(text: str) -> Words:
+    words = _pairs("routes", text)
+    if "to" not in words:
+        raise ValueError("the destination is missing; begin with a network or default")
+    hosts: Words = {word: _host(word, words[word]) for word in ("via", "src") if word in words}
+    version = _version(words)
+    first = FIRST_METRIC[version]
+    route: Words = {
+        **hosts,
+        **_interfaces(words, "dev"),
+        "to": str(_network(words, "to", version)),
+        "table": _table(words.get("table", "main")),
+        "metric": _number("metric", words.get("metric", str(first)), first),
+        ON_LINK: ON_LINK in words,
+    }
+    if kind := _reject(words, "via", "dev", ON_LINK):
+        route |= {"kind": kind, "dev": None}
+    if "scope" in words:
+        route["scope"] = _scope(words["scope"], hosts.get("via") if version == 4 else None)
+    if "mtu" in words:
+        route["mtu"] = _number("mtu", words["mtu"], LEAST_MTU, LARGEST_MTU)
+        route["mtu_locked"] = LOCK in words
+    return route
+
+
+def _rule(text: str) -> Words:
+    words = _pairs("rules", text)
+    kind = _reject(words, "table")
+    if kind is None and "table" not in words:
+        raise ValueError("the table is missing; add table NUMBER")
+    if words.keys().isdisjoint(("from", "to", "fwmark", "iif", "oif")):
+        raise ValueError("the rule matches every packet; add from, to, fwmark, iif or oif")
+    version = _version(words)
+    ends = [word for word in ("from", "to") if words.get(word, "all") != "all"] or ["from"]
+    rule: Words = {
+        **{word: str(_network(words, word, version)) for word in ends},
+        **_interfaces(words, "iif", "oif"),
+        **({"table": 0, "kind": kind} if kind else {"table": _table(words["table"])}),
+        "priority": _number("priority", words.get("priority", str(PRIORITY)), 1),
+    }
+    if "fwmark" in words:
+        rule["fwmark"], rule["fwmask"] = _mark(words["fwmark"])
+    return rule
+
+
+READERS: dict[str, Callable[[str], Words]] = {"routes": _route, "rules": _rule}
+
+
+def _terms(setting: str, text: str) -> Iterator[tuple[str, str, str]]:
+    """Yield each term of an entry: the keyword as spelled, its canonical name, and its value."""
+    is_route = setting == "routes"
+    known, synonyms = (ROUTE, ROUTE_WORDS) if is_route else (RULE, RULE_WORDS)
+    rest = deque(text.split())
+    while rest:
+        one = rest.popleft()
+        word = synonyms.get(one, one)
+        if one in TYPES or one in FAMILIES or (one == ON_LINK and is_route):
+            yield _flag(one)
+        elif is_route and (one in EVERYWHERE or one[0].isdigit() or ":" in one):
+            yield "to", "to", one  # the keyword is optional in any position
+        elif word in known or (word == "type" and not is_route):
+            if rest and rest[0] in INFIXES.get(word, ()):
+                yield _flag(rest.popleft())
+            if not rest:
+                raise ValueError(f"{one} requires a value")
+            yield one, word, rest.popleft()
+        else:
+            raise ValueError(f"unknown keyword {shown(one)}{meant(one, known)}")
+
+
+def _flag(one: str) -> tuple[str, str, str]:
+    """Return the term of a keyword that has no value."""
+    return one, "type" if one in TYPES else "family" if one in FAMILIES else one, one
+
+
+def _pairs(setting: str, text: str) -> dict[str, str]:
+    """Split an entry into a mapping from canonical keyword to value."""
+    found: dict[str, str] = {}
+    for _, word, value in _terms(setting, text):
+        if word in found and (word != "family" or found[word] != value):
+            raise ValueError(f"{word} is specified twice")
+        found[word] = value
+    return found
+
+
+def _version(words: Mapping[str, str]) -> int:
+    """Return the IP version of an entry. As in `ip`, it is 4 if nothing indicates otherwise."""
+    texts = [words[word] for word in ("from", "to", "via", "src") if word in words]
+    versions = {
+        6 if ":" in text or text == "default6" else 4
+        for text in texts
+        if text == "default6" or normal(text.partition("/")[0])
+    }
+    if "family" in words:
+        versions.add(FAMILIES[words["family"]])
+    if len(versions) > 1:
+        raise ValueError("IPv4 and IPv6 addresses cannot be mixed")
+    return max(versions, default=4)
+
+
+def _reject(words: Mapping[str, str], *excluded: str) -> str | None:
+    """Return the type of an entry that discards packets, and None for one that routes them."""
+    kind = words.get("type", "unicast")
+    if kind not in TYPES:
+        raise ValueError(f"unknown type {shown(kind)}{meant(kind, TYPES)}")
+    if kind not in REJECTS:
+        return None
+    for word in filter(words.__contains__, excluded):
+        raise ValueError(f"{kind} discards packets, so {word} has no effect; remove one of them")
+    return kind
+
+
+def _host(word: str, text: str) -> str:
+    ip = normal(text)
+    if ip is None:
+        raise ValueError(f"expected an address after {word}, not {shown(text)}")
+    return ip
+
+
+def _network(words: Mapping[str, str], word: str, version: int) -> Network:
+    text = words.get(word, "all")
+    if text in EVERYWHERE:
+        return ip_network("::/0" if version == 6 else "0.0.0.0/0")
+    try:
+        network = ip_network(text, strict=False)
+    except ValueError:
+        raise ValueError(
+            f"expected an address or a network after {word}, not {shown(text)}"
+        ) from None
+    if normal(text.partition("/")[0]) != str(network.network_address):
+        raise ValueError(f"{text} has host bits set; write {network}, or omit the prefix length")
+    return network
+
+
+def _interfaces(words: Mapping[str, str], *keywords: str) -> dict[str, str]:
+    names = {word: words[word] for word in keywords if word in words}
+    for name in names.values():
+        if len(name.encode()) > LONGEST_LABEL:
+            raise ValueError(f"the interface name {name} is longer than {LONGEST_LABEL} bytes")
+    return names
+
+
+def _table(text: str) -> int | str:
+    """Return a table's number, or its name if each host defines that."""
+    return _number("table", text, 1) if _NUMERIC.fullmatch(text) else TABLES.get(text, text)
+
+
+def _scope(text: str, gateway: str | None) -> int:
+    if text not in SCOPES and not _NUMERIC.fullmatch(text):
+        raise ValueError(f"unknown scope {shown(text)}{meant(text, SCOPES)}")
+    scope = SCOPES[text] if text in SCOPES else _number("scope", text, 0, SCOPES["host"])
+    if scope >= SCOPES["link"] and gateway not in (None, "0.0.0.0"):
+        raise ValueError(f"a route with scope {text} cannot have a gateway; remove scope or via")
+    return scope
+
+
+def _mark(text: str) -> tuple[int, int]:
+    """Return the value and the mask of MARK or MARK/MASK."""
+    first, slash, second = text.partition("/")
+    mark = _number("fwmark", first, 0)
+    if not mark and not slash:
+        raise ValueError(
+            "Linux ignores fwmark 0 without a mask; write fwmark 0/0xffffffff for unmarked packets"
+        )
+    return mark, _number(f"fwmark {first}/", second, 1) if slash else HIGHEST
+
+
+def _number(word: str, text: str, least: int, most: int = HIGHEST) -> int:
+    match = _NUMBER.fullmatch(text)
+    if match is not None:
+        number = int(match["hex"], 16) if match["hex"] else int(match["decimal"])
+        if least <= number <= most:
+            return number
+    raise ValueError(f"expected a number from {least} to {most} after {word}, not {shown(text)}")

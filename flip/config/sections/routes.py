@@ -1,0 +1,187 @@
+"""The `routes` and `rules` settings of a system: their validation, and the VIPs that they follow.
+
+An entry that names a VIP of the system follows that VIP. Any other entry is installed wherever at
+least one of the system's VIPs is.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import cache
+from typing import Any
+
+from flip.config.locations import JsonPath, ValidationIssue, place, shown
+from flip.config.sections.address_settings import UNDETECTED
+from flip.config.sections.per_server import local_path
+from flip.config.sections.points import members_at, written_points
+from flip.config.sections.route_syntax import MAIN, READERS, Words, newer_syntax, normal
+from flip.config.validation.partial import Section
+from flip.config.values import Config, RouteOrRule
+
+
+def companions(system: Section, config: Mapping[str, Any]) -> tuple[RouteOrRule, ...]:
+    """Return the routes and rules of a validated system.
+
+    :param config: the system's `config`, merged with `cluster.config`.
+    """
+    if not any(config.get(setting) for setting in READERS):
+        return ()
+    spots = _spots(system, config)
+    return tuple(
+        _companion(setting, text, config, spots)
+        for setting in READERS
+        for text in config.get(setting, ())
+    )
+
+
+def former(config: str) -> Iterator[RouteOrRule]:
+    """Yield the parsable routes and rules of an earlier configuration, attached to no address.
+
+    :param config: a data point's `config`, as JSON text.
+    """
+    read = json.loads(config) if any(f'"{setting}"' in config for setting in READERS) else {}
+    for setting in READERS:
+        for text in read.get(setting, ()):
+            with suppress(ValueError):  # a newer version may have stored unknown keywords
+                yield _companion(setting, text, read, {})._replace(spots=frozenset())
+
+
+def outliving(entries: Sequence[RouteOrRule]) -> Iterator[int]:
+    """Yield the index of each IPv4 route that is still used after its `src` has expired."""
+    tables = {
+        one.words["table"]
+        for one in entries
+        if one.setting == "rules"
+        and _single(one.words.get("from", "")) not in {ip for _, ip in one.spots}
+    } - {MAIN}
+    for at, one in enumerate(entries):
+        source = one.words.get("src")
+        if source and ":" not in source and not host_source(one) and one.words["table"] in tables:
+            yield at
+
+
+def host_source(entry: RouteOrRule) -> str | None:
+    """Return a route's `src` if the host must provide that address, because it is not a VIP."""
+    source: str | None = entry.words.get("src")
+    return None if any(ip == source for _, ip in entry.spots) else source
+
+
+def local_entries(config: Config) -> Iterator[tuple[JsonPath, RouteOrRule]]:
+    """Yield the routes and rules of this node, each with its JSON path."""
+    for name in config.me.systems:
+        addressing = config.systems[name].addressing
+        entries = addressing.companions if addressing is not None else ()
+        for setting in READERS:
+            for at, one in enumerate(one for one in entries if one.setting == setting):
+                yield (*local_path(config, name, setting), at), one
+
+
+def unknown_tables(config: Config, exists: Callable[[str], object]) -> Iterator[ValidationIssue]:
+    """Yield an error for each of this node's entries with a table name that the host lacks."""
+    exists = cache(exists)
+    for path, one in local_entries(config):
+        name = one.words["table"]
+        if isinstance(name, str) and not exists(name):
+            yield ValidationIssue(path, no_table(name))
+
+
+def unknown_sources(config: Config, is_local: Callable[[str], bool]) -> Iterator[ValidationIssue]:
+    """Yield an issue for each of this node's routes with a `src` that the host lacks."""
+    for path, one in local_entries(config):
+        if (source := host_source(one)) and not is_local(source):
+            yield ValidationIssue(
+                path,
+                f"src {source} is neither a VIP of the system nor an address of this host; if the"
+                " hosts differ, give each server its own routes in servers.ID.system_config",
+            )
+
+
+def no_table(name: str) -> str:
+    """Return the message for a table name that this host does not define."""
+    return (
+        f"this host has no routing table named {shown(name)}; define it in"
+        " /etc/iproute2/rt_tables, or use the table's number"
+    )
+
+
+def extensions(system: Section, config: Mapping[str, Any]) -> Iterator[tuple[str, int, str]]:
+    """Yield the entries of a validated system that nodes of protocol version 2 would reject.
+
+    Each is given as its setting, its index, and the words that those nodes do not support.
+
+    :param config: the system's merged `config`.
+    """
+    entries = iter(companions(system, config))
+    for setting in READERS:
+        for at, text in enumerate(config.get(setting, ())):
+            source = host_source(next(entries))
+            if found := newer_syntax(setting, text) or (source and f"src {source}"):
+                yield setting, at, found
+
+
+def faults(
+    system: Section, config: Mapping[str, Any], places: Mapping[str, JsonPath]
+) -> Iterator[ValidationIssue]:
+    """Yield the errors in a system's routes and rules.
+
+    :param config: the system's merged `config`, already validated against the schema.
+    :param places: the JSON path of each setting.
+    """
+    if not any(config.get(setting) for setting in READERS):
+        return
+    spots, first = _spots(system, config), dict[tuple[Any, ...], JsonPath]()
+    for setting in READERS:
+        for at, text in enumerate(config.get(setting, ())):
+            path = (*places[setting], at)
+            try:
+                words = _companion(setting, text, config, spots).words
+            except ValueError as error:
+                yield ValidationIssue(path, f"{shown(text)}: {error}")
+                continue
+            if setting == "routes" and ":" in words["to"]:
+                before = first.setdefault((words["to"], words["table"], words["metric"]), path)
+                if before is not path:
+                    message = f"{place(before)} has the same IPv6 destination, table and metric"
+                    yield ValidationIssue(path, f"{shown(text)}: {message}; set a different metric")
+
+
+def _spots(system: Section, config: Mapping[str, Any]) -> dict[str, str]:
+    """Return the interface of each valid address in a system, by address."""
+    spots = {}
+    for _, written in written_points(system):
+        own = written.get("config", {}) if isinstance(written, Mapping) else {}
+        interface = own.get("interface", config.get("interface", UNDETECTED))
+        for _, member in members_at(written):
+            ip = normal(member.partition("/")[0])
+            if ip is not None and isinstance(interface, str):
+                spots[ip] = interface
+    return spots
+
+
+def _companion(
+    setting: str, text: str, config: Mapping[str, Any], spots: Mapping[str, str]
+) -> RouteOrRule:
+    words = READERS[setting](text)
+    named = (words.get("src"),) if setting == "routes" else map(_single, _ends(words))
+    owner = next((ip for ip in named if ip in spots), None)
+    belongs = [(owner, spots[owner])] if owner is not None else spots.items()
+    if setting == "routes" and "dev" not in words:
+        detected = UNDETECTED if UNDETECTED in spots.values() else None
+        interface = config.get("interface", detected) if owner is None else spots[owner]
+        if not isinstance(interface, str):
+            raise ValueError("the interface is missing; add dev NAME")
+        words["dev"] = interface
+    return RouteOrRule(setting, words, frozenset((interface, ip) for ip, interface in belongs))
+
+
+def _ends(rule: Words) -> Iterator[str]:
+    """Return the `from` and `to` networks of a rule, as far as it has them."""
+    return (rule[word] for word in ("from", "to") if word in rule)
+
+
+def _single(network: str) -> str | None:
+    """Return the address of a /32 or /128 network, or None for a larger network."""
+    ip, _, length = network.partition("/")
+    return ip if length == ("128" if ":" in ip else "32") else None

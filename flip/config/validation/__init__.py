@@ -1,0 +1,1 @@
+"""Errors and warnings that concern the file as a whole."""

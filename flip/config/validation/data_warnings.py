@@ -1,0 +1,148 @@
+"""Warnings about data points and names that are valid but probably mistakes."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator
+from unicodedata import normalize
+from urllib.parse import urlsplit
+
+from flip.config.hosts import HostAddress, host, is_loopback, never_of_one, of_network
+from flip.config.locations import JsonPath, ValidationIssue, place, shown
+from flip.config.sections.checks import host_and_port
+from flip.config.validation.insecure_keys import placeholder
+from flip.config.values import Check, Config, System
+
+_ADDRESS_LIKE = re.compile(r"\d+(\.\d+){3}([/-].*)?")  # resembles an IPv4 address or range
+
+
+def faults(config: Config) -> Iterator[ValidationIssue]:
+    """Yield the warnings about the data points of all systems."""
+    addresses = _Addresses(config)
+    for name, system in config.systems.items():
+        path = ("cluster", "system", name, "data")
+        non_ascii = []
+        for at, member in _members(system):
+            found = host(member)
+            if found is not None:
+                yield from addresses.add(system, at, member, found)
+            elif not member.strip() or member != member.strip():
+                message = f"{shown(member)} is empty or has leading or trailing whitespace"
+                yield ValidationIssue((*path, at), message)
+            elif _ADDRESS_LIKE.fullmatch(member):
+                yield ValidationIssue(
+                    (*path, at), f"{shown(member)} looks like an IP address but is not a valid one"
+                )
+            elif not member.isascii():
+                non_ascii.append(((*path, at), member))
+            elif (left := placeholder(member)) is not None:
+                yield ValidationIssue((*path, at), f"{shown(left)} is an unexpanded placeholder")
+        yield from alike(non_ascii)
+    yield from addresses.elsewhere(config)
+
+
+def names(config: Config) -> Iterator[ValidationIssue]:
+    """Yield warnings about server IDs and system names that look identical."""
+    yield from alike((("servers", id), id) for id in config.servers)
+    yield from alike((("cluster", "system", name), name) for name in config.systems)
+
+
+def alike(texts: Iterable[tuple[JsonPath, str]]) -> Iterator[ValidationIssue]:
+    """Yield a warning for each string that equals an earlier one after NFC normalization."""
+    first: dict[str, tuple[JsonPath, str]] = {}
+    for path, text in texts:
+        before, other = first.setdefault(normalize("NFC", text), (path, text))
+        if other != text:
+            message = f"looks identical to {place(before)} but uses different Unicode code points"
+            yield ValidationIssue(path, f"{message}: {json.dumps(text)}, not {json.dumps(other)}")
+
+
+def _members(system: System) -> Iterator[tuple[int, str]]:
+    """Yield each member of a system's data points, after the index of its data point."""
+    for at, id in enumerate(system.data):
+        point = system.special.get(id)
+        for member in (id,) if point is None else point.members:
+            yield at, member
+
+
+class _Addresses:
+    """An index of the VIPs of all systems, used to detect conflicts."""
+
+    def __init__(self, config: Config) -> None:
+        self._servers: dict[bytes, JsonPath] = {}
+        for id, server in config.servers.items():
+            self._servers[_packed(server.ip)] = ("servers", id, "ip")
+        self._on_one_host = all(map(is_loopback, self._servers))
+        if config.bind is not None:
+            self._servers.setdefault(_packed(config.bind), ("bind",))
+        self._first: dict[tuple[bytes, str], tuple[str, int, str]] = {}
+
+    def add(
+        self, system: System, at: int, text: str, found: HostAddress
+    ) -> Iterator[ValidationIssue]:
+        """Record an address and yield the warnings about it."""
+        packed, prefix = found
+        path = ("cluster", "system", system.name, "data", at)
+        point = system.special.get(system.data[at])
+        config = system.config if point is None else point.config
+        if prefix is None and system.provider is not None:
+            prefix = config.get("prefix")
+        reason = never_of_one(packed)
+        if reason is None and is_loopback(packed) and not self._on_one_host:
+            reason = "is a loopback address, which other hosts cannot reach"
+        if reason is None and prefix is not None:
+            reason = of_network(packed, prefix)
+        if reason is not None:
+            yield ValidationIssue(path, f"{text} {reason}")
+        if packed in self._servers:
+            server = place(self._servers[packed])
+            message = (
+                f"{text} is also {server}: a peer that acquires it can no longer reach that node,"
+                " which partitions the cluster; use a different address"
+            )
+            yield ValidationIssue(path, message)
+        link = str(config.get("interface")) if found.is_link_local else ""
+        here = (system.name, at, text)
+        name, before, other = self._first.setdefault((packed, link), here)
+        if name != system.name:
+            message = f"{text} is also in {place(('cluster', 'system', name))}"
+            yield ValidationIssue(path, f"{message}, so two nodes could hold it at once")
+        elif (before, other) != (at, text):
+            message = f"{text} is the same address as {other} at {place((*path[:-1], before))}"
+            yield ValidationIssue(path, f"{message}, so two nodes could hold it; remove one entry")
+
+    def elsewhere(self, config: Config) -> Iterator[ValidationIssue]:
+        """Yield a warning for each health check or witness whose target is a VIP."""
+        for system in config.systems.values():
+            for check in system.checks:
+                target = _target(check)
+                found = self._first.get((_packed(target), "")) if target else None
+                if found is not None:
+                    message = (
+                        f"{target} is a VIP of system {found[0]}, so the check tests its current"
+                        " owner instead of this node; use an address that does not move"
+                    )
+                    yield ValidationIssue((*system.place_of(check), check.kind), message)
+        for address in () if config.witness is None else config.witness.addresses:
+            found = self._first.get((_packed(address), ""))
+            if found is not None:
+                message = (
+                    f"{address} is a VIP of system {found[0]}, so its owner always reaches it; use"
+                    " a host outside the cluster"
+                )
+                yield ValidationIssue(("witness", "ping"), message)
+
+
+def _packed(address: str) -> bytes:
+    found = host(address)
+    return b"" if found is None else found.packed
+
+
+def _target(check: Check) -> str:
+    """Return the host that a check connects to, or "" if there is none."""
+    if check.kind in ("run", "link"):
+        return ""
+    if check.kind == "tcp":
+        return host_and_port(check.target)[0]
+    return urlsplit(check.target).hostname or ""

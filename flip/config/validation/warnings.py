@@ -1,0 +1,436 @@
+"""Configuration warnings: settings that are valid but probably mistakes."""
+
+from __future__ import annotations
+
+import math
+import os
+import re
+import stat
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass
+from ipaddress import ip_address
+from itertools import islice
+from pathlib import Path
+
+from flip.advice import sysctl_command
+from flip.config.declarations import ONE_OWNER
+from flip.config.locations import JsonPath, ValidationIssue, shown
+from flip.config.redaction import redact_urls
+from flip.config.sections.address_settings import sweep
+from flip.config.sections.checks import penalty_size
+from flip.config.sections.keepalived_notify import programs_of
+from flip.config.sections.per_server import local_path
+from flip.config.sections.programs import executable
+from flip.config.sections.routes import local_entries, outliving
+from flip.config.validation import data_warnings
+from flip.config.validation.insecure_keys import everybody_knows
+from flip.config.values import Config, Problem, Program, System
+
+MOST_TOLD = 50  # maximum warnings reported per rule
+SHORT_KEY = 16  # characters; 32 bytes in base64 have 44
+RECORD_SIZE = 200  # bytes of a packet with one record, excluding five IDs and the system names
+SHORT_HOOK = 0.1  # seconds; starting Python alone takes 0.02
+SEARCH = 5e-9  # seconds that the kernel needs to renew an address, per address on the interface
+RENEWALS, BUSY = 3, 0.1  # renewals per lease; the fraction of the lease that they may take
+SWEEPING = 0.15  # the fraction of an exclusive lease that removing the addresses may take
+SHORT_PING = 0.01  # seconds; a probe is six pings
+IN_MEMORY = {"tmpfs", "ramfs"}  # file system types
+FIRST_FINAL = 200  # the lowest final (non-informational) HTTP status
+NOT_MODIFIED = 304  # returned only for conditional requests
+
+_EXPANDED = re.compile(r"/(?P<what>~[^/]*|[^/]*(\$\w|\$\{|%[a-zA-Z])[^/]*)(/|$)")
+_VARIABLE = re.compile(r"\$\{?FLIP_\w+\}?")
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """The properties of the local host that the warning rules depend on.
+
+    :ivar interfaces: the names of its network interfaces.
+    :ivar mode: the permission bits of the file that contains the cluster key.
+    :ivar encoding: the locale's encoding for file names and program arguments.
+    :ivar mounts: the file system type by mount point.
+    :ivar promoting: the interfaces with `promote_secondaries` on; "all" applies to every interface.
+    """
+
+    interfaces: Collection[str]
+    mode: int
+    encoding: str
+    mounts: Mapping[str, str]
+    promoting: Collection[str] = ()
+
+
+Doubt = Callable[[Config, Host], Iterator[ValidationIssue]]
+
+
+def warnings(config: Config, host: Host) -> tuple[Problem, ...]:
+    """Return the warnings for a configuration, at most `MOST_TOLD` per rule plus a count."""
+    reported: list[ValidationIssue] = []
+    for rule in DOUBTS:
+        faults = rule(config, host)
+        reported += islice(faults, MOST_TOLD)
+        left = sum(1 for _ in faults)
+        if left:
+            reported.append(
+                ValidationIssue(reported[-1].path[:-1], f"{left} similar warnings omitted")
+            )
+    return tuple(fault.problem for fault in reported)
+
+
+def quorum(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    count, needed = len(config.servers), config.quorum
+    if config.joining:
+        return  # a join file may not list all servers
+    if count == 1:
+        yield ValidationIssue(("servers",), "there is only one server, so no failover is possible")
+    elif needed == count and not config.witness_counts:
+        remedy = "add an arbiter (a third server without systems) or a witness that both can ping"
+        if count > 2:
+            remedy = f"lower the quorum to {count // 2 + 1}, a majority"
+        message = f"{needed} of {count} cannot be reached when one node is down"
+        yield ValidationIssue(("quorum",), f"{message}, so no failover is possible; {remedy}")
+    elif 2 * needed <= count:
+        message = (
+            f"{needed} of {count} is not a majority, so both sides of a partition could take over"
+            f" all resources (split brain); use {count // 2 + 1}"
+        )
+        yield ValidationIssue(("quorum",), message)
+
+
+def witness(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    count = len(config.servers)
+    if config.witness is None or config.joining:
+        return
+    if count == 1:
+        yield ValidationIssue(("witness",), "a single-node cluster needs no witness; remove it")
+    elif not config.witness_counts:
+        message = (
+            f"a witness only breaks a tie, and {count} servers with a quorum of {config.quorum}"
+            " have none; remove it"
+        )
+        yield ValidationIssue(("witness",), message)
+    elif count > 2:
+        message = (
+            f"with the witness, {count // 2} of {count} nodes form a quorum, so both sides of a"
+            " partition can take over all resources if both reach it (split brain); use an arbiter"
+            " (one more server without systems) instead"
+        )
+        yield ValidationIssue(("witness",), message)
+
+
+def voters(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    for name, system in config.systems.items():
+        count = len(system.voters)
+        if system.exclusive and count % 2 == 0:
+            limit = "no failure" if count == 2 else f"no more failures than {count - 1} voters"
+            message = f"an even number of voters ({count}) tolerates {limit}; use {count + 1}"
+            yield ValidationIssue(("cluster", "system", name, "voters"), message)
+
+
+def key(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    weak = False
+    for number, key in enumerate(config.keys):
+        reason = everybody_knows(key)
+        message = f"this key is insecure: {reason}; generate one with 'flip keygen'"
+        if reason is None:
+            if len(key) >= SHORT_KEY:
+                continue
+            message = f"a short key can be guessed; use at least {SHORT_KEY} characters,"
+            message += " preferably from 'flip keygen'"
+        weak = True
+        yield ValidationIssue(("key",) if len(config.keys) == 1 else ("key", number), message)
+    if not weak and host.mode & stat.S_IROTH:
+        file = config.key_file or config.path
+        message = f"readable by every user of this host; run chmod o-r {file}"
+        yield ValidationIssue(("key",), message)
+
+
+def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    for name in config.me.systems:
+        system = config.systems[name]
+        path: JsonPath = ("cluster", "system", name)
+        places = [(system.config, local_path(config, name, "interface"))]
+        places += [
+            (system.special[id].config, (*path, "data", at, "config", "interface"))
+            for at, id in enumerate(system.data)
+            if id in system.special
+        ]
+        reported: set[str] = set()
+        for settings, where in places:
+            interface = settings.get("interface")
+            if isinstance(interface, str) and interface not in (*host.interfaces, *reported):
+                reported.add(interface)
+                message = _no_interface(interface, host)
+                if system.provider is not None:
+                    message += ". This node is ineligible for the system until the interface exists"
+                yield ValidationIssue(where, message)
+
+
+def routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of routes and rules that name an interface which does not exist on this host."""
+    for path, one in local_entries(config):
+        for name in filter(None, map(one.words.get, ("dev", "iif", "oif"))):
+            if name not in (*host.interfaces, *(interface for interface, _ in one.spots)):
+                yield ValidationIssue(path, _no_interface(name, host))
+
+
+def lasting_routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of routes that outlive a lease and keep using a source address that has moved."""
+    for name, system in config.systems.items():
+        addressing = system.addressing
+        if addressing is not None and (addressing.kernel_lease or system.exclusive):
+            for at in outliving(addressing.companions):
+                yield ValidationIssue(
+                    ("cluster", "system", name, "config", "routes", at),
+                    "Linux removes a route with its src address only from table main. If flip is"
+                    " killed, this route outlives the lease and the host keeps sending from that"
+                    ' address: use table main, or only rules "from" an address of the system',
+                )
+
+
+def _no_interface(name: str, host: Host) -> str:
+    known = ", ".join(host.interfaces) or "none"
+    return f"this host has no interface {shown(name)}; available: {known}"
+
+
+def loopback(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    inside = [id for id, server in config.servers.items() if ip_address(server.ip).is_loopback]
+    if inside and len(inside) < len(config.servers):
+        for id in inside:
+            message = f"{config.servers[id].ip} is a loopback address, which nodes on other hosts"
+            yield ValidationIssue(("servers", id, "ip"), f"{message} cannot reach")
+
+
+def lone_servers(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    if not (config.systems or config.joining):
+        yield ValidationIssue(
+            ("cluster", "system"), "no systems are defined, so this cluster manages no resources"
+        )
+    if len(config.servers) == 1:
+        return
+    for name, system in config.systems.items():
+        servers = config.servers_of(name)
+        if system.type in ONE_OWNER and len(servers) == 1:
+            message = f"only server {servers[0]} lists this system, so no failover is possible"
+            yield ValidationIssue(("cluster", "system", name), message)
+
+
+def groups(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    for name, system in config.systems.items():
+        place = ("cluster", "system", name, "data")
+        if system.hook_timeout < SHORT_HOOK and system.provider is None:
+            message = f"{system.hook_timeout * 1000:g} ms is too short for most hooks to start"
+            yield ValidationIssue((*place[:-1], "hook_timeout"), f"{message}; increase it")
+            continue
+        for at, id in enumerate(system.data if system.special else ()):
+            point = system.special.get(id)
+            count = 1 if point is None else len(point.members)
+            each = system.hook_timeout / count
+            if count > 1 and each < SHORT_HOOK and system.provider is None:
+                message = f"each of the {count} hooks of group {id} gets only {each * 1000:.0f} ms"
+                yield ValidationIssue((*place, at), f"{message}; increase hook_timeout")
+
+
+def preferences(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    for name, system in config.systems.items():
+        found = Counter(point.prefer for point in system.special.values() if point.prefer)
+        weights = {id: config.servers[id].weight for id in config.servers_of(name)}
+        for id, count in found.items():
+            share = math.ceil(len(system.data) * weights[id] / sum(weights.values()))
+            if count > share:
+                message = f"{count} of {len(system.data)} data points prefer {id}, whose fair share"
+                message += f" is {share}, so placement will be uneven"
+                yield ValidationIssue(("cluster", "system", name, "data"), message)
+
+
+def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of health checks that always fail or that cannot detect a hung service."""
+    systems = config.systems.values()
+    for check, path in ((one, system.place_of(one)) for system in systems for one in system.checks):
+        if check.kind == "link" and check.target not in host.interfaces:
+            if path[2] in config.me.systems:
+                yield ValidationIssue((*path, "link"), _no_interface(check.target, host))
+        elif check.kind == "http" and (check.expect < FIRST_FINAL or check.expect == NOT_MODIFIED):
+            message = f"a plain GET never has the final status {check.expect}, so this check always"
+            yield ValidationIssue((*path, "expect"), f"{message} fails; the usual status is 200")
+        elif check.kind == "tcp" and check.answer is None:
+            message = (
+                "a hung service passes this check, because the kernel still accepts connections;"
+                ' set "expect" to part of the response ("" accepts any), or use an http check'
+            )
+            yield ValidationIssue((*path, "tcp"), message)
+        elif check.send and not check.send.endswith((b"\n", b"\0")) and check.send.isascii():
+            message = r"most services respond only to a complete line; is \r\n missing?"
+            yield ValidationIssue((*path, "send"), message)
+
+
+def paths(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of paths with shell or systemd expansions, which flip does not perform."""
+    own = ("hook_dir", "state_dir", "control")
+    given: list[tuple[JsonPath, str]] = [
+        ((name,), str(getattr(config, name) or "")) for name in own
+    ]
+    given += [(path, f"/{executable(program)}") for path, program in _programs(config)]
+    for path, text in given:
+        found = _EXPANDED.search(redact_urls(text))
+        if found:
+            remedy = "write the full path"
+            if path[0] in own:
+                remedy += ", or begin it with ~/"
+            yield ValidationIssue(path, f"{shown(found['what'])} is not expanded; {remedy}")
+
+
+def arguments(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of arguments that are one of flip's variables, which only a shell would expand."""
+    for path, program in _programs(config):
+        for at, word in enumerate(() if isinstance(program, str) else program):
+            if _VARIABLE.fullmatch(word):
+                message = f'{shown(word)} is not expanded; use a shell: ["sh", "-c", "COMMAND"]'
+                yield ValidationIssue((*path, at), message)
+
+
+def _programs(config: Config) -> Iterator[tuple[JsonPath, Program]]:
+    """Yield the JSON path and the value of each program that this node runs."""
+    if config.notify is not None:
+        yield ("notify",), config.notify
+    for name in config.me.systems:
+        system, path = config.systems[name], ("cluster", "system", name)
+        for setting in ("alive", "down", "verify", "notify", "on_acquire", "on_release"):
+            if program := getattr(system, setting):
+                yield (*path, setting), program
+        for check in system.checks:
+            if check.kind == "run":
+                yield (*system.place_of(check), "run"), check.program
+        for _, inner, program in programs_of(system, config.id):
+            yield (*path, *inner), program
+
+
+def encoding(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    if host.encoding == "utf-8":
+        return
+    for name in config.me.systems:
+        system = config.systems[name]
+        for at, id in enumerate(system.data):
+            if not id.isascii():
+                message = (
+                    f"hooks receive {shown(id)} in {host.encoding} on this node, but in UTF-8 on"
+                    " others; set LC_ALL=C.UTF-8 or PYTHONUTF8=1"
+                )
+                yield ValidationIssue(("cluster", "system", name, "data", at), message)
+                return
+
+
+def timing(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    each = config.ping_timeout / 6
+    if each < SHORT_PING:
+        message = (
+            f"each of the six pings of a probe gets only {each * 1000:.1f} ms, which a busy host"
+            " can easily exceed; increase it"
+        )
+        yield ValidationIssue(("ping_timeout",), message)
+
+
+def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of leases that are too short for the number of addresses, or cannot be shared.
+
+    The kernel scans all addresses of the interface for each one that it renews or removes.
+    """
+    for name in config.me.systems:
+        system = config.systems[name]
+        if system.addressing is None:
+            continue
+        word = "lease" if system.exclusive else "kernel_lease"
+        lease = system.lease if system.exclusive else system.addressing.kernel_lease
+        place = ("cluster", "system", name, *((word,) if system.exclusive else ("config", word)))
+        count, shared = len(system.data), system.addressing.shared_lease
+        if shared and (obstacle := _sharing_obstacle(system, host)):
+            message = (
+                f"has no effect on this host, so each address has its own lifetime: {obstacle}"
+            )
+            yield ValidationIssue(("cluster", "system", name, "config", "shared_lease"), message)
+        elif shared:
+            count = sum(":" in datum for datum in system.data)
+        taken, removing = SEARCH * count**2, sweep(len(system.data))
+        if system.exclusive and removing > SWEEPING * lease:
+            least = math.ceil(removing / SWEEPING)
+            message = (
+                f"the kernel needs {removing:.1f} s to remove {len(system.data)} addresses, which"
+                f" is deducted from the lease; use at least {1000 * least}"
+            )
+            yield ValidationIssue(place, message)
+        if lease and RENEWALS * taken > BUSY * lease:
+            least = math.ceil(RENEWALS * taken / BUSY)
+            message = (
+                f"the kernel needs {taken:.1f} s for each renewal of {count} addresses, so they may"
+                f" expire while this node is running; use at least {1000 * least}"
+            )
+            yield ValidationIssue(place, message + ("" if shared else ", or set shared_lease"))
+
+
+def _sharing_obstacle(system: System, host: Host) -> str | None:
+    """Return why a lease cannot be shared: Linux would keep addresses without their anchor."""
+    for config in (system.config, *(point.config for point in system.special.values())):
+        for name in ("all", config.get("interface", "all")):
+            if name in host.promoting:
+                remedy = sysctl_command(name, "promote_secondaries", 0)
+                return f"promote_secondaries is on; run {remedy}"
+    return None
+
+
+def heads(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn if a node's record would not fit in a datagram when it is ineligible for all systems."""
+    id = max(len(id.encode()) for id in config.servers)
+    names = max(
+        sum(len(name.encode()) + 2 for name in server.systems) for server in config.servers.values()
+    )
+    penalties = sum(
+        penalty_size(name)
+        for name, system in config.systems.items()
+        if any(check.penalty for check in system.checks)
+    )
+    needed = RECORD_SIZE + 5 * id + names + penalties
+    if needed > config.max_packet:
+        message = (
+            f"a server's system names require packets of up to {needed} bytes; increase it to that"
+            " size, or peers learn of hook failures late"
+        )
+        yield ValidationIssue(("max_packet",), message)
+
+
+def memory(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn if the state directory would not survive a reboot or a power failure."""
+    state = Path(os.path.realpath(config.state_dir))
+    around = [one for one in host.mounts if state.is_relative_to(one)]
+    if around and host.mounts[max(around, key=len)] in IN_MEMORY:
+        message = (
+            f"{config.state_dir} is on an in-memory file system and is lost on reboot. If all hosts"
+            " reboot at once, the nodes revert to their files and lose the changes made with"
+            " 'flip apply'; use persistent storage"
+        )
+        yield ValidationIssue(("state_dir",), message)
+
+
+DOUBTS: tuple[Doubt, ...] = (
+    quorum,
+    witness,
+    voters,
+    key,
+    interfaces,
+    routes,
+    lasting_routes,
+    loopback,
+    lone_servers,
+    lambda config, host: data_warnings.faults(config),
+    lambda config, host: data_warnings.names(config),
+    checks,
+    paths,
+    arguments,
+    encoding,
+    groups,
+    preferences,
+    timing,
+    leases,
+    heads,
+    memory,
+)

@@ -1,0 +1,1 @@
+"""The mirror of the kernel's addresses, and the requests that change them."""

@@ -1,0 +1,89 @@
+"""The host's IPv4 routes through an interface that has no IPv4 address except VIPs.
+
+Linux deletes all of them together with the interface's last address, so flip adds them again. Those
+that need a VIP, as their source or to reach their gateway, are then rejected.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from flip.kernel.addressing.table import Table
+from flip.kernel.interface import PROTOCOL, AddAddress, RemoveAddress, is_macvlan
+from flip.kernel.netlink.route_messages import (
+    APPEND,
+    GET_ROUTE,
+    INTERFACE,
+    KERNEL,
+    ON_LINK,
+    ROUTE_HEADER,
+)
+from flip.kernel.netlink.rtnetlink import (
+    ACK,
+    CREATE,
+    DUMP,
+    NUMBER,
+    Message,
+    Request,
+    attribute,
+    attributes,
+    unpack,
+)
+from flip.kernel.sockets import NEW_ROUTE
+
+NEXT_HOP = 30  # RTA_NH_ID: such a route does not depend on the interface's addresses
+
+
+class SavedRoute(NamedTuple):
+    """A route, as the request that adds it again."""
+
+    scope: int
+    request: Request
+
+
+def emptied(changes: Sequence[AddAddress | RemoveAddress], table: Table) -> set[int]:
+    """Return the indexes of the interfaces whose last IPv4 address these changes may delete."""
+    deleted = {
+        change.address
+        for change in changes
+        if isinstance(change, RemoveAddress) or change.address in table.deaf
+    }
+    names = {one.interface for one in deleted if one.version == 4} & table.links.keys()
+    for one in table.addresses:
+        if not names:
+            break
+        if one.version == 4 and one not in deleted and not _may_be_anchor(one.ip, one.prefix):
+            names.discard(one.interface)
+    return {table.links[name].number for name in names if not is_macvlan(name)}
+
+
+def routes_through(number: int, version: int = 4) -> Request:
+    """Return a request to dump an interface's routes of one IP version, in all tables."""
+    family = socket.AF_INET if version == 4 else socket.AF_INET6
+    header = ROUTE_HEADER.pack(family, 0, 0, 0, 0, 0, 0, 0, 0)
+    return Request(GET_ROUTE, DUMP, header + attribute(INTERFACE, NUMBER.pack(number)))
+
+
+def read_route(number: int, message: Message) -> SavedRoute | None:
+    """Parse a dump entry; return None unless it is a route of the host through this interface."""
+    *header, flags = unpack(ROUTE_HEADER, message.payload)
+    rest = message.payload[ROUTE_HEADER.size :]
+    found = attributes(rest)
+    protocol, scope = header[5:7]
+    if protocol in (KERNEL, PROTOCOL) or NEXT_HOP in found:
+        return None
+    if bytes(found.get(INTERFACE, b"")) != NUMBER.pack(number):
+        return None
+    payload = ROUTE_HEADER.pack(*header, flags & ON_LINK) + rest  # other flags are only state
+    return SavedRoute(scope, Request(NEW_ROUTE, ACK | CREATE | APPEND, payload))
+
+
+def restoring(routes: Iterable[SavedRoute]) -> list[Request]:
+    """Return the requests that add routes, each after those that lead to its gateway."""
+    return [route.request for route in sorted(routes, key=lambda route: -route.scope)]
+
+
+def _may_be_anchor(ip: str, prefix: int) -> bool:
+    return prefix == 32 and ip.startswith("127.")

@@ -1,0 +1,124 @@
+"""The position of flip's IPv4 /32 addresses in an interface's address list.
+
+Linux sorts the list by scope ("host" first), then by age. Firewall redirects and many programs use
+its first entry. Source selection falls back to its first entry of scope "global". A VIP must be
+neither, so it has scope "global" behind the host's own address, and scope "host" while the host has
+none on that interface, unless `flip.kernel.addressing.sources` finds that the interface needs it as
+a source. Scope and position only change when an address is deleted and added again.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable
+from itertools import count
+from typing import NamedTuple
+
+from flip.kernel.addressing.sources import SourceRule
+from flip.kernel.netlink.rtnetlink import HOST, SECONDARY, UNIVERSE, AddressMessage
+
+
+class _Position(NamedTuple):
+    scope: int
+    serial: int  # higher for an address that was added later
+
+
+class AddressOrder:
+    """Tracks the primary IPv4 addresses of each interface, by interface index.
+
+    :param changed: called when an address may need a different scope or position than before.
+    :ivar supervised: whether a daemon corrects the order after the host changes its addresses.
+        If not, only scope "host" keeps a VIP from becoming a source address.
+    :ivar sources: learns of every address and claim that this object is given.
+    """
+
+    def __init__(self, changed: Callable[[], None]) -> None:
+        self.supervised = False
+        self.sources = SourceRule(changed)
+        self._changed = changed
+        self._serials = count()
+        self._own: defaultdict[int, dict[tuple[str, int], int]] = defaultdict(dict)  # oldest first
+        self._virtual: defaultdict[int, dict[str, _Position]] = defaultdict(dict)
+        self._claimed: set[str] = set()
+
+    def claim(self, number: int, ip: str) -> None:
+        """Treat a /32 as flip's, even if it has neither mark nor label."""
+        self.sources.claim(number, ip)
+        self._claimed.add(ip)
+        self._reclassify(number, ip)
+
+    def expect(self, ips: Collection[str]) -> None:
+        """Never take these IPs for the host's own /32 addresses, even before they are claimed."""
+        self.sources.expect(ips)
+        for number, own in list(self._own.items()):
+            for ip in [ip for ip, _ in own if ip in ips]:
+                self._reclassify(number, ip)
+
+    def _reclassify(self, number: int, ip: str) -> None:
+        serial = self._own[number].pop((ip, 32), None)
+        if serial is not None:
+            self._virtual[number][ip] = _Position(UNIVERSE, serial)
+            self._changed()
+
+    def add_all(self, number: int, ips: Iterable[str], scope: int) -> None:
+        """Record /32 addresses that flip added without a notification from the kernel."""
+        position, virtual = _Position(scope, next(self._serials)), self._virtual[number]
+        for ip in ips:
+            self.sources.claim(number, ip)
+            self._claimed.add(ip)
+            virtual.setdefault(ip, position)
+
+    def add(self, news: AddressMessage) -> bool:
+        """Record an address that the kernel reports; a known one keeps its position.
+
+        Return whether it is a VIP that has appeared with an unexpected scope.
+        """
+        self.sources.add(news)
+        if ":" in news.ip or news.anchor or news.flags & SECONDARY:
+            return False
+        own, virtual = self._own[news.number], self._virtual[news.number]
+        if (news.ip, news.prefix) in own or (news.prefix == 32 and news.ip in virtual):
+            return False
+        foreign = ":" in news.label or news.scope != UNIVERSE  # perhaps another cluster's VIP
+        if news.prefix == 32 and (foreign or self.sources.is_vip(news)):
+            virtual[news.ip] = _Position(news.scope, next(self._serials))
+            return news.scope != self.scope(news.number, hideable=True)
+        if news.scope == UNIVERSE:
+            own[news.ip, news.prefix] = next(self._serials)
+            self._changed()
+        return False
+
+    def remove(self, number: int, ip: str, prefix: int) -> None:
+        """Forget an address."""
+        self.sources.remove(number, ip, prefix)
+        if prefix == 32:
+            self._virtual[number].pop(ip, None)
+        if self._own[number].pop((ip, prefix), None) is not None:
+            self._changed()
+
+    def forget(self, number: int) -> None:
+        """Forget an interface."""
+        self.sources.forget(number)
+        self._own.pop(number, None)
+        self._virtual.pop(number, None)
+        self._changed()
+
+    def scope(self, number: int, hideable: bool) -> int:
+        """Return the scope that a VIP needs on an interface.
+
+        :param hideable: whether the interface answers ARP for addresses of scope "host".
+        """
+        behind = self.supervised and self._own[number]
+        return HOST if hideable and not (behind or self.sources.needs_vip(number, 4)) else UNIVERSE
+
+    def is_misplaced(self, number: int, ip: str, scope: int) -> bool:
+        """Return whether a /32 is present with a different scope, or ahead of the host's own."""
+        position = self._virtual[number].get(ip)
+        if position is None:
+            return (ip, 32) in self._own[number]
+        first = next(iter(self._own[number].values()), 0)
+        return position.scope != scope or (scope == UNIVERSE and position.serial < first)
+
+    def claimed(self, number: int) -> set[str]:
+        """Return the primary addresses on an interface that this process has added or claimed."""
+        return self._virtual[number].keys() & self._claimed

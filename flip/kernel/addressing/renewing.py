@@ -1,0 +1,130 @@
+"""Fast path for periodic lifetime renewals: messages are packed once and reused while valid."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from flip.errors import AddressError
+from flip.kernel.addressing.bulk import alike, bulk
+from flip.kernel.addressing.plans import Plan, planner
+from flip.kernel.addressing.scope import promotes
+from flip.kernel.addressing.table import Table
+from flip.kernel.addressing.watch import KernelWatch
+from flip.kernel.interface import Address, Renewal
+from flip.kernel.netlink.exchange import KernelRequests
+from flip.kernel.netlink.rtnetlink import DELETE_ADDRESS, repeated
+from flip.kernel.readers import TimeSlicer
+
+TOLD_WITHIN = 0.1  # seconds allowed between reading the clock and sending the request
+AT_ONCE = 100  # addresses packed between checks of the time slice
+LIFETIMES = 6  # lifetimes cached per renewal: the time left on grants varies by a second or so
+
+
+@dataclass(slots=True)
+class _Packed:
+    """A renewal's packed messages, valid while the table has this revision and these addresses.
+
+    :ivar losses: the table's `losses` when all addresses were last confirmed present.
+    :ivar promoting: the result of `promotes` for each interface where an anchor was requested, or
+        where an IPv4 address has a subnet.
+    """
+
+    revision: int
+    losses: int
+    addresses: list[Address] = field(default_factory=list)
+    messages: list[bytes] = field(default_factory=list)
+    promoting: dict[str, bool] = field(default_factory=dict)
+
+    def holds(self, table: Table) -> bool:
+        """Return whether the messages are still valid: no change calls for a different plan."""
+        if self.losses != table.losses and not table.has_all(self.addresses):
+            return False
+        self.losses = table.losses
+        return (
+            self.revision == table.revision
+            and (not table.deaf or table.deaf.isdisjoint(self.addresses))
+            and all(promotes(name) is before for name, before in self.promoting.items())
+        )
+
+
+class BulkRenewer:
+    """Executes a `Renewal` from cached messages if no address needs anything but a new lifetime.
+
+    :param now: returns the time in seconds.
+    """
+
+    def __init__(
+        self,
+        now: Callable[[], float],
+        pace: TimeSlicer,
+        table: Table,
+        watch: KernelWatch,
+        exchange: KernelRequests,
+    ) -> None:
+        self._now = now
+        self._pace = pace
+        self._table = table
+        self._watch = watch
+        self._exchange = exchange
+
+    async def renewed(self, renewal: Renewal) -> bool:
+        """Try to renew; return False if the caller must plan each address individually."""
+        try:
+            self._watch.drain()  # interface indexes may have changed
+            packed = renewal.packed.get(renewal.valid)
+            if not isinstance(packed, _Packed) or not packed.holds(self._table):
+                if len(renewal.packed) >= LIFETIMES:
+                    renewal.packed.clear()
+                packed = renewal.packed[renewal.valid] = await self._packed(renewal)
+            return packed is not None and await self._repeated(packed.messages, _latest(renewal))
+        except AddressError:
+            return False
+
+    async def _repeated(self, messages: Sequence[bytes], latest: float) -> bool:
+        """Send packed messages; return False if any failed or was sent too late.
+
+        :param latest: the deadline for sending, in seconds.
+        """
+        at = 0
+        while at < len(messages) and self._now() <= latest:
+            some = messages[at : at + self._exchange.repetition]
+            done = await self._exchange.repeat(partial(tuple, some))
+            if not done or self._now() > latest + TOLD_WITHIN:
+                return False
+            at += len(some)
+        return at == len(messages)
+
+    async def _packed(self, renewal: Renewal) -> _Packed | None:
+        """Pack a renewal; return None if any address needs more than a new lifetime."""
+        table = self._table
+        packed, planned = _Packed(table.revision, table.losses), planner(table)
+        for at in range(0, len(renewal), AT_ONCE):
+            await self._pace.turn()
+            puts = renewal[at : at + AT_ONCE]
+            names = {put.address.interface for put in puts if put.anchor or put.address.prefix < 32}
+            packed.promoting |= {one: promotes(one) for one in names - packed.promoting.keys()}
+            many = bulk(puts, table, planned) if alike(puts) == len(puts) else None
+            plans = [many.plan] if many else [planned(put) for put in puts]
+            if not all(map(self._only_renews, plans)):
+                return None
+            packed.addresses += [put.address for put in puts]
+            if many and not many.plan.anchoring:
+                packed.messages += many.messages
+            else:
+                packed.messages += [
+                    repeated(one) for plan in plans for one in plan.anchoring or plan.requests
+                ]
+        packed.messages = list(dict.fromkeys(packed.messages))  # renew each anchor only once
+        return packed
+
+    def _only_renews(self, plan: Plan) -> bool:
+        removes = any(request.kind == DELETE_ADDRESS for request in plan.requests)
+        return not (removes or plan.after) and plan.change.address in self._table.addresses
+
+
+def _latest(renewal: Renewal) -> float:
+    """Return the latest time at which a renewal can be sent without exceeding its deadline."""
+    return math.inf if renewal.valid is None or renewal.by is None else renewal.by - renewal.valid

@@ -1,0 +1,241 @@
+"""Decides when a VIP without a prefix length must be the source of this host's packets.
+
+That is so on an interface that has no address of its own, such as the uplink of a NAT gateway:
+Linux would otherwise send from the address of a different interface, and get no answer. An address
+on `lo` or a dummy is *shared*: it is there to be the source on unnumbered links, and so counts for
+all interfaces of its VRF. An interface that has lost its address, as in a network restart, gets
+`PATIENCE` to regain one first, because a connection from a VIP breaks at the next failover. Each IP
+version is judged separately.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING, NamedTuple
+
+from flip.kernel.arp_ndp.frames import BROADCAST
+from flip.kernel.interface import Link, is_macvlan, room_for_label
+from flip.kernel.netlink.rtnetlink import TWIN_LIFE, UNIVERSE, AddressMessage
+
+if TYPE_CHECKING:  # the hooks must not import Twisted
+    from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+PATIENCE = 60.0  # seconds while the link is up; DHCP clients try for about as long
+CUTOVER_LABEL = "cutover"  # of the copy of a VIP that `flip cutover` puts on `lo`
+DEPRECATED = 0x20  # IFA_F_DEPRECATED
+UNKNOWN = ""  # stands for an address that was lost before this process started
+EVERY_INTERFACE = ""  # in place of a name, in the wait for a shared address
+
+
+class _Wait(NamedTuple):
+    lost: set[str]
+    call: IDelayedCall
+
+
+class SourceRule:
+    """Tracks the host's own global addresses, and how long each interface has lacked one.
+
+    :param changed: called when a VIP may have to start or stop being a source.
+    """
+
+    def __init__(self, changed: Callable[[], None]) -> None:
+        self._changed = changed
+        self._clock: IReactorTime | None = None
+        self._links: dict[int, Link] = {}
+        # By interface index and IP version.
+        self._own: defaultdict[tuple[int, int], set[tuple[str, int]]] = defaultdict(set)
+        self._shared: dict[tuple[int, int], set[str]] = {}  # a part of `_own`
+        self._numbered: set[tuple[int, int]] = set()  # those that have ever had an address
+        # By interface name, because a network restart may create the interface again.
+        self._waits: dict[tuple[str, int], _Wait] = {}
+        # Whether each single address is usable as a source, by interface index and IP.
+        self._usable: defaultdict[int, dict[str, bool]] = defaultdict(dict)
+        self._claimed: set[str] = set()
+        self._configured: Collection[str] = ()
+
+    def supervise(self, clock: IReactorTime) -> None:
+        """Let VIPs become sources; only a daemon can undo that when the host gets an address."""
+        self._clock = clock
+
+    def stop(self) -> None:
+        """Cancel the timers."""
+        for key in list(self._waits):
+            self._end_wait(key)
+
+    def needs_vip(self, number: int, version: int) -> bool:
+        """Return whether the VIPs on an interface are the only source that it has."""
+        link = self._carrier(number)
+        if self._clock is None or link is None or leads_nowhere(link):
+            return False
+        if self._own[number, version] or self._own[link.number, version]:
+            return False
+        awaited = (link.name, version) in self._waits or (EVERY_INTERFACE, version) in self._waits
+        return not awaited and not self.has_shared(link, version)
+
+    def has_shared(self, link: Link, version: int) -> bool:
+        """Return whether an interface can use an address of the host on `lo` or a dummy."""
+        holders = (self._links[number] for number, kind in self._shared if kind == version)
+        return any(holder.table == link.table for holder in holders)
+
+    def is_vip(self, news: AddressMessage) -> bool:
+        """Return whether an address is known to be a VIP, an anchor or the cutover's copy."""
+        interface, _, label = news.label.partition(":")
+        labels = CUTOVER_LABEL, "flip"[: room_for_label(interface)]
+        known = news.ip in self._claimed or news.ip in self._configured
+        return known or news.marked or bool(label and label in labels) or news.ip.startswith("127.")
+
+    def expect(self, ips: Collection[str]) -> None:
+        """Never take these IPs for the host's own single or shared addresses."""
+        self._configured = ips
+        for (number, _), own in list(self._own.items()):
+            for ip in {ip for ip, _ in own if ip in ips}:
+                self._reclassify(number, ip)
+
+    def prefers(self, number: int, ip: str) -> bool:
+        """Return whether an IPv6 /128 must not be deprecated; a link-local one always is."""
+        return not ip.startswith(("fe8", "fe9", "fea", "feb")) and self.needs_vip(number, 6)
+
+    def misjudged(self, number: int) -> list[str]:
+        """Return flip's IPv6 addresses on an interface whose deprecation has to change."""
+        wanted, found = self.needs_vip(number, 6), self._usable.get(number, {}).items()
+        return [
+            ip for ip, usable in found if usable != wanted and ":" in ip and ip in self._claimed
+        ]
+
+    def claim(self, number: int, ip: str) -> None:
+        """Treat a single address as flip's, even if it has neither mark nor label."""
+        hidden = ip not in self._claimed and self._usable[number].get(ip) is False
+        if hidden and not self._has_had_address(number, _version(ip)):
+            self._wait(number, UNKNOWN, _version(ip))  # the previous run may have been waiting
+        self._claimed.add(ip)
+        self._reclassify(number, ip)
+
+    def disown(self, number: int, ip: str) -> None:
+        """Do not wait for a lost address, because it was a VIP."""
+        link = self._carrier(number) if self._waits else None
+        for name in (link.name, EVERY_INTERFACE) if link else ():
+            if wait := self._waits.get(key := (name, _version(ip))):
+                wait.lost.discard(ip)
+                if not wait.lost:
+                    self._end_wait(key)
+                    self._changed()
+
+    def add(self, news: AddressMessage) -> None:
+        """Record an address that the kernel reports."""
+        version = _version(news.ip)
+        if news.anchor or (version == 6 and news.scope != UNIVERSE):
+            return
+        fleeting = news.valid is not None and news.valid <= TWIN_LIFE
+        if version == 6 and news.prefix < 128 and news.flags & DEPRECATED and fleeting:
+            return  # a `stand_in`
+        usable, virtual = news.scope == UNIVERSE, False
+        if news.prefix == (32 if version == 4 else 128):
+            usable = usable and not (version == 6 and news.flags & DEPRECATED)
+            self._usable[news.number][news.ip] = usable
+            virtual = self.is_vip(news)
+        own = self._own[key := (news.number, version)]
+        if usable and not virtual and (news.ip, news.prefix) not in own:
+            own.add((news.ip, news.prefix))
+            self._numbered.add(key)
+            link = self._links.get(news.number)
+            local = news.ip.startswith("169.254.")
+            if link and leads_nowhere(link) and not (local or self.is_vip(news)):
+                self._shared.setdefault(key, set()).add(news.ip)
+            self._changed()
+        elif virtual and version == 6 and usable != self.needs_vip(news.number, 6):
+            self._changed()  # Linux reports a new IPv6 address late
+
+    def remove(self, number: int, ip: str, prefix: int) -> None:
+        """Forget an address."""
+        if prefix == (128 if ":" in ip else 32):
+            self._usable[number].pop(ip, None)
+        own = self._own[number, _version(ip)]
+        if (ip, prefix) in own:
+            own.remove((ip, prefix))
+            self._lost(number, ip)
+            self._changed()
+
+    def link_there(self, link: Link) -> None:
+        """Record an interface; a wait begins again when it comes up."""
+        before, self._links[link.number] = self._links.get(link.number), link
+        if link.up and not (before and before.up):
+            self._restart_waits(link.name)
+
+    def forget(self, number: int) -> None:
+        """Forget an interface."""
+        for version in (4, 6):
+            for ip, _ in self._own.pop((number, version), ()):
+                self._lost(number, ip)
+        self._usable.pop(number, None)
+        if link := self._links.pop(number, None):
+            self._restart_waits(link.name)
+
+    def _has_had_address(self, number: int, version: int) -> bool:
+        """Return whether this process has seen an address that explains a hidden VIP."""
+        link = self._carrier(number)
+        if link is None or self.has_shared(link, version):
+            return True
+        return not self._numbered.isdisjoint({(number, version), (link.number, version)})
+
+    def _reclassify(self, number: int, ip: str) -> None:
+        """Stop taking a VIP for an address of the host."""
+        self.disown(number, ip)
+        own, single = self._own[number, _version(ip)], (ip, 128 if ":" in ip else 32)
+        if self._unshare(number, ip) or single in own:
+            own.discard(single)
+            self._changed()
+
+    def _unshare(self, number: int, ip: str) -> bool:
+        """Forget a shared address; return whether it was one."""
+        shared = self._shared.pop(key := (number, _version(ip)), set())
+        if rest := shared - {ip}:
+            self._shared[key] = rest
+        return ip in shared
+
+    def _lost(self, number: int, ip: str) -> None:
+        self._wait(number, ip, _version(ip))
+        if self._unshare(number, ip):
+            self._start_wait((EVERY_INTERFACE, _version(ip)), {ip})
+
+    def _carrier(self, number: int) -> Link | None:
+        """Return an interface, or the parent of a virtual MAC's, which has the host's address."""
+        link = self._links.get(number)
+        return self._links.get(link.lower or 0) if link and is_macvlan(link.name) else link
+
+    def _wait(self, number: int, ip: str, version: int) -> None:
+        if link := self._carrier(number):
+            self._start_wait((link.name, version), {ip})
+
+    def _restart_waits(self, name: str) -> None:
+        for key in {(name, 4), (name, 6)} & self._waits.keys():
+            self._start_wait(key, set())
+
+    def _start_wait(self, key: tuple[str, int], lost: set[str]) -> None:
+        if self._clock is not None:
+            lost |= self._end_wait(key)
+            self._waits[key] = _Wait(lost, self._clock.callLater(PATIENCE, self._expired, key))
+
+    def _end_wait(self, key: tuple[str, int]) -> set[str]:
+        """End a wait, if there is one, and return the addresses that it was for."""
+        wait = self._waits.pop(key, None)
+        if wait is not None and wait.call.active():
+            wait.call.cancel()
+        return set() if wait is None else wait.lost
+
+    def _expired(self, key: tuple[str, int]) -> None:
+        if not any(link.name == key[0] and not link.up for link in self._links.values()):
+            del self._waits[key]
+            self._changed()
+
+
+def leads_nowhere(link: Link) -> bool:
+    """Return whether an interface only holds addresses, like `lo` or a dummy: Ethernet, no ARP.
+
+    A usable address there would become the source on other interfaces.
+    """
+    return len(link.mac) == len(BROADCAST) and not link.announces
+
+
+def _version(ip: str) -> int:
+    return 6 if ":" in ip else 4

@@ -1,0 +1,296 @@
+"""The route to the subnet of an IPv6 VIP, which must never be the host's route.
+
+Linux keeps one route for all addresses of a subnet, and does not count its users. Adding an address
+or changing its lifetime gives that lifetime to the route. Changing or deleting a permanent address,
+and on recent kernels deleting any, rewrites or deletes the subnet's first route on the interface,
+regardless of its origin and metric. An address with IFA_F_NOPREFIXROUTE does none of this.
+
+Every VIP therefore has that flag, and gets a route with its own metric and lifetime, which loses to
+all others. It needs none beside a static address, whose route it borrows: while a subnet has an
+address with the flag, Linux does not delete the route together with another address.
+
+An address without the flag is an *owner* of the kernel's route. A VIP that keepalived or an earlier
+flip has added is one, until flip first changes it.
+"""
+
+from __future__ import annotations
+
+import math
+import socket
+import zlib
+from collections.abc import Callable, Hashable, Iterator
+from contextlib import suppress
+from itertools import islice
+from typing import NamedTuple
+
+from flip.kernel.interface import Address, Link, is_macvlan
+from flip.kernel.netlink.route_messages import (
+    DESTINATION,
+    EXPIRES,
+    INTERFACE,
+    KERNEL,
+    METRIC,
+    ROUTE_HEADER,
+    TABLE,
+    UNICAST,
+)
+from flip.kernel.netlink.rtnetlink import (
+    ACK,
+    CREATE,
+    LAST_RESORT,
+    NO_PREFIX_ROUTE,
+    NUMBER,
+    REPLACE,
+    AddressMessage,
+    Request,
+    attribute,
+    pack,
+    spelling,
+    stand_in,
+)
+from flip.kernel.sockets import DELETE_ROUTE, NEW_ROUTE
+
+PERMANENT = 0x80  # IFA_F_PERMANENT
+KERNEL_METRIC = 256  # IP6_RT_PRIO_ADDRCONF
+FIRST_METRIC = 1 << 30  # of a VIP's route; a hash of the VIP is added
+ADVERTISED, EXPIRING = 0x40000, 0x400000  # RTF_ADDRCONF, RTF_EXPIRES
+PREFERRED_SOURCE, ON_LINK = 7, 253  # RTA_PREFSRC, RT_SCOPE_LINK
+ROUTES = "/proc/net/ipv6_route"  # netlink does not tell whether a router has advertised a route
+MOST_ROUTES = 20_000  # lines read from it; a router may have a million
+
+
+class Subnet(NamedTuple):
+    """An IPv6 subnet on the interface with index `number`."""
+
+    number: int
+    network: int
+    prefix: int
+
+
+class _Owner(NamedTuple):
+    metric: int
+    static: bool
+    until: float  # inf: its lifetime does not end
+
+
+class Surrounding(NamedTuple):
+    """The requests to send before and after those that change an address."""
+
+    before: list[Request]
+    after: list[Request]
+
+
+class SubnetRoutes:
+    """Tracks the owners of the kernel's routes, and plans the routes of VIPs.
+
+    :param now: returns the time in seconds.
+    :param changed: called when a VIP may need a different plan than before.
+    :param present: returns whether an IP is on the interface with the given index.
+    """
+
+    def __init__(
+        self,
+        now: Callable[[], float],
+        changed: Callable[[], None],
+        present: Callable[[int, str], bool],
+    ) -> None:
+        self._now = now
+        self._changed = changed
+        self._present = present
+        self._owners: dict[Subnet, dict[str, _Owner]] = {}
+        self._vips: dict[Subnet, dict[str, bool]] = {}  # whether each borrows its route
+        self._abandoned: dict[Subnet, int] = {}  # the metric of a route that only VIPs have kept
+
+    def clear(self) -> None:
+        """Forget the owners, before all addresses are reported again."""
+        self._owners.clear()
+
+    def there(self, news: AddressMessage) -> None:
+        """Record a new or updated address."""
+        if subnet := subnet_of(news.number, news.ip, news.prefix):
+            until = math.inf if news.valid is None else self._now() + news.valid
+            owner = _Owner(news.metric or KERNEL_METRIC, bool(news.flags & PERMANENT), until)
+            self._record(subnet, news.ip, None if news.flags & NO_PREFIX_ROUTE else owner)
+
+    def gone(self, news: AddressMessage) -> None:
+        """Record a deleted address."""
+        if subnet := subnet_of(news.number, news.ip, news.prefix):
+            self._record(subnet, news.ip, None)
+
+    def _record(self, subnet: Subnet, ip: str, owner: _Owner | None) -> None:
+        owners = self._owners.pop(subnet, {})
+        old = owners.pop(ip, None)
+        if owner is not None:
+            owners[ip] = owner
+        if owners:
+            self._owners[subnet] = owners
+        vips = self._vips.get(subnet, ())
+        if ip in vips:
+            if owner != old:  # a renewal must disown it first, and only once
+                self._changed()
+        elif vips and old is not None and old.static and old != owner:
+            self._abandoned[subnet] = old.metric
+            self._changed()
+
+    def owns(self, number: int, address: Address) -> bool:
+        """Return whether an address is an owner; planning then needs all addresses in the table."""
+        subnet = subnet_of(number, address.ip, address.prefix)
+        return subnet is not None and address.ip in self._owners.get(subnet, ())
+
+    def unrouted(self) -> Iterator[tuple[int, str, int]]:
+        """Yield the interface index, IP and prefix length of each VIP whose lender has gone."""
+        for subnet, vips in self._vips.items():
+            for ip, borrows in () if self._has_lender(subnet) else vips.items():
+                if borrows and self._present(subnet.number, ip):
+                    yield subnet.number, ip, subnet.prefix
+
+    def adding(
+        self, address: Address, link: Link, valid: int | None, batch: set[Hashable], *, borrow: bool
+    ) -> Surrounding:
+        """Plan what must surround adding a VIP, or changing its lifetime.
+
+        :param batch: what the earlier plans of this batch do, which the table does not show yet.
+        :param borrow: whether a daemon adds the VIP again once it is `unrouted`.
+        """
+        subnet = subnet_of(link.number, address.ip, address.prefix)
+        if subnet is None:
+            return Surrounding([], [])
+        vips = self._vips.setdefault(subnet, {})
+        known = vips.get(address.ip)
+        vips[address.ip] = borrow  # a VIP is no lender
+        borrows = vips[address.ip] = borrow and known is not False and self._has_lender(subnet)
+        before, after = self._disowning(address, subnet, link, batch)
+        metric = _metric(link, address)
+        if not borrows:
+            before.insert(0, _route(NEW_ROUTE, CREATE | REPLACE, subnet, link, metric, valid))
+        elif known is None and self._present(link.number, address.ip):  # from an earlier run
+            after.append(_route(DELETE_ROUTE, 0, subnet, link, metric))
+        return Surrounding(before, after)
+
+    def removing(self, address: Address, link: Link, batch: set[Hashable]) -> Surrounding:
+        """Plan what must surround deleting a VIP, which may be absent; `batch` as for `adding`."""
+        subnet = subnet_of(link.number, address.ip, address.prefix)
+        if subnet is None:
+            return Surrounding([], [])
+        before, after = self._disowning(address, subnet, link, batch)
+        after.append(_route(DELETE_ROUTE, 0, subnet, link, _metric(link, address)))
+        vips = self._vips.get(subnet, {})
+        if vips.pop(address.ip, None) is not None and not vips:
+            del self._vips[subnet]
+            if (metric := self._abandoned.pop(subnet, None)) is not None:
+                after += self._settling(subnet, link, metric, batch)
+        return Surrounding(before, after)
+
+    def _has_lender(self, subnet: Subnet) -> bool:
+        owners, vips = self._owners.get(subnet, {}), self._vips[subnet]
+        return any(owner.static and ip not in vips for ip, owner in owners.items())
+
+    def _disowning(
+        self, address: Address, subnet: Subnet, link: Link, batch: set[Hashable]
+    ) -> Surrounding:
+        """Plan how a VIP stops being an owner without harm to the route's other users."""
+        owner = self._owners.get(subnet, {}).get(address.ip)
+        if owner is None:
+            return Surrounding([], [])
+        batch.add((subnet, address.ip))
+        repair = self._settling if owner.static else self._prolonging
+        after = repair(subnet, link, owner.metric, batch)
+        # Another address with the flag keeps Linux from cleaning up after this one.
+        for host in reversed(range(1 << 128 - subnet.prefix)[-MOST_ROUTES:]):
+            ip = spelling(socket.AF_INET6, (subnet.network | host).to_bytes(16, "big"))
+            if not self._present(link.number, ip):
+                begin, end = stand_in(address._replace(ip=ip), link.number, marked=True)
+                return Surrounding([begin], [end, *after])
+        return Surrounding([], after)
+
+    def _settling(
+        self, subnet: Subnet, link: Link, metric: int, batch: set[Hashable]
+    ) -> list[Request]:
+        """Give a route that a static address made permanent the lifetime of its other owners."""
+        until = self._needed_until(subnet, metric, batch)
+        if until == math.inf or is_macvlan(link.name):  # a macvlan keeps its route to fe80::/64
+            return []
+        flags = route_flags(subnet, link.name, metric)
+        if flags is None or flags & (ADVERTISED | EXPIRING):  # the next advertisement renews it
+            return []
+        deletion = _route(DELETE_ROUTE, 0, subnet, link, metric)
+        return [deletion, *self._prolonging(subnet, link, metric, batch)]
+
+    def _prolonging(
+        self, subnet: Subnet, link: Link, metric: int, batch: set[Hashable]
+    ) -> list[Request]:
+        """Add the kernel's route for its owners; Linux only updates an existing one's expiry."""
+        left = self._needed_until(subnet, metric, batch) - self._now()
+        if left <= 0:
+            return []
+        valid = None if left == math.inf else math.ceil(left)
+        return [_route(NEW_ROUTE, CREATE, subnet, link, metric, valid)]
+
+    def _needed_until(self, subnet: Subnet, metric: int, batch: set[Hashable]) -> float:
+        owners = self._owners.get(subnet, {}).items()
+        ends = (
+            one.until for ip, one in owners if one.metric == metric and (subnet, ip) not in batch
+        )
+        return max(ends, default=-math.inf)
+
+
+def has_route(address: Address) -> bool:
+    """Return whether flip is responsible for the route to the subnet of a VIP."""
+    return address.prefix < 128 and address.version == 6
+
+
+def restore_route(address: Address, link: Link, valid: int | None) -> Request:
+    """Return a request for the route to the subnet of a VIP on a macvlan; it goes with the VIP.
+
+    :param valid: the lifetime of an IPv6 route. Linux deletes an IPv4 route with its source.
+    """
+    if subnet := subnet_of(link.number, address.ip, address.prefix):
+        return _route(NEW_ROUTE, CREATE | REPLACE, subnet, link, _metric(link, address), valid)
+    source, hosts = pack(address.ip), 32 - address.prefix
+    network = int.from_bytes(source, "big") >> hosts << hosts
+    numbers = {INTERFACE: link.number, METRIC: LAST_RESORT, TABLE: link.table}
+    return Request(
+        NEW_ROUTE,
+        ACK | CREATE,
+        ROUTE_HEADER.pack(socket.AF_INET, address.prefix, 0, 0, 0, KERNEL, ON_LINK, UNICAST, 0)
+        + attribute(DESTINATION, network.to_bytes(4, "big"))
+        + attribute(PREFERRED_SOURCE, source)
+        + b"".join(attribute(at, NUMBER.pack(n)) for at, n in numbers.items()),
+    )
+
+
+def subnet_of(number: int, ip: str, prefix: int) -> Subnet | None:
+    """Return the subnet of an IPv6 address, or None for IPv4 and for a single address."""
+    if prefix >= 128 or ":" not in ip:
+        return None
+    hosts = 128 - prefix
+    return Subnet(number, int.from_bytes(pack(ip), "big") >> hosts << hosts, prefix)
+
+
+def route_flags(subnet: Subnet, interface: str, metric: int) -> int | None:
+    """Return the flags of a route to a subnet, or None if it is not found."""
+    wanted = [f"{subnet.network:032x}", f"{subnet.prefix:02x}", f"{metric:08x}", interface]
+    with suppress(OSError), open(ROUTES, errors="surrogateescape") as file:
+        for fields in map(str.split, islice(file, MOST_ROUTES)):
+            if [fields[0], fields[1], fields[5], fields[-1]] == wanted:
+                return int(fields[8], 16)
+    return None
+
+
+def _metric(link: Link, address: Address) -> int:
+    """Return the metric of a VIP's route; a replacement would hit any route with the same one."""
+    return FIRST_METRIC + zlib.crc32(NUMBER.pack(link.number) + pack(address.ip)) % FIRST_METRIC
+
+
+def _route(
+    kind: int, flags: int, subnet: Subnet, link: Link, metric: int, valid: int | None = None
+) -> Request:
+    """Return a request about a route with the kernel's protocol, which network managers keep."""
+    numbers = {INTERFACE: link.number, METRIC: metric, TABLE: link.table, EXPIRES: valid}
+    return Request(
+        kind,
+        ACK | flags,
+        ROUTE_HEADER.pack(socket.AF_INET6, subnet.prefix, 0, 0, 0, KERNEL, 0, UNICAST, 0)
+        + attribute(DESTINATION, subnet.network.to_bytes(16, "big"))
+        + b"".join(attribute(at, NUMBER.pack(n)) for at, n in numbers.items() if n is not None),
+    )

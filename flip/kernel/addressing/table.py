@@ -1,0 +1,280 @@
+"""An in-memory mirror of the kernel's addresses and interfaces."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from types import MappingProxyType
+
+from flip.kernel.addressing.anchors import UNTIED, AnchorIndex, Anchors
+from flip.kernel.addressing.order import AddressOrder
+from flip.kernel.addressing.subnet_routes import SubnetRoutes
+from flip.kernel.arp_ndp.frames import BROADCAST, SIZES
+from flip.kernel.interface import Address, Assigned, Link
+from flip.kernel.netlink.link_messages import LinkMessage
+from flip.kernel.netlink.rtnetlink import (
+    DETECTION_FAILED,
+    LOOPBACK,
+    NO_ARP,
+    OPTIMISTIC,
+    RUNNING,
+    SECONDARY,
+    TENTATIVE,
+    UP,
+    AddressMessage,
+)
+
+Content = dict[tuple[str, int], Assigned]  # one interface's addresses, by (ip, prefix)
+
+
+class Table:
+    """The host's addresses and interfaces, updated from notifications in the kernel's order.
+
+    :ivar addresses: a read-only view of the addresses that are present.
+    :ivar links: a read-only view of the interfaces, by name.
+    :ivar unpromoted: the indexes of interfaces that delete secondary IPv4 addresses together with
+        their primary.
+    :ivar order_changed: called when addresses may have become misplaced in `order`, or unrouted in
+        `subnet_routes`.
+    :ivar deaf: addresses that have stopped receiving in preparation for their removal.
+    :ivar revision: incremented by each change that may alter the plan for an address that stays
+        present. Lifetime changes do not count.
+    :ivar losses: incremented for each address that disappears.
+    :ivar moved: the interface index of each address whose interface was renamed, keyed under the
+        old name, which is the only name that the caller who added the address knows.
+    :param now: returns the time in seconds.
+    :param touched: called with each address or interface name that may have changed.
+    """
+
+    def __init__(self, now: Callable[[], float], touched: Callable[[Address | str], None]) -> None:
+        self.now = now
+        self._touched = touched
+        self._addresses: dict[Address, Assigned] = {}
+        self._links: dict[str, Link] = {}
+        self._names: dict[int, str] = {}
+        self._orphans: dict[int, Content] = {}  # addresses of interfaces that are not known yet
+        self.addresses: Mapping[Address, Assigned] = MappingProxyType(self._addresses)
+        self.links: Mapping[str, Link] = MappingProxyType(self._links)
+        self.unpromoted: set[int] = set()
+        self.order = AddressOrder(self._reordered)
+        self.subnet_routes = SubnetRoutes(now, self._reordered, self._has_ip)
+        self.order_changed: Callable[[], None] = lambda: None
+        self.deaf: set[Address] = set()
+        self.moved: dict[Address, int] = {}
+        self.anchor_index = AnchorIndex()
+        self.revision = self.losses = 0
+        self._places: dict[str, tuple[Address, ...]] = {}  # by IP address; usually one each
+
+    def _reordered(self) -> None:
+        self.revision += 1
+        self.order_changed()
+
+    def _has_ip(self, number: int, ip: str) -> bool:
+        return any(place.interface == self._names.get(number) for place in self.places(ip))
+
+    def replace(self, links: Iterable[LinkMessage], addresses: Iterable[AddressMessage]) -> None:
+        """Replace the whole table with the result of a dump."""
+        for address in list(self._addresses):
+            self._drop(address)
+        for link in list(self._links.values()):
+            self._forget(link.number)
+            self.order.forget(link.number)
+        self._orphans.clear()
+        self.anchor_index.clear()
+        self.subnet_routes.clear()
+        for link_message in links:
+            self.link_there(link_message)
+        for address_message in addresses:
+            self.address_there(address_message)
+
+    def link_there(self, news: LinkMessage) -> None:
+        """Record a new, changed or renamed interface."""
+        old_name = self._names.get(news.number)
+        name = news.name or old_name
+        if name is None:
+            return
+        content: Content = self._orphans.pop(news.number, {})
+        if old_name is not None and old_name != name:
+            left = self._forget(news.number)
+            self.moved |= {Address(old_name, *place): news.number for place in left}
+            content |= left
+        if name in self._links and self._links[name].number != news.number:
+            self._forget(self._links[name].number)  # its deletion was missed, or is reported late
+        self._names[news.number] = name
+        self.revision += 1
+        self._links[name] = self._link(name, news, self._links.get(name))
+        self.order.sources.link_there(self._links[name])
+        self._touched(name)
+        if news.promotes is not None:
+            (self.unpromoted.discard if news.promotes else self.unpromoted.add)(news.number)
+        for (ip, prefix), assigned in content.items():
+            self._set(Address(name, ip, prefix), assigned)
+
+    def link_gone(self, news: LinkMessage) -> None:
+        """Remove an interface and all its addresses."""
+        self._forget(news.number)
+        self.order.forget(news.number)
+        self._orphans.pop(news.number, None)
+        self.moved = {one: number for one, number in self.moved.items() if number != news.number}
+
+    def address_there(self, news: AddressMessage) -> None:
+        """Record a new or updated address."""
+        until = None if news.valid is None else self.now() + news.valid
+        flagged = news.flags & (TENTATIVE | DETECTION_FAILED)
+        serving = not flagged or bool(news.flags & OPTIMISTIC and flagged == TENTATIVE)
+        label = news.label.partition(":")[2] or None  # the default label is the interface name
+        if news.prefix == 32 and (news.anchor or self.anchor_index):
+            self._record_anchor(news)
+        self.put(news.number, news.ip, news.prefix, Assigned(until, label, news.marked, serving))
+        self.revision += self.order.add(news)
+        self.subnet_routes.there(news)
+
+    def address_gone(self, news: AddressMessage) -> None:
+        """Record a deletion; the address stays if it is still present with a different anchor."""
+        self.subnet_routes.gone(news)
+        anchors = self.anchors(news.number, news.ip, news.prefix)
+        if others := tuple(anchor for anchor in anchors if anchor != news.anchor):
+            if news.anchor is None:
+                self.order.remove(news.number, news.ip, news.prefix)
+            self.revision += others != anchors
+            self.anchor_index.note(news.number, news.ip, others)
+        else:
+            self.remove(news.number, news.ip, news.prefix)
+
+    def _record_anchor(self, news: AddressMessage) -> None:
+        known = (
+            self.anchor_index.of(news.number, news.ip) if self.has(news.number, news.ip, 32) else ()
+        )
+        if news.anchor not in known:
+            self.revision += bool(known)
+            self.anchor_index.note(news.number, news.ip, (*known, news.anchor))
+        if news.anchor and not news.flags & SECONDARY:
+            self.revision += 1
+            self.anchor_index.broken.add(news.anchor)
+
+    def anchors(self, number: int, ip: str, prefix: int) -> Anchors:
+        """Return the anchors of an address on the interface with this index."""
+        return self.anchor_index.of(number, ip) if prefix == 32 else UNTIED
+
+    def treats_alike(self, number: int, addresses: Sequence[Address]) -> bool:
+        """Return whether one plan suits all of these IPv4 /32 addresses on one interface."""
+        special = (self.deaf, self.moved.keys())
+        return (
+            all(some.isdisjoint(addresses) for some in special if some)
+            and len(set(map(self._addresses.__contains__, addresses))) == 1
+            and (
+                not self.anchor_index
+                or len({self.anchor_index.of(number, one.ip) for one in addresses}) == 1
+            )
+        )
+
+    def has_all(self, addresses: Iterable[Address]) -> bool:
+        """Return whether all of these addresses are present."""
+        return all(map(self._addresses.__contains__, addresses))
+
+    def put(self, number: int, ip: str, prefix: int, assigned: Assigned) -> None:
+        """Record an address by interface index; hold it back while that interface is unknown."""
+        name = self._names.get(number)
+        if name is None:
+            self._orphans.setdefault(number, {})[ip, prefix] = assigned
+        else:
+            self._set(Address(name, ip, prefix), assigned)
+
+    def remove(self, number: int, ip: str, prefix: int) -> None:
+        """Remove an address from the table."""
+        self.order.remove(number, ip, prefix)
+        if prefix == 32:
+            self.anchor_index.note(number, ip, ())
+        name = self._names.get(number)
+        if name is None:
+            self._orphans.get(number, {}).pop((ip, prefix), None)
+        else:
+            self._drop(Address(name, ip, prefix))
+
+    def put_all(
+        self, number: int, addresses: Iterable[Address], assigned: Assigned, anchor: str | None
+    ) -> None:
+        """Record added addresses with this anchor only; an existing address keeps its label."""
+        name, anchors, tied = self._names.get(number), (anchor,), bool(anchor or self.anchor_index)
+        for address in addresses:
+            if tied and address.prefix == 32:
+                self.anchor_index.note(number, address.ip, anchors)
+            old = self._addresses.get(address)
+            how = assigned._replace(label=old.label) if old else assigned
+            if address.interface == name:
+                self._set(address, how)
+            else:
+                self.put(number, address.ip, address.prefix, how)
+
+    def remove_all(self, number: int, addresses: Iterable[Address]) -> None:
+        """Record that flip has removed these addresses."""
+        for _, ip, prefix in addresses:
+            self.remove(number, ip, prefix)
+            self.order.sources.disown(number, ip)
+
+    def has(self, number: int, ip: str, prefix: int) -> bool:
+        """Return whether an address is on the interface with this index."""
+        name = self._names.get(number)
+        if name is None:
+            return (ip, prefix) in self._orphans.get(number, {})
+        return Address(name, ip, prefix) in self._addresses
+
+    def name(self, number: int) -> str | None:
+        """Return the name of the interface with this index, or None if it is unknown."""
+        return self._names.get(number)
+
+    def places(self, ip: str) -> tuple[Address, ...]:
+        """Return every assignment of an IP address, on any interface and with any prefix."""
+        return self._places.get(ip, ())
+
+    def other_prefix(self, address: Address) -> Address | None:
+        """Return the same IPv6 address with a different prefix length on its interface, if any."""
+        if address.version == 4 or address in self._addresses:
+            return None
+        others = self.places(address.ip)
+        return next((other for other in others if other.interface == address.interface), None)
+
+    def _set(self, address: Address, assigned: Assigned) -> None:
+        old = self._addresses.get(address)
+        if assigned.serving is not (old is None or old.serving):
+            self.revision += 1
+        if old is None:
+            others = self._places.get(address.ip)
+            self._places[address.ip] = (address,) if others is None else (*others, address)
+        self._addresses[address] = assigned
+        self._touched(address)
+
+    def _drop(self, address: Address) -> Assigned | None:
+        self._touched(address)
+        self.deaf.discard(address)
+        assigned = self._addresses.pop(address, None)
+        if assigned is not None:
+            self.losses += 1
+            places = self._places.pop(address.ip)
+            if len(places) > 1:
+                self._places[address.ip] = tuple(place for place in places if place != address)
+        return assigned
+
+    def _forget(self, number: int) -> Content:
+        """Forget an interface, and return the addresses that it had."""
+        name = self._names.pop(number, None)
+        if name is None:
+            return {}
+        del self._links[name]
+        self.revision += 1
+        self._touched(name)
+        self.unpromoted.discard(number)
+        there = [address for address in self._addresses if address.interface == name]
+        dropped = {(there.ip, there.prefix): self._drop(there) for there in there}
+        return {key: assigned for key, assigned in dropped.items() if assigned}
+
+    def _link(self, name: str, news: LinkMessage, old: Link | None) -> Link:
+        mac = news.mac if news.mac is not None else old.mac if old else b""
+        silent = news.flags & (LOOPBACK | NO_ARP)
+        known = old.broadcast if old else BROADCAST
+        broadcast = news.broadcast if news.broadcast is not None else known
+        size = SIZES.get(news.hardware)
+        announces = size is not None and len(mac) == len(broadcast) == size and not silent
+        up = bool(news.flags & UP and news.flags & RUNNING)
+        place = news.port, news.lower, news.mtu, news.vrf, news.table
+        state = bool(news.flags & UP), news.selective
+        return Link(news.number, name, mac, up, announces, broadcast, *place, *state)

@@ -1,0 +1,1 @@
+"""ARP and neighbour discovery: announcing, probing and muting addresses."""

@@ -1,0 +1,145 @@
+"""Builds the frames that announce addresses to all neighbours.
+
+IPv4: a gratuitous ARP request and reply (RFC 5227, RFC 5944 4.6; devices differ in which one they
+learn from). IPv6: an unsolicited neighbour advertisement with the override flag (RFC 4861 7.2.6).
+Each gateway of the interface also gets an ARP request or neighbour solicitation from the address,
+because some gateways only learn from requests for their own address.
+"""
+
+from __future__ import annotations
+
+import math
+import socket
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import islice, repeat
+
+from flip.errors import AddressError
+from flip.kernel.arp_ndp import frames
+from flip.kernel.arp_ndp.vrf_gateways import gateways_in
+from flip.kernel.interface import Address, AnnouncementKind, Link, parent_of
+from flip.kernel.netlink.rtnetlink import pack
+
+MOMENT = 5.0  # seconds for which gateways are cached; later announcements pick up changes
+ROUTES = 1000  # most lines read from a routing table: a router may have a million routes
+ROUTE_GATEWAY = 0x2  # RTF_GATEWAY
+
+Frame = tuple[str, bytes]  # an interface name, and the frame to send on it
+
+
+class Gateways:
+    """A short-lived cache of each interface's gateways and IPv6 forwarding setting.
+
+    With many addresses, the kernel takes a millisecond to list its routes.
+
+    :param now: returns the time in seconds.
+    """
+
+    def __init__(self, now: Callable[[], float]) -> None:
+        self._now = now
+        self._known: dict[tuple[str, int], tuple[float, list[bytes], bool]] = {}
+
+    def of(
+        self, interface: str, version: int, link: Link | None = None
+    ) -> tuple[list[bytes], bool]:
+        """Return an interface's gateways, and whether this host is an IPv6 router on it.
+
+        :param link: the interface's attributes, which tell its VRF.
+        """
+        now, key = self._now(), (interface, version)
+        read, gateways, routing = self._known.get(key, (-math.inf, [], False))
+        if now - read >= MOMENT:
+            if version == 4 and link is not None and link.table:
+                gateways, routing = _in_vrf(link), False
+            elif version == 4:
+                gateways, routing = gateways4(interface), False
+            else:
+                gateways, routing = gateways6(interface), forwards(interface)
+            self._known[key] = now, gateways, routing
+        return gateways, routing
+
+
+def announcement(
+    addresses: Iterable[Address],
+    links: Mapping[str, Link],
+    notices: Iterable[AnnouncementKind],
+    known: Gateways,
+) -> Iterator[Frame]:
+    """Yield the announcement frames, kind by kind, for addresses on links with neighbours.
+
+    :raises AddressError: an address is invalid.
+    """
+    places: dict[tuple[str, int], list[bytes]] = {}
+    for address in addresses:
+        places.setdefault((address.interface, address.version), []).append(pack(address.ip))
+    for notice in notices:
+        for (interface, version), packed in places.items():
+            link = links.get(interface)
+            if link is not None and link.up and link.announces:
+                gateways, routing = known.of(interface, version, link)
+                if (parent := parent_of(interface, links)) != interface:  # it has the routes
+                    gateways = [*gateways, *known.of(parent, version, links[parent])[0]]
+                built = _frames(notice, version, packed, link, [*dict.fromkeys(gateways)], routing)
+                yield from zip(repeat(interface), built)
+
+
+def _frames(
+    notice: AnnouncementKind,
+    version: int,
+    packed: Sequence[bytes],
+    link: Link,
+    gateways: Sequence[bytes],
+    routing: bool,
+) -> Iterable[bytes]:
+    mac, broadcast = link.mac, link.broadcast
+    if notice is AnnouncementKind.QUESTION:
+        ask = frames.request_to if version == 4 else frames.solicitation_to
+        return (ask(mac, own, gateway, broadcast) for own in packed for gateway in gateways)
+    if version == 6:
+        if notice is AnnouncementKind.REPLY:
+            return ()
+        return (frames.unsolicited_advertisement(mac, own, routing, broadcast) for own in packed)
+    build = (
+        frames.gratuitous_request if notice is AnnouncementKind.REQUEST else frames.gratuitous_reply
+    )
+    return frames.for_each(build(mac, packed[0], broadcast), mac, packed)
+
+
+def gateways4(interface: str) -> list[bytes]:
+    """Return the distinct IPv4 gateways of an interface's routes."""
+    found = []
+    for line in _lines("/proc/net/route")[1:]:
+        fields = line.split()
+        if fields[0] == interface and int(fields[3], 16) & ROUTE_GATEWAY:
+            # /proc prints the address as an integer in host byte order.
+            found.append(socket.htonl(int(fields[2], 16)).to_bytes(4, "big"))
+    return list(dict.fromkeys(found))
+
+
+def _in_vrf(link: Link) -> list[bytes]:
+    try:
+        return gateways_in(link.table, link.number, ROUTES)
+    except AddressError:
+        return []  # the gratuitous packets must still leave
+
+
+def gateways6(interface: str) -> list[bytes]:
+    """Return the distinct IPv6 gateways of an interface's routes."""
+    found = []
+    for line in _lines("/proc/net/ipv6_route"):
+        fields = line.split()
+        if fields[9] == interface and int(fields[8], 16) & ROUTE_GATEWAY:
+            found.append(bytes.fromhex(fields[4]))
+    return list(dict.fromkeys(found))
+
+
+def forwards(interface: str) -> bool:
+    """Return whether IPv6 forwarding is enabled on an interface."""
+    return _lines(f"/proc/sys/net/ipv6/conf/{interface}/forwarding") == ["1\n"]
+
+
+def _lines(path: str) -> list[str]:
+    try:
+        with open(path, encoding="ascii") as file:
+            return list(islice(file, ROUTES))
+    except FileNotFoundError:
+        return []

@@ -1,0 +1,56 @@
+"""Looks up neighbours in the kernel's ARP and NDP caches."""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Collection
+from functools import partial
+
+from flip.kernel.netlink.exchange import KernelRequests
+from flip.kernel.netlink.rtnetlink import (
+    DUMP,
+    FAMILIES,
+    Message,
+    Request,
+    attributes,
+    spelling,
+    unpack,
+)
+
+GET_NEIGHBOUR = 30
+NEIGHBOUR_HEADER = struct.Struct("=B3xiHBB")  # family, interface, state, flags, type
+DESTINATION, LINK_LAYER = 1, 2  # attributes
+NO_ARP = 0x40  # the state of an entry that is not a host, such as a multicast group
+ALL = Request(GET_NEIGHBOUR, DUMP, NEIGHBOUR_HEADER.pack(socket.AF_UNSPEC, 0, 0, 0, 0))
+
+
+async def cached_ips(exchange: KernelRequests, mac: str) -> list[str]:
+    """Return the IP addresses that this host has resolved to a MAC address, IPv4 first.
+
+    :raises AddressError: the dump fails.
+    """
+    return await exchange.listing(ALL, partial(_ip_of, mac))
+
+
+async def cached_on(exchange: KernelRequests, interfaces: Collection[int]) -> list[str]:
+    """Return the IP addresses that this host has resolved, or tried to, on these interfaces.
+
+    :raises AddressError: the dump fails.
+    """
+    return await exchange.listing(ALL, partial(_ip_on, interfaces))
+
+
+def _ip_on(interfaces: Collection[int], message: Message) -> str | None:
+    family, interface, state, _, _ = unpack(NEIGHBOUR_HEADER, message.payload)
+    if family not in FAMILIES or interface not in interfaces or state & NO_ARP:
+        return None
+    return spelling(family, attributes(message.payload[NEIGHBOUR_HEADER.size :])[DESTINATION])
+
+
+def _ip_of(mac: str, message: Message) -> str | None:
+    family = unpack(NEIGHBOUR_HEADER, message.payload)[0]
+    found = attributes(message.payload[NEIGHBOUR_HEADER.size :])
+    if family not in FAMILIES or bytes(found.get(LINK_LAYER, b"")).hex(":") != mac:
+        return None
+    return spelling(family, found[DESTINATION])

@@ -1,0 +1,85 @@
+"""Paced transmission of frames, with retries while the transmit queue is full."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from twisted.internet.task import deferLater
+
+from flip.errors import AddressError
+from flip.kernel.arp_ndp.announcement import Frame
+from flip.kernel.readers import TimeSlicer
+from flip.kernel.sockets import FrameSockets, Sock
+
+PAUSE = 0.005  # seconds between retries on a full queue
+LIMIT = 1.0  # seconds that one frame may wait for room in the queue
+FULL = {errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM}
+GONE = {errno.ENETDOWN, errno.ENODEV, errno.ENXIO, errno.ENETUNREACH}
+
+
+class Packets:
+    """Sends frames without blocking the event loop."""
+
+    def __init__(self, reactor: Any, pace: TimeSlicer) -> None:
+        self._reactor = reactor
+        self._pace = pace
+        self._sockets: FrameSockets | None = None
+
+    def open(self, sock: Sock, opened: Callable[[], Sock]) -> None:
+        """Start sending on `sock`; see `FrameSockets` for `opened`."""
+        self._sockets = FrameSockets(sock, opened)
+
+    def close(self) -> None:
+        """Close the sockets, which fails all pending sends."""
+        if self._sockets is not None:
+            self._sockets.close()
+            self._sockets = None
+
+    async def send(self, frames: Iterable[Frame]) -> None:
+        """Send frames in order, skipping those whose interface is down or missing.
+
+        :raises AddressError: sending failed on an interface, or its queue stayed full. The frames
+            for other interfaces were still sent.
+        """
+        failed: dict[str, AddressError] = {}
+        for frame in frames:
+            if frame[0] in failed:
+                continue
+            if self._pace.exhausted:
+                await self._pace.turn()
+            try:
+                if not self._sent(frame):
+                    await self._send_later(frame)
+            except AddressError as error:
+                failed[frame[0]] = error
+        if failed:
+            raise next(iter(failed.values()))
+
+    async def _send_later(self, frame: Frame) -> None:
+        deadline = self._reactor.seconds() + LIMIT
+        while True:
+            await deferLater(self._reactor, PAUSE)
+            if self._sent(frame):
+                return
+            if self._reactor.seconds() >= deadline:
+                raise AddressError(
+                    f"Cannot send on {frame[0]}: its transmit queue stayed full for {LIMIT} s.",
+                    errno.ENOBUFS,
+                )
+
+    def _sent(self, frame: Frame) -> bool:
+        """Try to send a frame; return False if the queue is full."""
+        if self._sockets is None:
+            raise AddressError("Packet not sent: this node is not started or is stopping.")
+        try:
+            self._sockets.send(*frame)
+        except OSError as error:
+            if error.errno in FULL:
+                return False
+            if error.errno not in GONE:
+                raise AddressError(
+                    f"Cannot send on {frame[0]}: {error.strerror}.", error.errno or 0
+                ) from error
+        return True

@@ -1,0 +1,276 @@
+"""Probes for another host that has an address, without claiming the address.
+
+IPv4 uses an ARP probe with an all-zero sender address (RFC 5227, 2.1.1). IPv6 uses a neighbour
+solicitation from the unspecified address (RFC 4862, 5.4.2). Neither changes the neighbours' caches,
+and any host that has the address replies. Given a source, a probe is an ordinary request instead.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections import deque
+from collections.abc import Callable, Collection, Mapping
+from itertools import pairwise
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
+
+from flip.kernel.arp_ndp import frames
+from flip.kernel.arp_ndp.announcement import Frame
+from flip.kernel.interface import Address, Link, is_macvlan, parent_of
+from flip.kernel.netlink.rtnetlink import pack, spelling
+from flip.kernel.readers import Reader
+from flip.kernel.sockets import Sock, listen_to_advertisements, listen_to_arp
+
+RANGES = 16  # of IPv4 addresses in the socket filter, which runs for every ARP frame
+READ = 256  # frames read per event-loop iteration
+SIZE = 256  # bytes read per frame or message; all relevant fields are in the first 100
+ARP = struct.Struct("!14x HHBBH 6s4s6s4s")  # an Ethernet header, then an ARP packet (RFC 826)
+ARP_START = (1, 0x0800, 6, 4)  # Ethernet, IPv4, and their address lengths
+ADVERTISEMENT = struct.Struct("!BBH I 16s")  # kind, code, checksum, flags, target
+HOP_LIMIT, PACKET_INFO = 52, 50  # IPV6_HOPLIMIT, IPV6_PKTINFO
+PLACE = struct.Struct("=16xI")  # in6_pktinfo: an address (skipped), then the interface index
+_Place = tuple[str, bytes, bool]  # an interface name, a packed IP, and whether only replies count
+LINK_LOCAL_HOPS = 255  # a routed packet has a lower hop limit (RFC 4861, 7.1.2)
+
+
+def question(address: Address, mac: bytes, source: str | None = None) -> Frame:
+    """Return the probe frame for an address, or an ordinary request if there is a `source` IP.
+
+    :raises AddressError: the address is invalid.
+    """
+    asked = pack(address.ip)
+    if source is not None:
+        request = frames.request_to if address.version == 4 else frames.solicitation_to
+        return address.interface, request(mac, pack(source), asked)
+    if address.version == 4:
+        return address.interface, frames.arp(frames.REQUEST, mac, bytes(4), bytes(6), asked)
+    body = struct.pack("!BBHI", frames.NEIGHBOUR_SOLICITATION, 0, 0, 0) + asked
+    destination = frames.SOLICITED_NODE + asked[-3:]
+    return address.interface, frames.discovery(mac, bytes(16), destination, body)
+
+
+def read_arp(frame: bytes) -> tuple[bytes, bytes] | None:
+    """Return the sender's MAC and IPv4 address from any ARP frame, or None if it has none."""
+    if len(frame) < ARP.size:
+        return None
+    *start, _, mac, sender, _, _ = ARP.unpack_from(frame)
+    return (mac, sender) if tuple(start) == ARP_START and sender != bytes(4) else None
+
+
+def read_advertisement(message: bytes) -> tuple[bytes, bytes] | None:
+    """Return the MAC and target address from a neighbour advertisement, or None."""
+    return _read_discovery(message, frames.NEIGHBOUR_ADVERTISEMENT, frames.TARGET_LINK_LAYER)
+
+
+def read_solicitation(message: bytes) -> tuple[bytes, bytes] | None:
+    """Return the sender's MAC and the target address from a neighbour solicitation, or None."""
+    return _read_discovery(message, frames.NEIGHBOUR_SOLICITATION, frames.SOURCE_LINK_LAYER)
+
+
+def _read_discovery(message: bytes, wanted: int, option: int) -> tuple[bytes, bytes] | None:
+    if len(message) < ADVERTISEMENT.size:
+        return None
+    kind, code, _, _, target = ADVERTISEMENT.unpack_from(message)
+    if kind != wanted or code != 0:
+        return None
+    at = ADVERTISEMENT.size
+    while at + 8 <= len(message) and message[at + 1]:
+        if message[at] == option:
+            return message[at + 2 : at + 8], target
+        at += 8 * message[at + 1]
+    return None  # a reply to a multicast solicitation has the option (RFC 4861, 7.2.4)
+
+
+def covering(ips: Collection[str]) -> list[tuple[int, int]]:
+    """Return at most `RANGES` inclusive ranges that cover the IPv4 addresses most tightly."""
+    numbers = sorted(int.from_bytes(pack(ip), "big") for ip in ips if ":" not in ip)
+    if not numbers:
+        return []
+    gaps = [(low, high) for low, high in pairwise(numbers) if high - low > 1]
+    widest = sorted(gaps, key=lambda gap: gap[0] - gap[1])[: RANGES - 1]
+    edges = [numbers[0], *(edge for gap in sorted(widest) for edge in gap), numbers[-1]]
+    return list(zip(edges[::2], edges[1::2], strict=True))
+
+
+class PendingProbes:
+    """The probes that are waiting for a reply, and the addresses that are watched meanwhile.
+
+    :param links: the interfaces by name.
+    :param limit: the probe timeout in seconds.
+    :ivar ranges: the watched IPv4 addresses; see `covering`.
+    :ivar watches_ipv6: whether any IPv6 address is watched.
+    :ivar requested: see `hear_requests`.
+    """
+
+    def __init__(self, reactor: Any, links: Mapping[str, Link], limit: float) -> None:
+        self._reactor = reactor
+        self._links = links
+        self._limit = limit
+        self._waiting: dict[_Place, list[Deferred[str | None]]] = {}
+        self._asked: deque[tuple[float, _Place, Deferred[str | None]]] = deque()  # by deadline
+        self._timer: IDelayedCall | None = None  # for the earliest deadline
+        self.listen: list[Callable[[bool], None]] = []  # called with whether any probe is pending
+        self.ranges: list[tuple[int, int]] = []
+        self.watches_ipv6 = False
+        self.requested: Callable[[str, bytes, bytes], None] | None = None
+        self._heard: Callable[[str, str, bool], None] = lambda interface, ip, claimed: None
+
+    def watch(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
+        """Implement `flip.kernel.interface.Kernel.overhear`."""
+        self.ranges, self.watches_ipv6 = covering(ips), any(":" in ip for ip in ips)
+        self._heard = heard
+        self._listen(bool(self._waiting))
+
+    def hear_requests(self, heard: Callable[[str, bytes, bytes], None] | None) -> None:
+        """Implement `flip.kernel.interface.Kernel.hear_requests`."""
+        self.requested = heard
+        self._listen(bool(self._waiting))
+
+    def overhear(self, interface: str, ip: bytes, *, claimed: bool) -> None:
+        """Report an address that a neighbour has claimed or asked for."""
+        family = socket.AF_INET if len(ip) == 4 else socket.AF_INET6
+        self._heard(interface, spelling(family, ip), claimed)
+
+    def wait(self, address: Address, *, replies: bool = False) -> Deferred[str | None]:
+        """Return a Deferred that fires with the responder's MAC, or with None on timeout.
+
+        :param replies: ignore announcements and requests from the address.
+        """
+        key = address.interface, pack(address.ip), replies
+        answered: Deferred[str | None] = Deferred(lambda _: self._forget(key, answered))
+        if not self._waiting:
+            self._listen(True)
+        self._waiting.setdefault(key, []).append(answered)
+        self._asked.append((self._reactor.seconds() + self._limit, key, answered))
+        if self._timer is None:
+            self._timer = self._reactor.callLater(self._limit, self._expire)
+        return answered
+
+    def hear(self, interface: str, mac: bytes, ip: bytes, *, reply: bool = False) -> None:
+        """Complete the probes for an address that a neighbour claims; ignore this host's MACs.
+
+        A virtual MAC is not ignored, because a second owner has it too. Linux delivers that owner's
+        multicast frames to the macvlan instead of its parent.
+
+        :param reply: whether the claim is a reply to this host.
+        """
+        own = [link.name for link in self._links.values() if link.mac == mac]
+        if not all(map(is_macvlan, own)):
+            return
+        if interface in own:
+            interface = parent_of(interface, self._links)
+        if (interface, ip, False) not in self._waiting:
+            self.overhear(interface, ip, claimed=True)
+        for key in dict.fromkeys([(interface, ip, False), (interface, ip, reply)]):
+            self._end(key, self._waiting.get(key, []), mac.hex(":"))
+
+    def close(self) -> None:
+        """Complete all probes with None; the caller closes the readers next."""
+        for key, waiting in list(self._waiting.items()):
+            self._end(key, waiting, None)
+        self._asked.clear()
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        self.listen.clear()
+
+    def _expire(self) -> None:
+        """Complete the probes that have timed out."""
+        self._timer, now = None, self._reactor.seconds()
+        while self._asked and self._asked[0][0] <= now:
+            _, key, answered = self._asked.popleft()
+            if not answered.called:
+                self._forget(key, answered)
+                answered.callback(None)
+        if self._asked and self._timer is None:
+            self._timer = self._reactor.callLater(self._asked[0][0] - now, self._expire)
+
+    def _end(self, key: _Place, waiting: list[Deferred[str | None]], mac: str | None) -> None:
+        for answered in list(waiting):
+            self._forget(key, answered)
+            answered.callback(mac)
+
+    def _forget(self, key: _Place, answered: Deferred[str | None]) -> None:
+        waiting = self._waiting[key]
+        waiting.remove(answered)
+        if not waiting:
+            del self._waiting[key]
+            if not self._waiting:
+                self._listen(False)
+
+    def _listen(self, listening: bool) -> None:
+        for listen in self.listen:
+            listen(listening)
+
+
+class ArpReader(Reader):
+    """Reads all ARP frames while a probe is pending, and otherwise those of watched addresses."""
+
+    def __init__(self, reactor: Any, sock: Sock, asked: PendingProbes) -> None:
+        self._asked = asked
+        asked.listen.append(
+            lambda listening: listen_to_arp(
+                sock, listening, asked.ranges, probes=asked.requested is not None
+            )
+        )
+        listen_to_arp(sock, False, asked.ranges)
+        super().__init__(reactor, sock)
+
+    def read(self) -> None:
+        """Read up to `READ` queued frames."""
+        for _ in range(READ):
+            try:
+                frame, _, _, sender = self.sock.recvmsg(SIZE, 0)
+            except BlockingIOError:
+                return
+            if len(frame) < ARP.size:
+                continue
+            *_, operation, mac, _, _, target = ARP.unpack_from(frame)
+            broadcast, claim = frame.startswith(frames.BROADCAST), read_arp(frame)
+            if claim is not None:
+                # A gratuitous reply names its sender as the target too.
+                reply = operation == frames.REPLY and target != claim[1]
+                self._asked.hear(sender[0], *claim, reply=reply)
+                if broadcast:
+                    self._asked.overhear(sender[0], target, claimed=False)
+            if self._asked.requested and broadcast and operation == frames.REQUEST:
+                self._asked.requested(sender[0], mac, target)
+
+
+class AdvertisementReader(Reader):
+    """Reads neighbour advertisements while a probe is pending or an IPv6 address is watched."""
+
+    def __init__(
+        self, reactor: Any, sock: Sock, asked: PendingProbes, names: Callable[[int], str | None]
+    ) -> None:
+        self._asked = asked
+        self._names = names
+        asked.listen.append(
+            lambda listening: listen_to_advertisements(
+                sock, listening or asked.watches_ipv6, solicitations=asked.requested is not None
+            )
+        )
+        listen_to_advertisements(sock, asked.watches_ipv6)
+        super().__init__(reactor, sock)
+
+    def read(self) -> None:
+        """Read up to `READ` queued messages."""
+        for _ in range(READ):
+            try:
+                message, ancillary, _, _ = self.sock.recvmsg(SIZE, SIZE)
+            except BlockingIOError:
+                return
+            about = {kind: data for _, kind, data in ancillary}
+            place = about.get(PACKET_INFO, b"")
+            name = self._names(PLACE.unpack(place)[0]) if len(place) == PLACE.size else None
+            if name is None or about.get(HOP_LIMIT) != struct.pack("=i", LINK_LOCAL_HOPS):
+                continue
+            if claim := read_advertisement(message):
+                flags = ADVERTISEMENT.unpack_from(message)[3]
+                self._asked.hear(name, *claim, reply=bool(flags & frames.SOLICITED))
+            request = read_solicitation(message)
+            if request and self._asked.requested and place.startswith(frames.SOLICITED_NODE):
+                self._asked.requested(name, *request)

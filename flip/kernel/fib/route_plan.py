@@ -1,0 +1,150 @@
+"""Computes the changes that turn the installed routes and rules into the wanted ones. Pure.
+
+Linux evaluates the entries of one `slot` in list order. It can insert a route at either end of the
+list, and a rule only at the back. A deletion removes the first match, and treats an omitted
+attribute as a wildcard, so it can hit an entry in front of the intended one.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Sequence
+from functools import lru_cache
+from ipaddress import ip_network
+from itertools import product, takewhile
+from typing import Any
+
+from flip.kernel.fib.routing import ANYWHERE, Entry, Reroute, Route, RoutingState, Rule
+
+FREE_METRIC = 1  # leaves metric 0 to the host, whose `ip route add` fails if it is taken
+HALF_METRIC = 65535  # a host route to exactly one half is more specific, and should still win
+
+
+def installed_as(entry: Entry, state: RoutingState) -> tuple[Entry, ...]:
+    """Return the kernel entries that put a configured entry into effect.
+
+    An IPv4 route without a metric has to override the host's route of metric 0 without blocking
+    it. Routes to both halves of the destination do that, because the longer prefix wins.
+    """
+    if isinstance(entry, Rule) or entry.metric:
+        return (entry,)
+    free = entry._replace(metric=FREE_METRIC)
+    if entry not in state.contested:
+        return (free,)
+    halves = () if state.suppresses_prefixes else _halves(entry)
+    return (free, *halves) if halves else (entry,)
+
+
+def identity(entry: Entry) -> Entry:
+    """Return the form by which flip recognizes an installed entry as its own.
+
+    It omits a route's MTU, which Linux rewrites in IPv6 when the interface's MTU changes.
+    """
+    if isinstance(entry, Route) and entry.mtu:
+        return entry._replace(mtu=0, mtu_locked=False)
+    return entry
+
+
+def variants(entry: Entry) -> tuple[Entry, ...]:
+    """Return the `identity` of every kernel entry that can stem from a configured entry."""
+    entry = identity(entry)
+    if isinstance(entry, Route) and entry.version == 6:
+        return entry, entry._replace(src=None)  # Linux clears the source with its address
+    if isinstance(entry, Rule) or entry.metric:
+        return (entry,)
+    return entry, entry._replace(metric=FREE_METRIC), *_halves(entry)
+
+
+def plan_changes(installed: Iterable[Entry], wanted: Iterable[Entry]) -> list[Reroute]:
+    """Return the changes to make, in order. Both arguments are in order of precedence."""
+    before, after = _by_slot(installed), _by_slot(wanted)
+    changes: list[Reroute] = []
+    for key, entries in sorted(after.items(), key=lambda item: _stage(item[1][0])):
+        arrange = _arrange_rules if isinstance(entries[0], Rule) else _arrange_routes
+        changes += arrange(before.pop(key, []), entries)
+    return changes + [Reroute(one, False) for entries in before.values() for one in entries]
+
+
+def slot(entry: Entry) -> Hashable:
+    """Return a key that entries share if only their order decides between them."""
+    if isinstance(entry, Rule):
+        return entry.version, entry.priority
+    return entry.to, entry.table, entry.metric
+
+
+@lru_cache(maxsize=4096)
+def _halves(route: Route) -> tuple[Route, ...]:
+    halves = () if route.to.endswith("/32") else ip_network(route.to).subnets()
+    return tuple(route._replace(to=str(half), metric=HALF_METRIC) for half in halves)
+
+
+def _by_slot(entries: Iterable[Entry]) -> dict[Hashable, list[Entry]]:
+    slots = defaultdict(list)
+    for entry in entries:
+        slots[slot(entry)].append(entry)
+    return slots
+
+
+def _stage(entry: Entry) -> int:
+    """Sort direct routes before the gateways they reach, and routes before rules."""
+    return 2 if isinstance(entry, Rule) else int(entry.via is not None)
+
+
+def _arrange_rules(installed: list[Entry], wanted: list[Entry]) -> list[Reroute]:
+    """Append before deleting: Linux allows duplicate rules, so a rule that moves has no gap."""
+    kept, surplus = _keep(installed, wanted)
+    added = [Reroute(one, True, last=True) for one in wanted[kept:]]
+    return added + [Reroute(one, False) for one in surplus]
+
+
+def _arrange_routes(installed: list[Entry], wanted: list[Entry]) -> list[Reroute]:
+    """Keep the foremost route that stays, and insert the others before and behind it."""
+    present = set(installed)
+    first = next((at for at, one in enumerate(wanted) if one in present), 0)
+    kept, surplus = _keep(installed, wanted[first:])
+    front, back = wanted[:first], wanted[first + kept :]
+    # At metric 0 the host has a route too, and an appended one would end up behind it.
+    if not kept or any(isinstance(one, Route) and not one.metric for one in back):
+        surplus, front, back = installed, wanted, []
+    return [
+        *(Reroute(one, False) for one in surplus),
+        *(Reroute(one, True) for one in reversed(front)),
+        *(Reroute(one, True, last=True) for one in back),
+    ]
+
+
+def _keep(installed: Sequence[Entry], wanted: Sequence[Entry]) -> tuple[int, list[Entry]]:
+    """Return how many leading wanted entries can stay in place, and which entries to delete."""
+    places: list[int] = []
+    for at, entry in enumerate(installed):
+        if len(places) < len(wanted) and entry == wanted[len(places)]:
+            places.append(at)
+    while True:
+        surplus = sorted(set(range(len(installed))).difference(places))
+        safe = _undisturbed(installed, places, surplus)
+        if safe == places:
+            return len(places), [installed[at] for at in surplus]
+        places = safe
+
+
+def _undisturbed(installed: Sequence[Entry], places: list[int], surplus: list[int]) -> list[int]:
+    """Return the leading places that no deletion of a surplus entry would hit by mistake."""
+    last = {installed[at]: at for at in surplus}
+
+    def is_safe(at: int) -> bool:
+        return all(last.get(one, at) <= at for one in _matched_by(installed[at]))
+
+    return list(takewhile(is_safe, places)) if surplus else places
+
+
+def _matched_by(entry: Entry) -> list[Entry]:
+    """Return the entries whose deletion also matches this one."""
+    omitted: dict[str, Any]
+    if isinstance(entry, Rule):
+        omitted = {"source": ANYWHERE[entry.version], "to": None, "iif": None, "oif": None}
+        omitted |= {"fwmark": 0, "fwmask": 0}
+    else:
+        omitted = {"via": None, "src": None, "mtu": 0, "mtu_locked": False}
+        omitted["onlink"] = not entry.onlink  # a deletion ignores it
+    choices = [{value, omitted.get(field, value)} for field, value in entry._asdict().items()]
+    return [type(entry)(*values) for values in product(*choices)]

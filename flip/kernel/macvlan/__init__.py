@@ -1,0 +1,1 @@
+"""The macvlan interfaces that carry virtual MAC addresses."""

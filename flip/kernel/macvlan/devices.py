@@ -1,0 +1,334 @@
+"""Creates the macvlan of a virtual MAC for its first address, and deletes it after the last.
+
+In between, it keeps the settings that `flip.kernel.host_settings` prescribes, and deletes one
+that is damaged, so that it is created again with its addresses.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import cache
+
+from flip.advice import sysctl_name
+from flip.errors import AddressError
+from flip.kernel.addressing.scope import lost_ipv6, sysctl
+from flip.kernel.addressing.table import Table
+from flip.kernel.addressing.watch import KernelWatch
+from flip.kernel.host_settings import Sysctls, for_macvlan, for_parent
+from flip.kernel.interface import (
+    AddAddress,
+    Address,
+    Link,
+    Macvlan,
+    RemoveAddress,
+    is_macvlan,
+)
+from flip.kernel.macvlan import requests as macvlan_requests
+from flip.kernel.macvlan.damage import DamageCheck
+from flip.kernel.macvlan.deletion import MacvlanDeleter
+from flip.kernel.netlink.exchange import KernelRequests
+from flip.kernel.netlink.rtnetlink import Request, RequestResult, delete_address
+from flip.log import Logger
+
+REMEMBERED = 600.0  # seconds for which it counts that a macvlan has lost IPv6
+REPLACING = 1.0  # seconds within which the addresses of a replaced macvlan are reported missing
+HINTS = {
+    errno.EOPNOTSUPP: "load the kernel module macvlan",
+    errno.EINVAL: "the parent must be an Ethernet interface",
+    errno.EBUSY: "the parent must not be a bridge or bond port, or have an ipvlan",
+    errno.EADDRINUSE: "a different interface has this MAC address",
+}
+
+_log = Logger()
+
+
+class Macvlans:
+    """The macvlans that carry this process's addresses; `addressing.changes` drives it."""
+
+    def __init__(
+        self, table: Table, watch: KernelWatch, exchange: KernelRequests, deleter: MacvlanDeleter
+    ) -> None:
+        self._deleter = deleter
+        self._table = table
+        self._watch = watch
+        self._exchange = exchange
+        self._configured: dict[Macvlan, int] = {}  # the interface index that has the settings
+        self._added: set[Address] = set()  # before Linux 5.18, addresses have no mark
+        self._generating: set[int] = set()  # interfaces that may have got a link-local address
+        self._refused: dict[Macvlan, str] = {}  # why the last reconciliation failed
+        self._lost_ipv6: dict[Macvlan, list[float]] = {}  # the last two times
+        self._checks: dict[Macvlan, DamageCheck] = {}
+        self._replaced: dict[str, tuple[float, str]] = {}  # when and why, by name
+
+    def __len__(self) -> int:
+        return len(self._configured)
+
+    def concerns(self, number: int) -> bool:
+        """Return whether the interface with this index is a macvlan of flip's, or its parent."""
+        name = self._table.name(number) or ""
+        return is_macvlan(name) or any(one.parent == name for one in self._configured)
+
+    def obstacle(self, macvlan: Macvlan) -> str | None:
+        """Return the setting that this process has failed to keep on a macvlan, or None."""
+        times = self._lost_ipv6.get(macvlan, ())
+        if len(times) > 1 and self._table.now() - times[0] < REMEMBERED:
+            name = sysctl_name(macvlan.name, "disable_ipv6", version=6)
+            return f"another program, such as udev, keeps disabling IPv6 with the sysctl {name}"
+        return self._refused.get(macvlan)
+
+    def replacement(self, name: str) -> str | None:
+        """Return why this process has just deleted a macvlan that was in use, or None."""
+        at, why = self._replaced.get(name, (0.0, None))
+        return why if self._table.now() - at < REPLACING else None
+
+    async def prepare(
+        self, changes: Sequence[AddAddress | RemoveAddress]
+    ) -> dict[str, AddressError]:
+        """Create or repair the macvlans that changes need; return the errors by interface name."""
+        puts = {
+            one.address: one.macvlan
+            for one in changes
+            if isinstance(one, AddAddress) and one.macvlan is not None
+        }
+        if not puts:
+            return {}
+        extended = {puts[address] for address in puts.keys() - self._added}
+        self._added.update(puts)
+        errors, with_ipv6 = {}, {puts[address] for address in puts if address.version == 6}
+        macvlans = dict.fromkeys(puts.values())
+        for macvlan in macvlans:
+            await self._deleter.keep(macvlan.name)
+        self._watch.drain()
+        for macvlan in macvlans:
+            try:
+                if macvlan in with_ipv6:
+                    await self._delete_without_ipv6(macvlan)
+                await self._ensure(macvlan, extended=macvlan in extended)
+            except AddressError as error:
+                errors[macvlan.name] = error
+        return errors
+
+    async def retire(self, interfaces: Iterable[str]) -> None:
+        """Delete those of the interfaces that are flip's macvlans and have none of its addresses.
+
+        An empty one is silent, and is deleted later. One with other addresses is deleted at once,
+        because it would compete with the next owner for its MAC address.
+        """
+        if names := set(filter(is_macvlan, interfaces)):
+            there = self._table.addresses
+            self._added &= there.keys()
+            used = {one.interface for one in there if there[one].marked or one in self._added}
+            occupied = {one.interface for one in there}
+            for name in sorted(names - occupied):
+                self._deleter.schedule(name)
+            await self._delete((names & occupied) - used)
+
+    def is_taken(self, name: str) -> bool:
+        """Return whether a macvlan has a VIP of another node on this host."""
+        there = self._table.addresses
+        others = (one for one in there if one.interface == name and one not in self._added)
+        return any(there[one].marked for one in others)
+
+    async def remove_leftovers(self) -> None:
+        """Delete flip's macvlans that have no address at all, such as those of a killed process."""
+        if names := set(filter(is_macvlan, self._table.links)):
+            await self._delete(names - {address.interface for address in self._table.addresses})
+
+    async def reconcile(self) -> None:
+        """Restore the settings of all macvlans and parents; a failure becomes an `obstacle`."""
+        read, refused = cache(sysctl), {}
+        used = {one.interface for one in self._added}
+        self._checks = {one: check for one, check in self._checks.items() if one.name in used}
+        for macvlan, number in list(self._configured.items()):
+            link = self._table.links.get(macvlan.name)
+            if link is None or link.number != number:
+                if self._configured.get(macvlan) == number:
+                    del self._configured[macvlan]
+                continue
+            if link.name not in used:
+                continue  # it is about to be deleted, or a peer on this host has taken it over
+            try:
+                if not await self._delete_damaged(macvlan, link):
+                    await self._adjust(macvlan, link, read)
+            except AddressError as error:
+                if error.errno not in (errno.ENODEV, errno.ENETDOWN):  # `prepare` repairs these
+                    refused[macvlan] = error.details.rstrip(".")
+        self._refused = refused
+
+    async def configure_parent(self, name: str) -> None:
+        """Keep an interface from using the addresses of its macvlans in ARP.
+
+        :raises AddressError: the kernel rejects the settings.
+        """
+        link = self._table.links.get(name)
+        if link is not None and (settings := for_parent(sysctl, name, link.number)):
+            await self._require(
+                f"configure {name}", macvlan_requests.set_ipv4(link.number, settings)
+            )
+
+    async def _delete_damaged(self, macvlan: Macvlan, link: Link) -> bool:
+        """Delete a macvlan if it is damaged, and return whether it is."""
+        parent = self._table.links.get(macvlan.parent)
+        if macvlan not in self._checks:
+            self._checks[macvlan] = DamageCheck(self._table, self._exchange)
+        vips = [one for one in self._added if one.interface == link.name]
+        try:
+            damage = parent and await self._checks[macvlan].damage(link, parent, vips)
+        except AddressError:  # it has just been deleted, or netlink is busy
+            return False
+        if damage:
+            _log.warn("replacing {name}, because {damage}", name=str(macvlan), damage=damage)
+            self._replaced[link.name] = self._table.now(), damage
+            await self._send(macvlan_requests.delete(link.number))
+        return bool(damage)
+
+    async def _adjust(self, macvlan: Macvlan, link: Link, read: Sysctls) -> None:
+        """Apply the difference between the settings that a macvlan has and those that it needs."""
+        parent = self._table.links.get(macvlan.parent)
+        if parent is None:
+            return
+        # Settings that cannot be read are made once; each change would cause another check.
+        first = self._configured.get(macvlan) != link.number
+        if first or read(4, parent.name, "arp_ignore") is not None:
+            await self.configure_parent(parent.name)
+        addresses = [one for one in self._added if one.interface == link.name]
+        changes = {
+            name: value
+            for name, value in for_macvlan(read, parent.name, addresses).items()
+            if first or read(4, link.name, name) not in (value, None)
+        }
+        if changes:
+            request = macvlan_requests.set_ipv4(link.number, changes)
+            await self._require(f"set {', '.join(changes)} on {macvlan}", request)
+        if link.mtu != parent.mtu:  # Linux only lowers it with the parent's
+            request = macvlan_requests.set_mtu(link.number, parent.mtu)
+            await self._require(f"set the MTU of {macvlan}", request)
+        if link.vrf != parent.vrf:
+            request = macvlan_requests.set_vrf(link.number, parent.vrf)
+            await self._require(f"move {macvlan} to the VRF of its parent", request)
+        if not first and addresses:
+            await self._adjust_ipv6(link, parent, addresses, read)
+
+    async def _adjust_ipv6(
+        self, link: Link, parent: Link, addresses: Collection[Address], read: Sysctls
+    ) -> None:
+        if read(6, link.name, "disable_ipv6"):
+            return
+        if read(6, link.name, "addr_gen_mode") not in (macvlan_requests.NO_GENERATION, None):
+            self._generating.add(link.number)
+            await self._send(macvlan_requests.stop_generating(link.number))
+        # Linux reports the address only after duplicate address detection.
+        if link.number in self._generating and (generated := [*self._generated(link)]):
+            self._generating.discard(link.number)
+            await self._send(*(delete_address(one, link.number) for one in generated))
+        if link.up and any(one.version == 6 for one in addresses):
+            (result,) = await self._send(
+                macvlan_requests.route_link_local(link.number, parent.table)
+            )
+            # The last two mean that IPv6 has just been lost, which its addresses report.
+            if result.errno not in (0, errno.EEXIST, errno.ENETDOWN, errno.EACCES, errno.ENODEV):
+                raise AddressError(
+                    f"cannot route fe80::/64 to {link.name}: {result}.", result.errno
+                )
+
+    def _generated(self, link: Link) -> Iterator[Address]:
+        """Yield the link-local addresses of a macvlan that are not VIPs."""
+        for address, assigned in self._table.addresses.items():
+            ours = assigned.marked or address in self._added
+            if address.interface == link.name and address.ip.startswith("fe80:") and not ours:
+                yield address
+
+    async def _delete_without_ipv6(self, macvlan: Macvlan) -> None:
+        """Delete a macvlan whose IPv6 was disabled, as by keepalived; netlink cannot enable it."""
+        if macvlan in self._configured and lost_ipv6(macvlan.name):
+            self._lost_ipv6[macvlan] = [*self._lost_ipv6.get(macvlan, ())[-1:], self._table.now()]
+            self._replaced[macvlan.name] = self._table.now(), "its IPv6 was disabled"
+        names = [macvlan.name, *(link.name for link in self._rivals(macvlan))]
+        await self._delete(filter(lost_ipv6, names))
+
+    async def _ensure(self, macvlan: Macvlan, *, extended: bool) -> None:
+        """Create or repair a macvlan; `extended` means that it is about to get a new address."""
+        links, name = self._table.links, macvlan.name
+        parent, link = links.get(macvlan.parent), links.get(name)
+        if parent is None:
+            raise AddressError(f"{macvlan}: there is no interface {macvlan.parent}.", errno.ENODEV)
+        if link is not None and link.lower is None:
+            raise AddressError(f"{macvlan}: {name} is not a macvlan; rename it.", errno.EEXIST)
+        configured = link is not None and self._configured.get(macvlan) == link.number
+        if link is not None and configured and link.mac == macvlan.mac and link.up >= parent.up:
+            if extended:
+                await self._adjust(macvlan, link, sysctl)
+            return
+        rivals = self._rivals(macvlan)
+        if link is None and rivals:
+            await self._adopt(max(rivals, key=lambda one: one.up), macvlan)
+        elif link is None:
+            await self._require(
+                f"create {macvlan}", macvlan_requests.create(macvlan, parent.number)
+            )
+        elif not link.up:
+            await self._delete(one.name for one in rivals if one.up)
+        if name in links:  # otherwise a notification was lost, and the addresses are retried
+            await self._configure(links[name], macvlan)
+
+    def _rivals(self, macvlan: Macvlan) -> list[Link]:
+        """Return the other macvlans with the same parent and MAC address; only one can be up."""
+        parent = self._table.links.get(macvlan.parent)
+        return [
+            link
+            for link in self._table.links.values()
+            if parent is not None
+            and (link.lower, link.mac) == (parent.number, macvlan.mac)
+            and link.name != macvlan.name
+        ]
+
+    async def _adopt(self, link: Link, macvlan: Macvlan) -> None:
+        """Rename a macvlan that already has the MAC address, so that its traffic keeps flowing."""
+        _log.info("taking over {name} as {macvlan}", name=link.name, macvlan=str(macvlan))
+        rename = macvlan_requests.rename(link.number, macvlan.name)
+        (result,) = await self._send(rename)
+        if result.errno:
+            down = macvlan_requests.set_up(link.number, up=False)
+            await self._require(f"rename {link.name} to {macvlan.name}", down, rename)
+
+    async def _configure(self, link: Link, macvlan: Macvlan) -> None:
+        """Apply the settings of a macvlan, and only then set it up."""
+        results = await self._send(*macvlan_requests.silence_ipv6(link.number))
+        failed = next((result for result in results if result.errno), None)
+        if failed is not None and failed.errno != errno.EAFNOSUPPORT:  # a host without IPv6
+            _log.warn(
+                "cannot filter IPv6 on {name} ({error}), so it may attract traffic after flip is"
+                " killed; load the kernel modules sch_ingress and cls_bpf",
+                name=link.name,
+                error=str(failed),
+            )
+        await self._adjust(macvlan, link, sysctl)
+        changes = [macvlan_requests.set_up(link.number, up=True)]
+        if link.mac != macvlan.mac:
+            changes.insert(0, macvlan_requests.set_mac(link.number, macvlan.mac))
+        await self._require(f"set up {macvlan}", *changes)
+        self._configured[macvlan] = link.number
+        self._watch.reconfigured(link.number)  # Linux may not report an adopted one
+        # Linux accepts a route only on an interface that is up.
+        await self._adjust(macvlan, self._table.links.get(link.name, link), sysctl)
+
+    async def _delete(self, names: Iterable[str]) -> None:
+        for name in sorted(names):
+            link = self._table.links.get(name)
+            if link is not None and link.lower is not None:
+                (result,) = await self._send(macvlan_requests.delete(link.number))
+                if result.errno not in (0, errno.ENODEV):
+                    _log.error("cannot delete {name}: {error}", name=name, error=str(result))
+
+    async def _require(self, action: str, *batch: Request) -> None:
+        """Execute requests, and raise `AddressError` for the first that fails."""
+        for result in await self._send(*batch):
+            if result.errno:
+                hint = f"; {HINTS[result.errno]}" if result.errno in HINTS else ""
+                raise AddressError(f"cannot {action}: {result}{hint}.", result.errno)
+
+    async def _send(self, *batch: Request) -> list[RequestResult]:
+        results = await self._exchange.carry_out(lambda: batch)
+        self._watch.drain()
+        return results

@@ -1,0 +1,211 @@
+"""Pure encoding of the netlink requests that create, configure and delete a macvlan.
+
+Nothing here needs /proc/sys, which is read-only in flip's systemd sandbox. Netlink cannot change
+the IPv6 sysctls, so two traffic control filters take their place.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import struct
+from collections.abc import Mapping
+
+from flip.kernel.arp_ndp.frames import ETHERTYPE_IPV6, ICMPV6
+from flip.kernel.fib.routing import MAIN
+from flip.kernel.interface import Macvlan
+from flip.kernel.netlink.link_messages import MASTER, MTU
+from flip.kernel.netlink.route_messages import (
+    DESTINATION,
+    INTERFACE,
+    METRIC,
+    ROUTE_HEADER,
+    TABLE,
+    UNICAST,
+)
+from flip.kernel.netlink.rtnetlink import (
+    ACK,
+    CONFIGURATION,
+    CREATE,
+    DELETE_LINK,
+    HARDWARE_ADDRESS,
+    KIND,
+    LAST_RESORT,
+    LINK_HEADER,
+    LINK_INFO,
+    LOWER,
+    NAME,
+    NEW_LINK,
+    NUMBER,
+    PER_FAMILY,
+    SET_LINK,
+    UP,
+    Request,
+    attribute,
+    pack,
+)
+from flip.kernel.sockets import EQUAL, GIVE, LOAD_BYTE, NEW_ROUTE, Program, assembled
+
+EXCLUSIVE = 0x200  # NLM_F_EXCL
+KIND_DATA, MODE, PRIVATE = 2, 1, 1  # IFLA_INFO_DATA, IFLA_MACVLAN_MODE, MACVLAN_MODE_PRIVATE
+ADDRESS_GENERATION, NO_GENERATION = 8, 1  # IFLA_INET6_ADDR_GEN_MODE, IN6_ADDR_GEN_MODE_NONE
+IPV4_SETTINGS = {  # IPV4_DEVCONF_*
+    "forwarding": 1,
+    "rp_filter": 8,
+    "accept_source_route": 9,
+    "arp_filter": 13,
+    "medium_id": 14,
+    "disable_xfrm": 15,
+    "disable_policy": 16,
+    "arp_announce": 18,
+    "arp_ignore": 19,
+    "promote_secondaries": 20,
+    "arp_notify": 22,
+    "accept_local": 23,
+    "src_valid_mark": 24,
+    "route_localnet": 26,
+    "drop_unicast_in_l2_multicast": 30,
+    "bc_forwarding": 32,
+}
+SIGNED = struct.Struct("=i")
+KERNEL = 2  # RTPROT_KERNEL: the origin of the routes that come and go with an interface
+
+# Traffic control: <linux/rtnetlink.h>, <linux/pkt_sched.h> and <linux/pkt_cls.h>.
+NEW_QDISC, NEW_FILTER = 36, 44
+CONTROL_HEADER = struct.Struct("=4xiIII")  # interface, handle, parent, priority and protocol
+CLSACT_HANDLE, CLSACT, INGRESS, EGRESS = 0xFFFF0000, 0xFFFFFFF1, 0xFFFFFFF2, 0xFFFFFFF3
+CONTROL_KIND, CONTROL_OPTIONS = 1, 2
+PROGRAM_LENGTH, PROGRAM, PROGRAM_FLAGS, DIRECT_ACTION = 4, 5, 8, 1
+PASS, DROP = 0xFFFFFFFF, 2  # TC_ACT_UNSPEC, which continues with other filters, and TC_ACT_SHOT
+
+NEXT_HEADER, PAYLOAD = 14 + 6, 14 + 40  # offsets in an Ethernet frame with an IPv6 packet
+HOP_BY_HOP, MLD = 0, PAYLOAD + 8  # an MLD message follows a router alert option
+ROUTER_ADVERTISEMENT, MLD_DONE, MLD_REPORT, TO_INCLUDE = 134, 132, 143, 3
+
+# A router advertisement would give the macvlan an address and routes, and the host's own traffic
+# would then leave from the virtual MAC.
+NO_ROUTER_ADVERTISEMENTS: Program = (
+    (LOAD_BYTE, 0, 0, NEXT_HEADER),
+    (EQUAL, 0, 3, ICMPV6),
+    (LOAD_BYTE, 0, 0, PAYLOAD),
+    (EQUAL, 0, 1, ROUTER_ADVERTISEMENT),
+    (GIVE, 0, 0, DROP),
+    (GIVE, 0, 0, PASS),
+)
+# When an IPv6 address of a dead daemon expires, the kernel leaves its multicast group (RFC 3810).
+# Switches would learn from that message that the virtual MAC is back on this host.
+NO_LEAVE_MESSAGES: Program = (
+    (LOAD_BYTE, 0, 0, NEXT_HEADER),
+    (EQUAL, 0, 6, HOP_BY_HOP),
+    (LOAD_BYTE, 0, 0, MLD),
+    (EQUAL, 3, 0, MLD_DONE),
+    (EQUAL, 0, 3, MLD_REPORT),
+    (LOAD_BYTE, 0, 0, MLD + 8),  # the type of the first record
+    (EQUAL, 0, 1, TO_INCLUDE),
+    (GIVE, 0, 0, DROP),
+    (GIVE, 0, 0, PASS),
+)
+
+
+def create(macvlan: Macvlan, parent: int) -> Request:
+    """Return a request that creates a macvlan, which is down, on the interface with this index."""
+    mode = attribute(KIND_DATA, attribute(MODE, NUMBER.pack(PRIVATE)))
+    payload = (
+        _header(0)
+        + _name(macvlan.name)
+        + attribute(LOWER, NUMBER.pack(parent))
+        + attribute(HARDWARE_ADDRESS, macvlan.mac)
+        + attribute(LINK_INFO, attribute(KIND, b"macvlan\0") + mode)
+    )
+    return Request(NEW_LINK, ACK | CREATE | EXCLUSIVE, payload)
+
+
+def delete(number: int) -> Request:
+    """Return a request that deletes an interface."""
+    return Request(DELETE_LINK, ACK, _header(number))
+
+
+def rename(number: int, name: str) -> Request:
+    """Return a request that renames an interface; before Linux 6.2, it must be down."""
+    return Request(SET_LINK, ACK, _header(number) + _name(name))
+
+
+def set_mac(number: int, mac: bytes) -> Request:
+    """Return a request that changes the hardware address of an interface."""
+    return Request(SET_LINK, ACK, _header(number) + attribute(HARDWARE_ADDRESS, mac))
+
+
+def set_mtu(number: int, mtu: int) -> Request:
+    """Return a request that changes the MTU of an interface."""
+    return Request(SET_LINK, ACK, _header(number) + attribute(MTU, NUMBER.pack(mtu)))
+
+
+def set_vrf(number: int, vrf: int) -> Request:
+    """Return a request that moves an interface into the VRF with this index, or with 0 out."""
+    return Request(SET_LINK, ACK, _header(number) + attribute(MASTER, NUMBER.pack(vrf)))
+
+
+def route_link_local(number: int, table: int) -> Request:
+    """Return a request for the route to fe80::/64, which fails with EEXIST if it is there.
+
+    Linux adds it only with a link-local address. Its metric puts it behind that of a VIP's subnet,
+    so that Linux does not mistake the two.
+    """
+    header = ROUTE_HEADER.pack(socket.AF_INET6, 64, 0, 0, 0, KERNEL, 0, UNICAST, 0)
+    numbers = {INTERFACE: number, METRIC: LAST_RESORT + 1, TABLE: table or MAIN}
+    rest = b"".join(attribute(kind, NUMBER.pack(value)) for kind, value in numbers.items())
+    return Request(NEW_ROUTE, ACK | CREATE, header + attribute(DESTINATION, pack("fe80::")) + rest)
+
+
+def stop_generating(number: int) -> Request:
+    """Return a request that keeps Linux from giving an interface a link-local address."""
+    mode = attribute(ADDRESS_GENERATION, bytes([NO_GENERATION]))
+    return _per_family(number, socket.AF_INET6, mode)
+
+
+def set_up(number: int, *, up: bool) -> Request:
+    """Return a request that sets an interface up or down."""
+    return Request(SET_LINK, ACK, LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, up * UP, UP))
+
+
+def set_ipv4(number: int, settings: Mapping[str, int]) -> Request:
+    """Return a request that changes IPv4 sysctls of an interface, given by name."""
+    values = (attribute(IPV4_SETTINGS[name], SIGNED.pack(settings[name])) for name in settings)
+    return _per_family(number, socket.AF_INET, attribute(CONFIGURATION, b"".join(values)))
+
+
+def silence_ipv6(number: int) -> list[Request]:
+    """Return the requests that keep an interface without addresses from sending IPv6 packets."""
+    qdisc = CONTROL_HEADER.pack(number, CLSACT_HANDLE, CLSACT, 0)
+    return [
+        stop_generating(number),
+        Request(NEW_QDISC, ACK | CREATE, qdisc + attribute(CONTROL_KIND, b"clsact\0")),
+        _ipv6_filter(number, INGRESS, NO_ROUTER_ADVERTISEMENTS),
+        _ipv6_filter(number, EGRESS, NO_LEAVE_MESSAGES),
+    ]
+
+
+def _ipv6_filter(number: int, direction: int, program: Program) -> Request:
+    """Return a request that adds or replaces the filter with handle 1 and priority 1."""
+    header = CONTROL_HEADER.pack(number, 1, direction, 1 << 16 | socket.htons(ETHERTYPE_IPV6))
+    options = (
+        attribute(PROGRAM_LENGTH, struct.pack("=H", len(program)))
+        + attribute(PROGRAM, assembled(program))
+        + attribute(PROGRAM_FLAGS, NUMBER.pack(DIRECT_ACTION))
+    )
+    payload = header + attribute(CONTROL_KIND, b"bpf\0") + attribute(CONTROL_OPTIONS, options)
+    return Request(NEW_FILTER, ACK | CREATE, payload)
+
+
+def _per_family(number: int, family: int, settings: bytes) -> Request:
+    return Request(
+        SET_LINK, ACK, _header(number) + attribute(PER_FAMILY, attribute(family, settings))
+    )
+
+
+def _header(number: int) -> bytes:
+    return LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, 0, 0)
+
+
+def _name(name: str) -> bytes:
+    return attribute(NAME, os.fsencode(name) + b"\0")

@@ -1,0 +1,1 @@
+"""The netlink protocol: message formats, and matching replies to requests."""

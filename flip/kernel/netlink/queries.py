@@ -1,0 +1,98 @@
+"""State of netlink queries in progress: request batches and dumps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Generic, Protocol, TypeVar
+
+from flip.kernel.netlink.rtnetlink import (
+    DONE,
+    DUMP_INTERRUPTED,
+    ERROR,
+    REPEATED,
+    Message,
+    RequestResult,
+    verdict,
+)
+
+T = TypeVar("T")
+
+
+class NetlinkQuery(Protocol):
+    """A netlink query whose reply can span several messages."""
+
+    lost: bool
+
+    @property
+    def over(self) -> bool:
+        """True once no more messages are expected."""
+
+    def take(self, message: Message) -> None:
+        """Process a message from the kernel, ignoring it if it belongs to a different query."""
+
+
+class Batch:
+    """A batch of requests that the kernel acknowledges individually.
+
+    :ivar awaited: the position of each unacknowledged request, by sequence number.
+    :param verdicts: receives the results, by position.
+    """
+
+    def __init__(self, awaited: dict[int, int], verdicts: dict[int, RequestResult]) -> None:
+        self.awaited = awaited
+        self.lost = False
+        self._verdicts = verdicts
+
+    @property
+    def over(self) -> bool:
+        return self.lost or not self.awaited
+
+    def take(self, message: Message) -> None:
+        if message.kind == ERROR and message.sequence in self.awaited:
+            self._verdicts[self.awaited[message.sequence]] = verdict(message)
+            del self.awaited[message.sequence]
+
+
+class UnacknowledgedBatch:
+    """A batch of requests for which the kernel reports only errors.
+
+    :ivar refused: whether any request has failed.
+    """
+
+    over = True  # the kernel executes the requests before send() returns
+
+    def __init__(self) -> None:
+        self.lost = self.refused = False
+
+    def take(self, message: Message) -> None:
+        self.refused = self.refused or message.sequence == REPEATED
+
+
+class Listing(Generic[T]):
+    """A netlink dump: one request with a multipart reply.
+
+    :ivar interrupted: whether the data changed during the dump, so that entries may be missing.
+    """
+
+    def __init__(self, sequence: int, read: Callable[[Message], T | None]) -> None:
+        self.sequence = sequence
+        self.entries: list[T] = []
+        self.lost = self.interrupted = self._ended = False
+        self.refused = RequestResult(0)
+        self._read = read
+
+    @property
+    def over(self) -> bool:
+        return self.lost or self._ended
+
+    def take(self, message: Message) -> None:
+        if message.sequence != self.sequence:
+            return
+        self.interrupted = self.interrupted or bool(message.flags & DUMP_INTERRUPTED)
+        if message.kind in (ERROR, DONE):
+            self._ended = True
+            self.refused = verdict(message)
+            return
+        entry = self._read(message)
+        if entry is not None:
+            self.entries.append(entry)

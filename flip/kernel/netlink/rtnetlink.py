@@ -1,0 +1,393 @@
+"""Pure encoding and decoding of netlink messages, including those for addresses and links.
+
+The formats are those of <linux/netlink.h>, <linux/if_addr.h> and <linux/if_link.h>, in host byte
+order. Truncated input or an invalid length field raises `MalformedMessage` and nothing else.
+"""
+
+from __future__ import annotations
+
+import errno
+import ipaddress
+import os
+import socket
+import struct
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from flip.errors import AddressError, MalformedMessage
+from flip.kernel.interface import LONGEST_LABEL, PROTOCOL, Address, is_macvlan, label_fits
+
+NEW_LINK, DELETE_LINK, GET_LINK, SET_LINK = 16, 17, 18, 19
+NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
+
+# Multicast groups.
+LINKS, IPV4_ADDRESSES, IPV6_ADDRESSES = 0x1, 0x10, 0x100
+
+ADDRESS_HEADER = struct.Struct("=BBBBI")  # family, prefix length, flags, scope, interface
+LINK_HEADER = struct.Struct("=BxHiII")  # family, hardware type, interface, flags, change mask
+CACHE = struct.Struct("=IIII")  # preferred and valid lifetimes, created, changed
+NUMBER = struct.Struct("=I")
+
+# Attributes of an address.
+PREFIX_ADDRESS, LOCAL_ADDRESS, LABEL, CACHE_INFO, FLAGS, ORIGIN = 1, 2, 3, 6, 8, 11
+METRIC, LAST_RESORT = 9, 65535  # IFA_RT_PRIORITY, and its value for a macvlan's prefix routes
+# Flags of an address.
+NO_DUPLICATE_DETECTION, DETECTION_FAILED, TENTATIVE, OPTIMISTIC = 0x02, 0x08, 0x40, 0x04
+SECONDARY, NO_PREFIX_ROUTE = 0x01, 0x200
+FOR_EVER = 0xFFFFFFFF  # the infinite lifetime
+LONGEST_LIFETIME = FOR_EVER - 1  # seconds
+UNIVERSE, HOST = 0, 254  # scopes
+TWIN_LIFE = 2  # seconds
+
+# Attributes of an interface, including nested ones.
+HARDWARE_ADDRESS, HARDWARE_BROADCAST, NAME, LOWER, PER_FAMILY = 1, 2, 3, 5, 26
+ALTERNATIVE_NAME = 53
+LINK_INFO, KIND, MASTER_KIND = 18, 1, 4  # IFLA_LINKINFO, IFLA_INFO_KIND, IFLA_INFO_SLAVE_KIND
+DETAIL, NO_STATISTICS = 29, 0x8  # IFLA_EXT_MASK, RTEXT_FILTER_SKIP_STATS
+CONFIGURATION = 1  # IFLA_INET_CONF
+PROMOTE_SECONDARIES = 20  # IPV4_DEVCONF_PROMOTE_SECONDARIES
+# Flags of an interface.
+UP, LOOPBACK, RUNNING, NO_ARP = 0x1, 0x8, 0x40, 0x80
+
+FAMILIES: dict[int, int] = {socket.AF_INET: 4, socket.AF_INET6: 16}  # address lengths in bytes
+HEADER = struct.Struct("=IHHII")  # length, kind, flags, sequence, port
+ATTRIBUTE = struct.Struct("=HH")  # length, kind
+ERROR_NUMBER = struct.Struct("=i")  # a negative errno, or 0 for success
+ERROR, DONE = 2, 3  # message types common to all netlink families
+REPEATED = 0xFFFFFFFF  # the sequence number of pre-packed, unacknowledged requests
+LARGEST_ERROR = 4095  # MAX_ERRNO: larger values are not error numbers
+# Flags of a request.
+REQUEST, ACK, ROOT, MATCH = 0x1, 0x4, 0x100, 0x200
+DUMP = ROOT | MATCH
+REPLACE, CREATE = 0x100, 0x400
+# Flags of a reply.
+DUMP_INTERRUPTED = 0x10  # the data changed during the dump
+CAPPED, TEXTS = 0x100, 0x200  # on ERROR: the request's payload is omitted; attributes follow
+MESSAGE_TEXT = 1  # NLMSGERR_ATTR_MSG: the error text of an extended ACK
+KIND_BITS = 0x3FFF  # an attribute's type; the other bits mark it as nested or big-endian
+
+
+class AddressMessage(NamedTuple):
+    """An address as reported by a netlink notification or dump.
+
+    :ivar number: the interface index.
+    :ivar valid: the remaining valid lifetime in seconds; None: infinite.
+    :ivar label: the whole label, including the interface name; empty for IPv6.
+    :ivar scope: `UNIVERSE`, `HOST` or a value in between.
+    :ivar anchor: see `flip.kernel.addressing.anchors`.
+    :ivar metric: of the route to its subnet; 0 for the default.
+    """
+
+    number: int
+    ip: str
+    prefix: int
+    flags: int
+    valid: int | None
+    label: str
+    marked: bool
+    scope: int = UNIVERSE
+    anchor: str | None = None
+    metric: int = 0
+
+
+def new_address(
+    address: Address,
+    number: int,
+    valid: int | None,
+    label: str | None,
+    scope: int = UNIVERSE,
+    marked: bool = True,
+    anchor: str | None = None,
+    source: bool = False,
+) -> Request:
+    """Return a request that adds an address, or sets the lifetime of an existing one.
+
+    :param scope: IPv4 only; an existing address keeps its scope.
+    :param marked: whether to set flip's `PROTOCOL`.
+    :param source: whether an IPv6 /128 may be selected as a source; otherwise it is deprecated.
+    :raises AddressError: the address, lifetime or label is invalid.
+    """
+    lifetime = FOR_EVER if valid is None else valid
+    if valid is not None and not 1 <= valid <= LONGEST_LIFETIME:
+        raise AddressError(
+            f"{address}: invalid lifetime of {valid} s; it must be 1 to {LONGEST_LIFETIME}.",
+            errno.EINVAL,
+        )
+    preferred, flags = lifetime, NO_PREFIX_ROUTE if anchor else 0
+    if address.version == 6:
+        flags = (
+            NO_DUPLICATE_DETECTION | NO_PREFIX_ROUTE
+        )  # see `flip.kernel.addressing.subnet_routes`
+        if address.prefix == 128 and not source:
+            preferred = 0
+    payload = _described(address, number, flags, (preferred, lifetime), scope, marked, anchor)
+    if label is not None and address.version == 4:
+        if not label_fits(address.interface, label):
+            whole = f"{address.interface}:{label}"
+            raise AddressError(
+                f"{address}: the label {whole!r} must be 1 to {LONGEST_LABEL} bytes long.",
+                errno.EINVAL,
+            )
+        payload += attribute(LABEL, os.fsencode(f"{address.interface}:{label}") + b"\0")
+    if is_macvlan(address.interface):  # the host's own traffic must prefer the parent
+        payload += attribute(METRIC, NUMBER.pack(LAST_RESORT))
+    return Request(NEW_ADDRESS, ACK | CREATE | REPLACE, payload)
+
+
+def twin(address: Address, number: int, marked: bool) -> tuple[Request, Request]:
+    """Return requests to add and delete a copy of an IPv4 address, to answer during a re-add."""
+    return stand_in(address._replace(prefix=31), number, marked)
+
+
+def stand_in(address: Address, number: int, marked: bool) -> tuple[Request, Request]:
+    """Return requests to add and delete an address that is needed only within one batch.
+
+    It has no prefix route, is never a source address, and expires if it is left behind.
+    """
+    lifetimes = 0 if address.version == 6 else TWIN_LIFE, TWIN_LIFE
+    payload = _described(address, number, NO_PREFIX_ROUTE, lifetimes, HOST, marked)
+    return Request(NEW_ADDRESS, ACK | CREATE, payload), delete_address(address, number)
+
+
+def delete_address(address: Address, number: int, anchor: str | None = None) -> Request:
+    """Return a request that deletes an address, but not the same IP with a different prefix.
+
+    :raises AddressError: the address is invalid.
+    """
+    return Request(DELETE_ADDRESS, ACK, _header(address, number) + _ends(address, anchor))
+
+
+def promote_secondaries(number: int) -> Request:
+    """Return a request that makes an interface keep secondaries when their primary is deleted."""
+    setting = attribute(CONFIGURATION, attribute(PROMOTE_SECONDARIES, NUMBER.pack(1)))
+    payload = LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, 0, 0) + attribute(
+        PER_FAMILY, attribute(socket.AF_INET, setting)
+    )
+    return Request(SET_LINK, ACK, payload)
+
+
+def all_links() -> Request:
+    """Return a request to dump all interfaces, without statistics, which are most of the data."""
+    detail = attribute(DETAIL, NUMBER.pack(NO_STATISTICS))
+    return Request(GET_LINK, DUMP, LINK_HEADER.pack(socket.AF_UNSPEC, 0, 0, 0, 0) + detail)
+
+
+def one_link(name: str) -> Request:
+    """Return a request for one interface, by name or alternative name."""
+    packed = os.fsencode(name)
+    kind = NAME if len(packed) <= LONGEST_LABEL else ALTERNATIVE_NAME
+    return Request(GET_LINK, ACK, all_links().payload + attribute(kind, packed + b"\0"))
+
+
+def all_addresses(family: int = socket.AF_UNSPEC) -> Request:
+    """Return a request to dump all addresses, filtered by family if the kernel supports it."""
+    return Request(GET_ADDRESS, DUMP, ADDRESS_HEADER.pack(family, 0, 0, 0, 0))
+
+
+def read_address(payload: memoryview) -> AddressMessage | None:
+    """Parse a NEW_ADDRESS or DELETE_ADDRESS payload; return None for non-IP families.
+
+    :raises MalformedMessage: the payload cannot be parsed.
+    """
+    family, prefix, flags, scope, number = unpack(ADDRESS_HEADER, payload)
+    size = FAMILIES.get(family)
+    if size is None:
+        return None
+    found = attributes(payload[ADDRESS_HEADER.size :])
+    # On a point-to-point interface, PREFIX_ADDRESS is the peer's address.
+    packed = found.get(LOCAL_ADDRESS) or found.get(PREFIX_ADDRESS)
+    if packed is None or len(packed) != size or prefix > 8 * size:
+        raise MalformedMessage(f"invalid address of family {family} with prefix length {prefix}")
+    if FLAGS in found:
+        (flags,) = unpack(NUMBER, found[FLAGS])
+    valid: int | None = None
+    if CACHE_INFO in found:
+        seconds = unpack(CACHE, found[CACHE_INFO])[1]
+        valid = None if seconds == FOR_EVER else seconds
+    label = text(found[LABEL]) if LABEL in found else ""
+    marked = ORIGIN in found and bytes(found[ORIGIN]) == bytes((PROTOCOL,))
+    ip = spelling(family, packed)
+    peer = bytes(found.get(PREFIX_ADDRESS, packed))
+    tied = prefix == 32 and len(peer) == size == 4 and peer[0] == 127 and peer != packed
+    anchor = spelling(family, peer) if tied else None
+    metric = unpack(NUMBER, found[METRIC])[0] if METRIC in found else 0
+    return AddressMessage(number, ip, prefix, flags, valid, label, marked, scope, anchor, metric)
+
+
+def read_new_address(message: Message) -> AddressMessage | None:
+    """Parse an address dump entry; return None if it is not an IP address."""
+    return read_address(message.payload) if message.kind == NEW_ADDRESS else None
+
+
+def pack(ip: str) -> bytes:
+    """Return the packed form of an IP address.
+
+    :raises AddressError: the address is invalid.
+    """
+    try:
+        return socket.inet_pton(socket.AF_INET6 if ":" in ip else socket.AF_INET, ip)
+    except OSError:
+        raise AddressError(f"{ip!r} is not a valid IP address.", errno.EINVAL) from None
+
+
+def spelling(family: int, packed: bytes | memoryview) -> str:
+    """Format a packed address exactly as `ipaddress` does, in a third of the time."""
+    ip = socket.inet_ntop(family, packed)
+    if family == socket.AF_INET6 and "." in ip:
+        return str(ipaddress.IPv6Address(bytes(packed)))
+    return ip
+
+
+def _described(
+    address: Address,
+    number: int,
+    flags: int,
+    lifetimes: tuple[int, int],
+    scope: int,
+    marked: bool,
+    anchor: str | None = None,
+) -> bytes:
+    """Return the payload that adds an address, without label; `lifetimes` is (preferred, valid)."""
+    return (
+        _header(address, number, scope)
+        + _ends(address, anchor)
+        + attribute(FLAGS, NUMBER.pack(flags))
+        + attribute(CACHE_INFO, CACHE.pack(*lifetimes, 0, 0))
+        + (attribute(ORIGIN, bytes((PROTOCOL,))) if marked else b"")  # ignored before Linux 5.18
+    )
+
+
+def _ends(address: Address, anchor: str | None) -> bytes:
+    own, peer = pack(address.ip), pack(anchor or address.ip)
+    return attribute(LOCAL_ADDRESS, own) + attribute(PREFIX_ADDRESS, peer)
+
+
+def _header(address: Address, number: int, scope: int = UNIVERSE) -> bytes:
+    version6 = address.version == 6
+    if not 0 <= address.prefix <= (128 if version6 else 32):
+        raise AddressError(f"{address}: invalid prefix length.", errno.EINVAL)
+    if version6:
+        scope = UNIVERSE
+    elif address.ip.startswith("127.") and address.prefix < 32:
+        scope = HOST
+    family = socket.AF_INET6 if version6 else socket.AF_INET
+    return ADDRESS_HEADER.pack(family, address.prefix, 0, scope, number)
+
+
+class Request(NamedTuple):
+    """One message to the kernel, without its sequence number."""
+
+    kind: int
+    flags: int
+    payload: bytes
+
+
+class Message(NamedTuple):
+    """One message from the kernel; the payload is a view into the receive buffer."""
+
+    kind: int
+    flags: int
+    sequence: int
+    payload: memoryview
+
+
+class RequestResult(NamedTuple):
+    """The result of a request: 0 for success or an `errno` value, with an optional error text."""
+
+    errno: int
+    text: str = ""
+
+    def __str__(self) -> str:
+        return self.text or os.strerror(self.errno)
+
+
+def frame(request: Request, sequence: int) -> bytes:
+    """Encode a request; several encoded requests can be concatenated into one send."""
+    payload = request.payload
+    header = HEADER.pack(
+        HEADER.size + len(payload), request.kind, request.flags | REQUEST, sequence, 0
+    )
+    return header + payload + bytes(-len(payload) % 4)
+
+
+def repeated(request: Request) -> bytes:
+    """Encode a request for repeated sending, without ACK: the kernel replies only on error."""
+    return frame(request._replace(flags=request.flags & ~ACK), REPEATED)
+
+
+def attribute(kind: int, value: bytes) -> bytes:
+    """Encode one attribute, padded to a multiple of 4 bytes."""
+    return ATTRIBUTE.pack(4 + len(value), kind) + value + bytes(-len(value) % 4)
+
+
+def split(received: memoryview) -> Iterator[Message]:
+    """Yield the messages in a datagram.
+
+    :raises MalformedMessage: a message is truncated; the preceding ones were yielded.
+    """
+    start, end = 0, len(received)
+    while start < end:
+        if end - start < HEADER.size:
+            raise MalformedMessage(f"truncated header of {end - start} bytes")
+        length, kind, flags, sequence, _ = HEADER.unpack_from(received, start)
+        if not HEADER.size <= length <= end - start:
+            raise MalformedMessage(f"invalid message length {length}, {end - start} bytes left")
+        yield Message(kind, flags, sequence, received[start + HEADER.size : start + length])
+        start += (length + 3) & ~3
+
+
+def attributes(payload: memoryview) -> dict[int, memoryview]:
+    """Return the attributes in a payload or nested attribute by type; the last duplicate wins.
+
+    :raises MalformedMessage: an attribute is truncated.
+    """
+    found = {}
+    start, end = 0, len(payload)
+    while start < end:
+        if end - start < ATTRIBUTE.size:
+            raise MalformedMessage(f"truncated attribute of {end - start} bytes")
+        length, kind = ATTRIBUTE.unpack_from(payload, start)
+        if not ATTRIBUTE.size <= length <= end - start:
+            raise MalformedMessage(f"invalid attribute length {length}, {end - start} bytes left")
+        found[kind & KIND_BITS] = payload[start + ATTRIBUTE.size : start + length]
+        start += (length + 3) & ~3
+    return found
+
+
+def unpack(layout: struct.Struct, payload: memoryview) -> tuple[int, ...]:
+    """Unpack the integers at the start of a payload.
+
+    :raises MalformedMessage: the payload is too short.
+    """
+    if len(payload) < layout.size:
+        raise MalformedMessage(f"expected {layout.size} bytes, got {len(payload)}")
+    return layout.unpack_from(payload)
+
+
+def text(value: memoryview) -> str:
+    """Decode arbitrary bytes as a string, up to the first NUL or the end of the attribute."""
+    return os.fsdecode(bytes(value).partition(b"\0")[0])
+
+
+def verdict(message: Message) -> RequestResult:
+    """Parse the result in an `ERROR` or `DONE` message.
+
+    :raises MalformedMessage: the error number is missing or out of range.
+    """
+    (number,) = unpack(ERROR_NUMBER, message.payload)
+    if not -LARGEST_ERROR <= number <= 0:
+        raise MalformedMessage(f"invalid error number {number}")
+    if not number or not message.flags & TEXTS:
+        return RequestResult(-number)
+    reasons = attributes(message.payload[_end_of_error(message) :])
+    return RequestResult(-number, text(reasons.get(MESSAGE_TEXT, memoryview(b""))))
+
+
+def _end_of_error(message: Message) -> int:
+    """Return the offset of the attributes in an `ERROR` or `DONE` payload."""
+    if message.kind == DONE:
+        return ERROR_NUMBER.size
+    length = unpack(HEADER, message.payload[ERROR_NUMBER.size :])[0]
+    if message.flags & CAPPED:
+        length = HEADER.size
+    return ERROR_NUMBER.size + ((length + 3) & ~3)
