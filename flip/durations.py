@@ -1,4 +1,4 @@
-"""A low-overhead histogram of durations."""
+"""Durations: exponential backoff, and a low-overhead histogram."""
 
 from __future__ import annotations
 
@@ -6,6 +6,11 @@ from bisect import bisect_left
 
 # Bucket bounds in seconds, from a round trip within a rack to a hook that starts a database.
 BOUNDS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+
+
+def backoff(doublings: int, first: float, longest: float) -> float:
+    """Return `first` seconds, doubled `doublings` times, but at most `longest`."""
+    return min(longest, first * 2.0 ** min(doublings, 64))  # a larger power could overflow
 
 
 class Durations:

@@ -164,6 +164,7 @@ MOVED = {
     "flip.exclusive.post": "flip.exclusive.transport",
     "flip.exclusive.right": "flip.exclusive.lease_permit",
     "flip.exclusive.silence": "flip.exclusive.hold_down",
+    "flip.exclusive.timers": "flip.adapters.timers",
     "flip.guard.sentry": "flip.guard.core",
     "flip.guard.shift": "flip.guard.handle",
     "flip.guard.standin": "flip.guard.fallback",
@@ -220,7 +221,7 @@ MOVED = {
     "flip.holdings.grants.right": "flip.exclusive.lease_permit",
     "flip.holdings.grants.silence": "flip.exclusive.hold_down",
     "flip.holdings.grants.steps": "flip.exclusive.hold_down",
-    "flip.holdings.grants.timers": "flip.exclusive.timers",
+    "flip.holdings.grants.timers": "flip.adapters.timers",
     "flip.holdings.grants.voter": "flip.exclusive.voter",
     "flip.holdings.group": "flip.programs.runner",
     "flip.holdings.guard.channel": "flip.guard.channel",
@@ -360,6 +361,7 @@ RENAMED = {
     "flip.checks.health.PATIENCE": "flip.checks.check.PATIENCE",
     "flip.checks.health.UNKNOWN": "flip.adapters.eligibility.UNKNOWN",
     "flip.config.per_server.restrict_order": "flip.adapters.server_references.restrict_order",
+    "flip.exclusive.timers.Timers": "NamedTimers",
     "flip.monitoring.move_causes.AILMENTS": "flip.adapters.eligibility.AILMENTS",
     "flip.reconciler.eligibility.Eligibility.admit": "flip.adapters.eligibility.admit",
     "flip.reconciler.eligibility.Eligibility.exclude": "flip.adapters.eligibility.exclude",
@@ -787,6 +789,9 @@ ARGUMENTS = {
         "contact": "quorum_tracker",
     },
 }
+# Released path of a function or method: an adapter with its released signature, which receives the
+# calls that do not fit the current one.
+SIGNATURES: dict[str, str] = {}
 
 
 class Moved:
@@ -794,7 +799,7 @@ class Moved:
 
     def __init__(self) -> None:
         self._paths: dict[str, list[str]] = {}
-        for path in (*RENAMED, *ARGUMENTS):
+        for path in {**RENAMED, **ARGUMENTS, **SIGNATURES}:
             self._paths.setdefault(_module_of(path), []).append(path)
 
     def find_spec(
@@ -852,7 +857,7 @@ def _module_of(path: str) -> str:
 
 
 def _add_aliases(module: ModuleType, paths: Sequence[str]) -> None:
-    elsewhere: dict[str, str] = {}  # imported on first use
+    lazy: dict[str, str] = {}  # imported on first use
     for path in paths:
         parent, _, old = path.rpartition(".")
         new = RENAMED.get(path, old)
@@ -860,25 +865,29 @@ def _add_aliases(module: ModuleType, paths: Sequence[str]) -> None:
         if parent != _module_of(path):
             owner = getattr(module, RENAMED.get(parent, parent.rpartition(".")[2]))
         if "." in new and owner is module and not hasattr(module, "__path__"):
-            elsewhere[old] = new
+            lazy[old] = new
         elif "." in new:
             setattr(owner, old, _resolve(new) if owner is module else _Adapter(new))
-        elif path in ARGUMENTS:
-            setattr(owner, old, _accepting(ARGUMENTS[path], getattr(owner, new)))
+        elif path in ARGUMENTS or path in SIGNATURES:
+            member = vars(owner).get(new) or getattr(owner, new)
+            if isinstance(member, classmethod | staticmethod):
+                setattr(owner, old, type(member)(_accepting(path, member.__func__)))
+            else:
+                setattr(owner, old, _accepting(path, member))
         elif owner is module or callable(getattr(owner, new, None)):
-            setattr(owner, old, getattr(owner, new))
+            setattr(owner, old, vars(owner).get(new) or getattr(owner, new))
         else:
             setattr(owner, old, _forwarding(new))
 
     def moved(name: str) -> object:
-        if name not in elsewhere:
+        if name not in lazy:
             return fallback(name)
-        return _resolve(elsewhere[name])
+        return _resolve(lazy[name])
 
     def missing(name: str) -> object:
         raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
 
-    if elsewhere:
+    if lazy:
         fallback = vars(module).get("__getattr__", missing)
         vars(module)["__getattr__"] = moved
 
@@ -888,15 +897,33 @@ def _resolve(path: str) -> object:
     return getattr(importlib.import_module(home), name)
 
 
-def _accepting(keywords: dict[str, str], function: Callable[..., object]) -> Callable[..., object]:
-    """Wrap a function so that it also accepts its released keywords."""
+def _accepting(path: str, function: Callable[..., object]) -> Callable[..., object]:
+    """Wrap a function so that it also accepts its released keywords and signature."""
     from functools import wraps
+
+    keywords, adapter = ARGUMENTS.get(path, {}), SIGNATURES.get(path)
 
     @wraps(function)
     def call(*args: object, **kwargs: object) -> object:
-        return function(*args, **{keywords.get(key, key): kwargs[key] for key in kwargs})
+        if kwargs:
+            kwargs = {keywords.get(key, key): kwargs[key] for key in kwargs}
+        if adapter is None or _fits(function, args, kwargs):
+            return function(*args, **kwargs)
+        return _resolve(adapter)(*args, **kwargs)  # type: ignore[operator]
 
     return call
+
+
+def _fits(
+    function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
+) -> bool:
+    from inspect import signature
+
+    try:
+        signature(function).bind(*args, **kwargs)
+    except TypeError:
+        return False
+    return True
 
 
 def _forwarding(name: str) -> property:

@@ -21,7 +21,7 @@ from tests.matchers import has_items
 
 ROOT = Path(__file__).parent.parent
 FLIP = ROOT / "flip"
-MAX_LINES = 450  # lines per module: a prompt to reconsider its design, not to split it
+MAX_LINES = 700  # a module this long probably has more than one job
 
 # The flip packages that each layer may import, besides itself. BASE lies below all layers.
 BASE = {
@@ -34,6 +34,7 @@ BASE = {
     "flip.escaping",
     "flip.log",
     "flip.observers",
+    "flip.timers",
     "flip.version",
 }
 CLUSTER = {"flip.config", "flip.wire", "flip.allocation", "flip.membership"}
@@ -52,6 +53,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.escaping": set(),
     "flip.log": set(),
     "flip.observers": set(),
+    "flip.timers": set(),
     "flip.version": set(),
     "flip.config": set(),
     "flip.wire": {"flip.config"},

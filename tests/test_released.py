@@ -4,25 +4,39 @@ import importlib
 from functools import reduce
 from itertools import takewhile
 from pathlib import Path
+from pkgutil import resolve_name
 
 from hamcrest import assert_that, empty, equal_to, greater_than, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.moved import ARGUMENTS
+from flip.moved import ARGUMENTS, SIGNATURES
 from tests.released import parameters
 
 LINES = (Path(__file__).parent / "released_names.txt").read_text().splitlines()
 
 
+def names(found):
+    return [one.rstrip("=") for one in found if not one.startswith("*")]
+
+
+def positional(found):
+    return names(takewhile(lambda one: not one.startswith("*"), found))
+
+
+def ambiguity(before, now):
+    """Return how a positional call that fits `before` could be misread by `now`, or None."""
+    old, new = positional(before), positional(now)
+    for count in range(min(len(old), len(new)) + 1):
+        fits = not any(one in before for one in old[count:]) and not any(
+            one in now for one in new[count:]
+        )
+        if fits and old[:count] != new[:count]:
+            return f"a call with {count} arguments fits both signatures"
+    return None
+
+
 def incompatibility(before, now):
     """Return how a call that fits the parameters `before` can fail with `now`, or None."""
-
-    def names(found):
-        return [one.rstrip("=") for one in found if not one.startswith("*")]
-
-    def positional(found):
-        return names(takewhile(lambda one: not one.startswith("*"), found))
-
     if now[:1] == ["*args"] and now[-1:] == ["**kwargs"]:
         return None  # a wrapper, which its own test covers
     if positional(now)[: len(positional(before))] != positional(before):
@@ -55,6 +69,10 @@ def problems(lines):
             if one
         ]
         now = parameters(value)
+        if adapter := SIGNATURES.get(f"{name}.{path}") or SIGNATURES.get(f"{name}.{path}.__init__"):
+            if problem := ambiguity(before, now):
+                yield f"{name}.{path}: {problem}"
+            now = parameters(resolve_name(adapter))[f"{name}.{path}" not in SIGNATURES :]
         if problem := "is not callable" if now is None else incompatibility(before, now):
             yield f"{name}.{path}: {problem}"
 

@@ -2,6 +2,17 @@
 
 from flip.config.loading import load, load_cluster
 from flip.config.settings import schema
-from flip.config.values import Check, Config, Problem, Server, System
+from flip.config.values import Check, Config, ConfigHolder, ConfigSource, Problem, Server, System
 
-__all__ = ["Check", "Config", "Problem", "Server", "System", "load", "load_cluster", "schema"]
+__all__ = [
+    "Check",
+    "Config",
+    "ConfigHolder",
+    "ConfigSource",
+    "Problem",
+    "Server",
+    "System",
+    "load",
+    "load_cluster",
+    "schema",
+]

@@ -11,7 +11,9 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
-from flip.config import (
+from flip.config.declarations import TYPES, value_of
+from flip.config.paths import Paths
+from flip.config.sections import (
     address_provider,
     checks,
     exclusive,
@@ -23,8 +25,6 @@ from flip.config import (
     realtime,
     witness,
 )
-from flip.config.declarations import TYPES, value_of
-from flip.config.paths import Paths
 from flip.config.sections.addresses import normal
 from flip.config.sections.programs import program
 from flip.config.settings import SERVER, TOP

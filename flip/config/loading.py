@@ -12,10 +12,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from flip.config import (
+from flip.config import build, schema
+from flip.config.identity import UnidentifiedHost, identify
+from flip.config.locations import JsonPath, ValidationIssue, is_text, meant, shown
+from flip.config.parsing.document import Document, UnparsableDocument, read
+from flip.config.paths import Paths
+from flip.config.sections import (
     address_provider,
     addresses,
-    build,
     checks,
     exclusive,
     http,
@@ -23,15 +27,10 @@ from flip.config import (
     key_file,
     per_server,
     points,
-    rules,
-    schema,
     witness,
 )
-from flip.config.identity import UnidentifiedHost, identify
-from flip.config.locations import JsonPath, ValidationIssue, is_text, meant, shown
-from flip.config.parsing.document import Document, UnparsableDocument, read
-from flip.config.paths import Paths
 from flip.config.settings import PORT
+from flip.config.validation import rules
 from flip.config.validation.partial import PartialDocument, usable
 from flip.config.validation.warnings import Host, warnings
 from flip.config.values import Config, Problem

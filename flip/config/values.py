@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from flip.config.quorum import can_tie
 
@@ -373,6 +373,11 @@ class Config:
     key_file: Path | None = None
 
     @property
+    def current(self) -> Config:
+        """This configuration, which is thereby a `ConfigSource` that never changes."""
+        return self
+
+    @property
     def me(self) -> Server:
         """This node's entry in `servers`."""
         return self.servers[self.id]
@@ -405,3 +410,18 @@ class Config:
     @cached_property
     def _servers_of(self) -> dict[str, tuple[str, ...]]:
         return {name: one.placement_order(self.servers) for name, one in self.systems.items()}
+
+
+class ConfigSource(Protocol):
+    """Gives a part the active configuration, so that it need not be told of changes."""
+
+    @property
+    def current(self) -> Config:
+        """The active configuration. Read it at each use."""
+
+
+@dataclass(slots=True)
+class ConfigHolder:
+    """The `ConfigSource` that a service shares with its parts, and sets in its `switch`."""
+
+    current: Config

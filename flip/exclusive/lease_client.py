@@ -18,12 +18,12 @@ from flip.exclusive.hold_down import ClockJumpDetector
 from flip.exclusive.lease import LeaseTerms, claims_hash, kept, voters_hash
 from flip.exclusive.lease_permit import LeasePermit
 from flip.exclusive.renewal_batches import Claims
-from flip.exclusive.timers import Timers
 from flip.exclusive.transport import LeaseTransport
 from flip.guard.interface import ForcedRelease, Guard, ReleaseStage
 from flip.journal.journal import EventDetails
 from flip.membership.roster import Change
 from flip.observers import call_each, isolated
+from flip.timers import Timers
 from flip.wire.impairments import reported
 from flip.wire.messages import (
     AllGranted,
@@ -210,7 +210,7 @@ class LeaseClient:
             return
         if len(points) > SLICE:
             self._unasked.setdefault((name, voter), {}).update(points[SLICE:])
-            self._timers.at("more", now, self._ask_for_more)
+            self._timers.by(now, self._ask_for_more)
         claimant, digest = self.rights[name].claimant, self._hashes[name]
         lease = claimant.terms.asked_for()
         for some in self._post.split(
@@ -276,15 +276,15 @@ class LeaseClient:
                 " may have been paused; releasing all exclusive resources to request new leases",
                 EventDetails(),
             )
-            self._timers.at("lapse", self._clock.seconds(), self._look_for_lapses)
+            self._timers.by(self._clock.seconds(), self._look_for_lapses)
         return self._clock.seconds()
 
     def _wait(self) -> None:
         """Schedule the next retry and the next check for expired leases."""
         if any(permit.claimant.active for permit in self.rights.values()):
             pause = self._patience / FEWEST_TRIES
-            self._timers.at("asking", self._clock.seconds() + pause, self._ask_again)
-        if not self._timers.is_set("lapse"):
+            self._timers.by(self._clock.seconds() + pause, self._ask_again)
+        if not self._timers.pending(self._look_for_lapses):
             ends = [permit.ends() for permit in self.rights.values()]
             first = min((end for end in ends if end is not None), default=None)
             if first is not None:
@@ -292,10 +292,10 @@ class LeaseClient:
 
     def _watch(self, time: float) -> None:
         # Renewals only postpone the expiry, so the timer may fire early and re-arm, but never late.
-        self._timers.at("lapse", time, self._look_for_lapses)
+        self._timers.by(time, self._look_for_lapses)
 
     def _act_soon(self) -> None:
-        self._timers.at("acting", self._clock.seconds(), self.act)
+        self._timers.by(self._clock.seconds(), self.act)
 
     def _look_for_lapses(self) -> None:
         for name, permit in self.rights.items():

@@ -8,11 +8,11 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.exclusive.lease import Point
-from flip.exclusive.timers import Timers
 from flip.exclusive.transport import LeaseTransport
 from flip.exclusive.voter import PendingGrant, Voter
 from flip.journal.grant_store import Grant
 from flip.log import Logger
+from flip.timers import Timers
 from flip.wire.messages import (
     AllGranted,
     GrantAnswer,
@@ -91,7 +91,7 @@ class LeaseServer:
         """Schedule the next expiry that a claimant is waiting for, among `points` or all grants."""
         expiry = self.voter.next_expiry(points)
         if expiry is not None:
-            self._timers.at("expiry", expiry, self._expire)
+            self._timers.by(expiry, self._expire)
 
     def _award(self, awards: Sequence[PendingGrant]) -> None:
         if awards:

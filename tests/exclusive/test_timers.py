@@ -1,12 +1,11 @@
-"""Tests for `flip.exclusive.timers`."""
+"""Tests for `flip.adapters.timers`, under its released name."""
 
 from __future__ import annotations
 
+from flip.exclusive.timers import Timers
 from hamcrest import assert_that, empty, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
-
-from flip.exclusive.timers import Timers
 
 
 class TimersTests(SynchronousTestCase):

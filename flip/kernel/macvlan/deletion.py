@@ -16,7 +16,7 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.threads import deferToThreadPool
 
 from flip.kernel.interface import Link
-from flip.kernel.macvlan import requests as macvlan_requests
+from flip.kernel.macvlan import requests
 from flip.kernel.netlink.rtnetlink import frame, split, verdict
 from flip.kernel.sockets import LARGEST, Sock
 from flip.log import Logger
@@ -102,7 +102,7 @@ class MacvlanDeleter:
             return None
         try:
             with closing(self._opened()) as sock:  # the kernel replies before `send` returns
-                sock.send(frame(macvlan_requests.delete(link.number), 1))
+                sock.send(frame(requests.delete(link.number), 1))
                 result = verdict(next(split(memoryview(sock.recv(LARGEST)))))
         except OSError as error:
             return str(error)

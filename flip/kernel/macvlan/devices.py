@@ -24,7 +24,7 @@ from flip.kernel.interface import (
     RemoveAddress,
     is_macvlan,
 )
-from flip.kernel.macvlan import requests as macvlan_requests
+from flip.kernel.macvlan import requests
 from flip.kernel.macvlan.damage import DamageCheck
 from flip.kernel.macvlan.deletion import MacvlanDeleter
 from flip.kernel.netlink.exchange import KernelRequests
@@ -163,9 +163,7 @@ class Macvlans:
         """
         link = self._table.links.get(name)
         if link is not None and (settings := for_parent(sysctl, name, link.number)):
-            await self._require(
-                f"configure {name}", macvlan_requests.set_ipv4(link.number, settings)
-            )
+            await self._require(f"configure {name}", requests.set_ipv4(link.number, settings))
 
     async def _delete_damaged(self, macvlan: Macvlan, link: Link) -> bool:
         """Delete a macvlan if it is damaged, and return whether it is."""
@@ -180,7 +178,7 @@ class Macvlans:
         if damage:
             _log.warn("replacing {name}, because {damage}", name=str(macvlan), damage=damage)
             self._replaced[link.name] = self._table.now(), damage
-            await self._send(macvlan_requests.delete(link.number))
+            await self._send(requests.delete(link.number))
         return bool(damage)
 
     async def _adjust(self, macvlan: Macvlan, link: Link, read: Sysctls) -> None:
@@ -199,13 +197,13 @@ class Macvlans:
             if first or read(4, link.name, name) not in (value, None)
         }
         if changes:
-            request = macvlan_requests.set_ipv4(link.number, changes)
+            request = requests.set_ipv4(link.number, changes)
             await self._require(f"set {', '.join(changes)} on {macvlan}", request)
         if link.mtu != parent.mtu:  # Linux only lowers it with the parent's
-            request = macvlan_requests.set_mtu(link.number, parent.mtu)
+            request = requests.set_mtu(link.number, parent.mtu)
             await self._require(f"set the MTU of {macvlan}", request)
         if link.vrf != parent.vrf:
-            request = macvlan_requests.set_vrf(link.number, parent.vrf)
+            request = requests.set_vrf(link.number, parent.vrf)
             await self._require(f"move {macvlan} to the VRF of its parent", request)
         if not first and addresses:
             await self._adjust_ipv6(link, parent, addresses, read)
@@ -215,17 +213,15 @@ class Macvlans:
     ) -> None:
         if read(6, link.name, "disable_ipv6"):
             return
-        if read(6, link.name, "addr_gen_mode") not in (macvlan_requests.NO_GENERATION, None):
+        if read(6, link.name, "addr_gen_mode") not in (requests.NO_GENERATION, None):
             self._generating.add(link.number)
-            await self._send(macvlan_requests.stop_generating(link.number))
+            await self._send(requests.stop_generating(link.number))
         # Linux reports the address only after duplicate address detection.
         if link.number in self._generating and (generated := [*self._generated(link)]):
             self._generating.discard(link.number)
             await self._send(*(delete_address(one, link.number) for one in generated))
         if link.up and any(one.version == 6 for one in addresses):
-            (result,) = await self._send(
-                macvlan_requests.route_link_local(link.number, parent.table)
-            )
+            (result,) = await self._send(requests.route_link_local(link.number, parent.table))
             # The last two mean that IPv6 has just been lost, which its addresses report.
             if result.errno not in (0, errno.EEXIST, errno.ENETDOWN, errno.EACCES, errno.ENODEV):
                 raise AddressError(
@@ -264,9 +260,7 @@ class Macvlans:
         if link is None and rivals:
             await self._adopt(max(rivals, key=lambda one: one.up), macvlan)
         elif link is None:
-            await self._require(
-                f"create {macvlan}", macvlan_requests.create(macvlan, parent.number)
-            )
+            await self._require(f"create {macvlan}", requests.create(macvlan, parent.number))
         elif not link.up:
             await self._delete(one.name for one in rivals if one.up)
         if name in links:  # otherwise a notification was lost, and the addresses are retried
@@ -286,15 +280,15 @@ class Macvlans:
     async def _adopt(self, link: Link, macvlan: Macvlan) -> None:
         """Rename a macvlan that already has the MAC address, so that its traffic keeps flowing."""
         _log.info("taking over {name} as {macvlan}", name=link.name, macvlan=str(macvlan))
-        rename = macvlan_requests.rename(link.number, macvlan.name)
+        rename = requests.rename(link.number, macvlan.name)
         (result,) = await self._send(rename)
         if result.errno:
-            down = macvlan_requests.set_up(link.number, up=False)
+            down = requests.set_up(link.number, up=False)
             await self._require(f"rename {link.name} to {macvlan.name}", down, rename)
 
     async def _configure(self, link: Link, macvlan: Macvlan) -> None:
         """Apply the settings of a macvlan, and only then set it up."""
-        results = await self._send(*macvlan_requests.silence_ipv6(link.number))
+        results = await self._send(*requests.silence_ipv6(link.number))
         failed = next((result for result in results if result.errno), None)
         if failed is not None and failed.errno != errno.EAFNOSUPPORT:  # a host without IPv6
             _log.warn(
@@ -304,9 +298,9 @@ class Macvlans:
                 error=str(failed),
             )
         await self._adjust(macvlan, link, sysctl)
-        changes = [macvlan_requests.set_up(link.number, up=True)]
+        changes = [requests.set_up(link.number, up=True)]
         if link.mac != macvlan.mac:
-            changes.insert(0, macvlan_requests.set_mac(link.number, macvlan.mac))
+            changes.insert(0, requests.set_mac(link.number, macvlan.mac))
         await self._require(f"set up {macvlan}", *changes)
         self._configured[macvlan] = link.number
         self._watch.reconfigured(link.number)  # Linux may not report an adopted one
@@ -317,7 +311,7 @@ class Macvlans:
         for name in sorted(names):
             link = self._table.links.get(name)
             if link is not None and link.lower is not None:
-                (result,) = await self._send(macvlan_requests.delete(link.number))
+                (result,) = await self._send(requests.delete(link.number))
                 if result.errno not in (0, errno.ENODEV):
                     _log.error("cannot delete {name}: {error}", name=name, error=str(result))
 
