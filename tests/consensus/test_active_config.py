@@ -25,8 +25,8 @@ from flip.reconfiguration.rehearsal import rehearse
 from tests.cluster.case import system
 
 
-class LoadedTests(SynchronousTestCase):
-    """The server flip1 of the story."""
+class ActiveConfigTests(SynchronousTestCase):
+    """The node flip1 of the example configuration."""
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).resolve()
@@ -38,26 +38,24 @@ class LoadedTests(SynchronousTestCase):
     def write(self, **changes: Any) -> None:
         self.path.write_text(json.dumps(self.description | changes))
 
-    def agree(self, revision: Revision) -> None:
-        """The disk has a revision."""
+    def commit(self, revision: Revision) -> None:
+        """Store a committed revision in the state directory."""
         page = AcceptorState("disk", revision.number, encode(revision))
         (self.directory / AGREEMENT).write_bytes(msgspec.json.encode(page))
 
-    def test_start(self) -> None:
-        """A start goes by what was agreed on, whatever the file says by now."""
+    def test_committed_revision_overrides_the_file(self) -> None:
         self.write(config_version=9)
-        self.agree(first(shared(self.description | {"ping_timeout": 900}), {"flip1": "disk"}))
+        self.commit(first(shared(self.description | {"ping_timeout": 900}), {"flip1": "disk"}))
         loaded, _ = start(str(self.path), "flip1", str)
         assert_that(loaded.config.ping_timeout, equal_to(0.9))
 
-    def test_missing_program_without_state(self):
-        """It may be a typo, so the start fails; the message also covers an outdated file."""
+    def test_missing_program_prevents_a_first_start(self):
+        """It may be a typo; the message also covers an outdated file."""
         self.write(cluster=system(alive="./gone", down="/bin/true")["cluster"])
         starting = calling(start).with_args(str(self.path), "flip1", str)
         assert_that(starting, raises(ConfigError, "gone does not exist.*from 'flip config'"))
 
-    def test_missing_programs(self):
-        """No program of a revision prevents a start, whichever setting names it."""
+    def test_missing_program_in_a_revision_does_not_prevent_a_start(self):
         self.write()
         variants = [{one.name: "./gone"} for one in SYSTEM if one.schema is HOOK]
         for setting, declared in (("check", CHECK), (SETTING, ENTRY)):
@@ -67,36 +65,35 @@ class LoadedTests(SynchronousTestCase):
         for settings in variants:
             file = copy.deepcopy(shared(self.description))
             file["cluster"]["system"]["ip"] |= settings
-            self.agree(first(file, dict.fromkeys(file["servers"], "disk")))
+            self.commit(first(file, dict.fromkeys(file["servers"], "disk")))
             loaded, _ = start(str(self.path), "flip1", str)
             assert_that(str(loaded.missing["ip"]), contains_string("gone"), str(settings))
 
-    def test_restart_without_a_program(self):
-        """It is refused while the node has resources that need it."""
+    def test_restart_is_refused_while_held_resources_need_a_missing_program(self):
         self.write()
         self.description["cluster"]["system"]["ip"]["down"] = "./gone"
-        self.agree(first(shared(self.description), dict.fromkeys(self.description["servers"], "")))
+        self.commit(first(shared(self.description), dict.fromkeys(self.description["servers"], "")))
         config = start(str(self.path), "flip1", str)[0].config
         running = Predecessor(1, str(self.directory), (), serves=("ip",))
         refused = raises(CannotRestart, "would lose the resources of ip")
         assert_that(calling(rehearse).with_args(config, None, running), refused)
 
-    def test_still_refused(self):
-        """A node-local program is the operator's to fix, and an unknown setting cannot be run."""
+    def test_missing_local_program_or_unknown_setting_prevents_a_start(self):
+        """The operator can fix the first locally, and the node cannot run the second."""
         for own, committed in (({"notify": "./gone"}, {}), ({}, {"unheard_of": 1})):
             self.write(**own)
-            self.agree(first(shared(self.description | committed), {"flip1": "disk"}))
+            self.commit(first(shared(self.description | committed), {"flip1": "disk"}))
             assert_that(calling(start).with_args(str(self.path), "flip1", str), raises(ConfigError))
 
-    def test_damaged(self) -> None:
-        """What a disk has lost nobody can promise again: an operator has to move it away."""
+    def test_unreadable_acceptor_state_prevents_a_start(self) -> None:
+        """Lost promises cannot be recovered, so an operator must move the file away."""
         self.write()
         (self.directory / AGREEMENT).write_text("{")
         refused = raises(ConfigError, "agreement.json cannot be read .*Move it away")
         assert_that(calling(start).with_args(str(self.path), "flip1", str), refused)
 
-    def test_changed_byte(self):
-        """Damage that leaves valid JSON is found: by the checksum, or in older files the digest."""
+    def test_corruption_that_leaves_valid_json_is_detected(self):
+        """The checksum detects it, or in older files the digest."""
         self.write()
         revision = first(shared(self.description), {"flip1": "disk"})
         page = AcceptorState("disk", 1, encode(revision))
@@ -109,8 +106,7 @@ class LoadedTests(SynchronousTestCase):
             refused = raises(ConfigError, "agreement.json cannot be read .*does not match")
             assert_that(calling(start).with_args(str(self.path), "flip1", str), refused)
 
-    def test_intact(self):
-        """Unusual JSON values survive the verification."""
+    def test_unusual_json_values_pass_verification(self):
         odd = {"big": 10**30, "float": 1e-7, "zero": -0.0, "text": "\u2028\U0001f600", "whole": 2.0}
         self.description["cluster"]["config"] = odd
         self.write()
@@ -118,9 +114,8 @@ class LoadedTests(SynchronousTestCase):
         (self.directory / AGREEMENT).write_bytes(serialized(page))
         assert_that(start(str(self.path), "flip1", str)[1], equal_to(page))
 
-    def test_stale_file(self):
-        """Cluster-wide settings in the file cannot prevent a start, but node-local ones can."""
-        self.agree(first(shared(self.description), {"flip1": "disk"}))
+    def test_only_node_local_errors_in_the_file_prevent_a_start(self):
+        self.commit(first(shared(self.description), {"flip1": "disk"}))
         gone = system(alive="/no/such/hook", down="/bin/true")["cluster"]
         for stale in ({"cluster": gone}, {"quorum": 9}, {"servers": {}}, {"key_file": "/nowhere"}):
             self.write(**stale)
@@ -130,18 +125,18 @@ class LoadedTests(SynchronousTestCase):
         refused = raises(ConfigError, "log_level")
         assert_that(calling(start).with_args(str(self.path), "flip1", str), refused)
 
-    def test_taken_out(self):
-        """A removed node starts without systems, so that it can learn that it is wanted again."""
+    def test_removed_node_starts_as_joining_without_systems(self):
+        """It can then learn that it has been added again."""
         self.write()
         servers = {id: one for id, one in self.description["servers"].items() if id != "flip1"}
-        self.agree(first(shared(self.description | {"servers": servers}), {"flip": "disk"}))
+        self.commit(first(shared(self.description | {"servers": servers}), {"flip": "disk"}))
         config = start(str(self.path), "flip1", str)[0].config
         assert_that((config.joining, config.systems), equal_to((True, {})))
 
-    def addresses(self, agreed: Sequence[str], written: Sequence[str]) -> list[str]:
-        """Where the servers are for flip1, by what all have agreed on and by its file."""
+    def addresses(self, committed: Sequence[str], written: Sequence[str]) -> list[str]:
+        """Return the addresses that flip1 uses, given those in the revision and in its file."""
         versions = []
-        for ips in (agreed, written):
+        for ips in (committed, written):
             servers = copy.deepcopy(self.description["servers"])
             for server, ip in zip(servers.values(), ips, strict=True):
                 server["ip"] = ip
@@ -151,8 +146,7 @@ class LoadedTests(SynchronousTestCase):
         config = read(str(self.path), "flip1", revision).config
         return [config.servers[id].ip for id in self.description["servers"]]
 
-    def test_moved(self) -> None:
-        """A host that has not the address any more that all agree on goes by its file's."""
+    def test_host_without_its_committed_address_uses_the_files_addresses(self) -> None:
         old = ["198.51.100.1", "198.51.100.2", "198.51.100.3"]
         new = ["198.51.100.7", "127.0.0.1", "198.51.100.9"]
         assert_that(self.addresses(old, new), equal_to(new))

@@ -1,4 +1,4 @@
-"""Tests for `flip.consensus.history`: what a server remembers of earlier revisions."""
+"""Tests for `flip.consensus.history`: the stored earlier revisions."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FILE = {
 
 
 class HistoryTests(SynchronousTestCase):
-    """A directory that is not there at first."""
+    """The history directory does not exist initially."""
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp())
@@ -35,11 +35,10 @@ class HistoryTests(SynchronousTestCase):
         self.history.keep(number, encode(Revision(number, self.file, members or {"a": "disk"})))
 
     def numbers(self) -> list[int]:
-        told = self.successResultOf(self.history.answer({}))
-        return [one["number"] for one in told]
+        entries = self.successResultOf(self.history.answer({}))
+        return [one["number"] for one in entries]
 
-    def test_changes(self) -> None:
-        """Each has what it changed, without secrets."""
+    def test_each_revision_lists_its_changes_without_secrets(self) -> None:
         self.keep(1)
         self.file["key"] = ["secret two"]
         self.file["gossip_interval"] = 500
@@ -50,9 +49,9 @@ class HistoryTests(SynchronousTestCase):
         self.keep(2)
         self.keep(3, a="disk", b="disk")
         self.keep(5, b="another")
-        told = self.successResultOf(self.history.answer({}))
+        entries = self.successResultOf(self.history.answer({}))
         assert_that(
-            [one["changes"] for one in told],
+            [one["changes"] for one in entries],
             equal_to(
                 [
                     ["oldest revision stored on this node"],
@@ -70,17 +69,16 @@ class HistoryTests(SynchronousTestCase):
             ),
         )
 
-    def test_share(self) -> None:
-        """A revision that only gives a newcomer its share says so."""
+    def test_rebalancing_for_a_new_node_is_listed_as_a_change(self) -> None:
         members = {"a": "disk", "b": "disk"}
         for number, newcomers in ((1, ("b",)), (2, ())):
             revision = Revision(number, self.file, members, newcomers=newcomers)
             self.history.keep(number, encode(revision))
-        told = self.successResultOf(self.history.answer({}))
-        assert_that(told[1]["changes"], equal_to(["b received its share of the data points"]))
+        entries = self.successResultOf(self.history.answer({}))
+        assert_that(entries[1]["changes"], equal_to(["b received its share of the data points"]))
 
-    def test_file(self) -> None:
-        """One can be had again, and only its owner can read it; of others it says which it has."""
+    def test_stored_revision_is_private_and_retrievable_by_number(self) -> None:
+        """The error for any other number lists the stored revisions."""
         self.keep(7)
         answer = self.successResultOf(self.history.answer({"number": 7}))
         assert_that(answer, has_entries(file=FILE))
@@ -88,8 +86,7 @@ class HistoryTests(SynchronousTestCase):
         refusal = self.failureResultOf(self.history.answer({"number": 8}), NoSuchRevision)
         assert_that(str(refusal.value), contains_string("Requested: 8; stored here: 7."))
 
-    def test_room(self) -> None:
-        """The last ones stay, so many and so large as there is room, but the last one always."""
+    def test_history_is_limited_in_count_and_size_but_keeps_the_latest(self) -> None:
         for number in range(1, MOST + 3):
             self.keep(number)
         assert_that(self.numbers(), equal_to([*range(3, MOST + 3)]))
@@ -100,23 +97,22 @@ class HistoryTests(SynchronousTestCase):
         self.keep(101)
         assert_that(self.numbers(), equal_to([101]))
 
-    def test_one_at_a_time(self) -> None:
-        """Two that come at once would remove the same files, and one take that for a full disk."""
+    def test_writes_are_serialized(self) -> None:
+        """Concurrent writes would prune the same files, and one would report a full disk."""
         begun: list[Deferred[None]] = []
 
-        def elsewhere(*work: object) -> Deferred[None]:
+        def run_in_thread(*work: object) -> Deferred[None]:
             begun.append(Deferred())
             return begun[-1]
 
-        slow = RevisionHistory(self.directory, elsewhere)
+        slow = RevisionHistory(self.directory, run_in_thread)
         slow.keep(1, b"")
         slow.keep(2, b"")
         assert_that(begun, has_length(1))
         begun[0].callback(None)
         assert_that(begun, has_length(2))
 
-    def test_disk(self) -> None:
-        """What the disk does not take, or has lost, is missing and does no harm."""
+    def test_unwritable_or_corrupt_revisions_are_skipped(self) -> None:
         self.directory.write_text("no directory")
         self.keep(1)
         assert_that(self.numbers(), equal_to([]))

@@ -1,4 +1,4 @@
-"""Tests for `flip.consensus.paxos`: random schedules of a few members, and their laws."""
+"""Tests for `flip.consensus.paxos`: safety properties under random schedules."""
 
 from __future__ import annotations
 
@@ -19,43 +19,43 @@ from flip.errors import SyncFailed
 from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, RequestType
 from tests.samples import sampled
 
-PATIENCE = 1.0  # seconds until a question has failed
+TIMEOUT = 1.0  # seconds until a request fails
 
 
 class Host:
-    """A member: its disk outlives its process."""
+    """An acceptor whose disk outlives its process."""
 
     def __init__(self, world: World, id: str) -> None:
         self.world, self.id = world, id
         self.saved: bytes | None = None
-        self.disks = self.lives = 0
+        self.disks = self.runs = 0
         self.paxos: Paxos | None = None
 
     def start(self) -> None:
-        """A new life of it."""
-        world, self.lives = self.world, self.lives + 1
-        rng = random.Random(f"{world.seed} {self.id} {self.lives}")
-        life = self.lives
+        """Start a new run."""
+        world, self.runs = self.world, self.runs + 1
+        rng = random.Random(f"{world.seed} {self.id} {self.runs}")
+        run = self.runs
 
         def save(content: bytes) -> None:
             self.saved = content
 
-        def elsewhere(work: Callable[[], Any]) -> Deferred[Any]:
-            """The disk takes its time; who has died meanwhile waits for ever."""
+        def run_in_thread(work: Callable[[], Any]) -> Deferred[Any]:
+            """Simulate a slow disk; the result never fires if the process dies meanwhile."""
             done: Deferred[Any] = Deferred()
 
             def finish() -> None:
-                if self.lives == life:
+                if self.runs == run:
                     done.callback(work())
 
             world.clock.callLater(world.rng.uniform(0, 0.02), finish)
             return done
 
-        def ask(to: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
-            return world.ask(self.id, to, question) if self.lives == life else Deferred()
+        def ask(to: str, request: ConsensusRequest) -> Deferred[ConsensusResponse]:
+            return world.ask(self.id, to, request) if self.runs == run else Deferred()
 
         self.acceptor_store = AcceptorStore(
-            read(self.saved, self.name), save, elsewhere, lambda: 0.0
+            read(self.saved, self.name), save, run_in_thread, lambda: 0.0
         )
         self.paxos = Paxos(
             self.id,
@@ -77,26 +77,26 @@ class Host:
 
 
 class World:
-    """Some members, and a network that loses, delays and cuts."""
+    """Acceptors on a network with loss, delay and partitions."""
 
     def __init__(self, seed: int, size: int) -> None:
         self.seed, self.rng, self.clock = seed, random.Random(seed), Clock()
         self.hosts = {id: Host(self, id) for id in "abcdefg"[:size]}
         self.decided: dict[int, bytes] = {}
-        self.broken: list[str] = []
+        self.violations: list[str] = []
         self.loss = self.rng.choice([0.0, 0.1, 0.3])
-        self.cut: set[str] = set()
+        self.isolated: set[str] = set()
         for host in self.hosts.values():
             host.start()
 
     def members(self, document: bytes) -> Members:
-        """Those that the revision names; the first one takes all of them."""
+        """Return the members of a revision; the first revision requires all hosts."""
         disks = json.loads(document)["members"] if document else self.disks()
         return Members(disks, len(disks) // 2 + 1 if document else len(disks), document)
 
     @property
-    def spare(self) -> bool:
-        """Whether a disk may be lost: all have a vote, and not only one server knows that."""
+    def may_lose_disk(self) -> bool:
+        """Whether every host is an acceptor, and at least two know the latest revision."""
         last = self.decided.get(max(self.decided, default=0), b"")
         aware = [host for host in self.hosts.values() if host.acceptor_store.page.document == last]
         members = json.loads(last)["members"] if last else {}
@@ -106,14 +106,16 @@ class World:
         return {id: host.acceptor_store.page.disk for id, host in self.hosts.items()}
 
     def learnt(self, number: int, document: bytes) -> None:
-        """No number has two revisions."""
+        """Record a violation if two revisions have the same number."""
         if self.decided.setdefault(number, document) != document:
-            self.broken.append(f"two revisions {number}: {self.decided[number]!r}, {document!r}")
+            self.violations.append(
+                f"two revisions {number}: {self.decided[number]!r}, {document!r}"
+            )
 
     def ask(
-        self, source: str, target: str, question: ConsensusRequest
+        self, source: str, target: str, request: ConsensusRequest
     ) -> Deferred[ConsensusResponse]:
-        """A question and its answer, either of which may be late or lost."""
+        """Send a request; it and its response may each be delayed or lost."""
         done: Deferred[ConsensusResponse] = Deferred()
 
         def fail() -> None:
@@ -122,21 +124,21 @@ class World:
 
         def arrive() -> None:
             paxos = self.hosts[target].paxos
-            if paxos is not None and not self.parted(source, target):
-                answer = Deferred.fromCoroutine(paxos.answer(source, question))
+            if paxos is not None and not self.partitioned(source, target):
+                answer = Deferred.fromCoroutine(paxos.answer(source, request))
                 answer.addCallbacks(back, lambda _: None)
 
         def back(answer: ConsensusResponse) -> None:
             if not self.lost():
                 self.clock.callLater(self.delay(), lambda: done.called or done.callback(answer))
 
-        self.clock.callLater(PATIENCE, fail)
+        self.clock.callLater(TIMEOUT, fail)
         if not self.lost():
             self.clock.callLater(self.delay(), arrive)
         return done
 
-    def parted(self, one: str, other: str) -> bool:
-        return (one in self.cut) != (other in self.cut)
+    def partitioned(self, one: str, other: str) -> bool:
+        return (one in self.isolated) != (other in self.isolated)
 
     def lost(self) -> bool:
         return self.rng.random() < self.loss
@@ -145,7 +147,7 @@ class World:
         return self.rng.choice([0.001, 0.001, 0.01, 0.5]) * self.rng.uniform(0.5, 1.5)
 
     def run(self, seconds: float) -> None:
-        """Step by step, so that what is due at once happens in order."""
+        """Advance the clock call by call, so that calls run in order."""
         end = self.clock.seconds() + seconds
         while self.clock.seconds() < end:
             calls = self.clock.getDelayedCalls()
@@ -153,7 +155,7 @@ class World:
             self.clock.advance(min(max(step, 0.0), end - self.clock.seconds()) or 1e-9)
 
     def propose(self, id: str, tag: int) -> Deferred[Decision]:
-        """A change that adds a tag to the revision, and gives a vote to a new disk."""
+        """Propose a revision that adds a tag and admits any new disk as an acceptor."""
 
         def amend(document: bytes) -> bytes:
             first = {"members": self.disks(), "tags": [], "earlier": []}
@@ -168,56 +170,58 @@ class World:
         return Deferred.fromCoroutine(paxos.decide(amend))
 
 
-class CouncilTests(SynchronousTestCase):
-    """What holds whatever happens."""
+class SafetyTests(SynchronousTestCase):
+    """Properties that hold under any faults."""
 
     def play(self, seed: int) -> World:
-        """Some changes, and faults beside them."""
+        """Run random proposals and faults, and check the results."""
         world = World(seed, random.Random(seed).choice([1, 2, 3, 3, 5]))
         rng = random.Random(f"{seed} faults")
-        told: list[tuple[int, Deferred[Decision]]] = [(0, world.propose("a", 0))]
+        proposals: list[tuple[int, Deferred[Decision]]] = [(0, world.propose("a", 0))]
         world.run(rng.choice([0.05, 5]))
         for tag in range(1, rng.randrange(3, 9)):
             id = rng.choice([*world.hosts])
             if world.hosts[id].paxos is not None:
-                told.append((tag, world.propose(id, tag)))
+                proposals.append((tag, world.propose(id, tag)))
             world.run(rng.choice([0.0, 0.01, 0.1, 3.0]))
             fault = rng.random()
             if fault < 0.3:
                 victim = world.hosts[rng.choice([*world.hosts])]
                 victim.paxos = None
-                victim.lives += 1  # what it still writes is lost
-                if fault < 0.1 and world.spare:
+                victim.runs += 1  # its pending writes are lost
+                if fault < 0.1 and world.may_lose_disk:
                     victim.saved = None
                 world.run(rng.choice([0.01, 1.0]))
                 victim.start()
             elif fault < 0.5:
-                world.cut = {rng.choice([*world.hosts])}
+                world.isolated = {rng.choice([*world.hosts])}
             elif fault < 0.6:
-                world.cut = set()
-        world.cut, world.loss = set(), 0.0
+                world.isolated = set()
+        world.isolated, world.loss = set(), 0.0
         world.run(30)
         last = world.propose("a", 99)
         world.run(30)
         assert_that(self.successResultOf(last).outcome, equal_to(Outcome.DECIDED), f"seed {seed}")
-        assert_that(world.broken, empty(), f"seed {seed}")
+        assert_that(world.violations, empty(), f"seed {seed}")
         tags = json.loads(world.decided[max(world.decided)])["tags"]
-        for tag, decision in told:
-            self.judge(tag, decision, tags, f"seed {seed}")
+        for tag, decision in proposals:
+            self.check_outcome(tag, decision, tags, f"seed {seed}")
         return world
 
-    def judge(self, tag: int, decision: Deferred[Decision], tags: list[int], where: str) -> None:
-        """An administrator is told the truth; a proposer that died tells nothing."""
-        heard: list[Decision] = []
-        decision.addCallbacks(heard.append, lambda _: None)
-        if heard and heard[0].outcome is not Outcome.UNKNOWN:
-            expected = 1 if heard[0].outcome is Outcome.DECIDED else 0
+    def check_outcome(
+        self, tag: int, decision: Deferred[Decision], tags: list[int], where: str
+    ) -> None:
+        """Assert that a reported outcome is true; a dead proposer reports none."""
+        results: list[Decision] = []
+        decision.addCallbacks(results.append, lambda _: None)
+        if results and results[0].outcome is not Outcome.UNKNOWN:
+            expected = 1 if results[0].outcome is Outcome.DECIDED else 0
             assert_that(tags.count(tag), equal_to(expected), f"{where}, change {tag}")
         assert_that(tags.count(tag) < 2, equal_to(True), f"{where}, change {tag} twice")
 
     @sampled(range(150))
-    def test_laws(self, seeds) -> None:
-        """One revision for each number, each change once or never, and what is told is true."""
+    def test_revisions_are_unique_and_reported_outcomes_are_true(self, seeds) -> None:
+        """Each change is also committed at most once."""
         for seed in seeds:
             self.play(seed)
 
@@ -225,27 +229,24 @@ class CouncilTests(SynchronousTestCase):
 class RefusalTests(SynchronousTestCase):
     """A member that has promised a higher ballot refuses."""
 
-    def test_names_what_was_promised(self) -> None:
-        """So the next try is above that, however far the others had come."""
+    def test_retry_uses_a_ballot_above_the_promised_one(self) -> None:
         world = World(1, 3)
         world.loss = 0.0
         for id in "ab":
             member = world.hosts[id].paxos
             assert member is not None
-            question = ConsensusRequest(0, 0, RequestType.PREPARE, 1, Ballot(9, 1, "a"))
-            Deferred.fromCoroutine(member.answer("a", question))
+            request = ConsensusRequest(0, 0, RequestType.PREPARE, 1, Ballot(9, 1, "a"))
+            Deferred.fromCoroutine(member.answer("a", request))
         world.run(1)
         tried: list[int] = []
         ask = world.ask
 
-        def see(
-            source: str, target: str, question: ConsensusRequest
-        ) -> Deferred[ConsensusResponse]:
-            if question.matter is RequestType.PREPARE:
-                tried.append(question.ballot.number)
-            return ask(source, target, question)
+        def spy(source: str, target: str, request: ConsensusRequest) -> Deferred[ConsensusResponse]:
+            if request.matter is RequestType.PREPARE:
+                tried.append(request.ballot.number)
+            return ask(source, target, request)
 
-        self.patch(world, "ask", see)
+        self.patch(world, "ask", spy)
         proposed = world.propose("c", 0)
         world.run(10)
         assert_that(self.successResultOf(proposed).outcome, equal_to(Outcome.DECIDED))
@@ -253,10 +254,9 @@ class RefusalTests(SynchronousTestCase):
 
 
 class LateDiskTests(SynchronousTestCase):
-    """A member whose disk takes so long that it has heard the decision before it can answer."""
+    """An acceptor whose disk is so slow that it learns the decision before it responds."""
 
-    def test_overtaken(self) -> None:
-        """What it had accepted is not told as what is in force."""
+    def test_superseded_accepted_value_is_not_reported_as_committed(self) -> None:
         world = World(1, 3)
         member = world.hosts["b"]
         assert member.paxos is not None
@@ -267,54 +267,53 @@ class LateDiskTests(SynchronousTestCase):
         assert_that(self.successResultOf(accepted).promised, equal_to(old))
         prepare = ConsensusRequest(0, 0, RequestType.PREPARE, 1, latest)
         promised = Deferred.fromCoroutine(member.paxos.answer("c", prepare))
-        told = ConsensusRequest(0, 0, RequestType.TELL, 1, new, b'"decided"')
-        self.successResultOf(Deferred.fromCoroutine(member.paxos.answer("a", told)))
+        decision = ConsensusRequest(0, 0, RequestType.TELL, 1, new, b'"decided"')
+        self.successResultOf(Deferred.fromCoroutine(member.paxos.answer("a", decision)))
         world.run(1)
-        asker = world.hosts["c"].paxos
-        assert asker is not None
-        asker.learn(self.successResultOf(promised))
-        assert_that(world.broken, empty())
+        learner = world.hosts["c"].paxos
+        assert learner is not None
+        learner.learn(self.successResultOf(promised))
+        assert_that(world.violations, empty())
 
 
-class BugTests(SynchronousTestCase):
-    """A question that ends in what nobody expects."""
+class UnexpectedErrorTests(SynchronousTestCase):
+    """Requests that fail."""
 
-    def test_told(self) -> None:
-        """Who does not answer is only missing; a bug leaves its traceback, too."""
+    def test_unexpected_error_is_logged_but_a_missing_response_is_not(self) -> None:
         world = World(1, 2)
         paxos = world.hosts["a"].paxos
         assert paxos is not None
-        for error, told in ((SyncFailed("(no answer)"), 0), (ZeroDivisionError(), 1)):
+        for error, logged in ((SyncFailed("(no answer)"), 0), (ZeroDivisionError(), 1)):
             self.patch(world, "ask", lambda *_, error=error: fail(error))
-            question = ConsensusRequest(0, 0, RequestType.TELL, 1, Ballot(0, 0, ""))
-            answers = Deferred.fromCoroutine(paxos.ask_each(["b"], question))
+            request = ConsensusRequest(0, 0, RequestType.TELL, 1, Ballot(0, 0, ""))
+            answers = Deferred.fromCoroutine(paxos.ask_each(["b"], request))
             assert_that(self.successResultOf(answers), empty())
-            assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(told))
+            assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(logged))
 
 
 class LostDiskTests(SynchronousTestCase):
     """A member that comes back with an empty disk."""
 
-    def test_no_vote(self) -> None:
-        """It cannot help to decide again what it has forgotten."""
+    def test_acceptor_with_a_lost_disk_does_not_count_towards_a_quorum(self) -> None:
+        """Otherwise it could help to decide a forgotten revision again."""
         world = World(1, 3)
         world.loss = 0.0
         world.propose("a", 0)
         world.run(10)
         world.propose("c", 1)
         world.run(10)
-        world.cut = {"c"}
+        world.isolated = {"c"}
         world.propose("a", 2)
         while len(world.decided) < 3:
             world.run(0.01)
         a, b = world.hosts["a"], world.hosts["b"]
         for host in (a, b):
             host.paxos = None
-            host.lives += 1
+            host.runs += 1
         b.saved = None
         b.start()
-        world.cut = set()
+        world.isolated = set()
         asked = world.propose("c", 3)
         world.run(30)
         assert_that(self.successResultOf(asked).outcome, equal_to(Outcome.UNCHANGED))
-        assert_that(world.broken, empty())
+        assert_that(world.violations, empty())

@@ -19,7 +19,7 @@ class ProposerTests(SynchronousTestCase):
 
     def setUp(self):
         self.clock, self.learnt, self.writes, self.absent = Clock(), [], [], {"c"}
-        self.ledgers = {
+        self.stores = {
             id: AcceptorStore(
                 AcceptorState(id, 1, b"1"),
                 self.writes.append,
@@ -35,14 +35,14 @@ class ProposerTests(SynchronousTestCase):
                 lambda *_: False,
                 lambda *_: b"",
             )
-            for id, acceptor_store in self.ledgers.items()
+            for id, acceptor_store in self.stores.items()
         }
         self.proposer = Proposer(
             "a",
             1,
             self.clock,
             random.Random(1),
-            self.ledgers["a"],
+            self.stores["a"],
             self.acceptors["a"],
             self.ask,
             lambda document: Members({id: id for id in "abc"}, 2, document),
@@ -50,25 +50,25 @@ class ProposerTests(SynchronousTestCase):
             lambda later, earlier: False,
         )
 
-    def ask(self, id, question):
+    def ask(self, id, request):
         if id in self.absent:
             return fail(SyncFailed("(no answer)"))
-        acceptor, page = self.acceptors[id], self.ledgers["a"].page
-        if self.ledgers[id].page.number < page.number:
+        acceptor, page = self.acceptors[id], self.stores["a"].page
+        if self.stores[id].page.number < page.number:
             acceptor.adopt(page.number, page.document)
-        return Deferred.fromCoroutine(acceptor.vote(question))
+        return Deferred.fromCoroutine(acceptor.vote(request))
 
     def accept(self, id, number, proposal):
         ballot = Ballot(number, 1, "c")
-        self.ledgers[id].write(promised=ballot, accepted=ballot, proposal=proposal)
+        self.stores[id].write(promised=ballot, accepted=ballot, proposal=proposal)
 
     def outcome(self, coroutine):
         result = Deferred.fromCoroutine(coroutine)
         self.clock.pump([1] * 20)
         return self.successResultOf(result).outcome
 
-    def test_highest_accepted_value(self):
-        """Of two accepted values, only the one with the higher ballot may be chosen already."""
+    def test_accepted_value_with_the_highest_ballot_is_chosen(self):
+        """Only that value may have been chosen already."""
         self.accept("a", 1, b"2 superseded")
         self.accept("b", 2, b"2 chosen")
         self.accept("c", 2, b"2 chosen")
@@ -85,7 +85,7 @@ class ProposerTests(SynchronousTestCase):
         self.accept("b", 2, b"2 chosen")
         self.accept("c", 2, b"2 chosen")
         self.outcome(self.proposer.confirm())
-        assert_that(self.ledgers["a"].page.document, equal_to(b"2 chosen"))
+        assert_that(self.stores["a"].page.document, equal_to(b"2 chosen"))
 
     def test_confirm_needs_a_quorum(self):
         """A node on its own cannot know that its revision is the latest."""

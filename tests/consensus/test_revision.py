@@ -16,29 +16,25 @@ FILE = {
 
 
 class SettingsTests(SynchronousTestCase):
-    """What a node goes by."""
+    """The settings that a node derives from a revision."""
 
     def settings(self, members, me, **more):
-        """What `me` goes by while these are the members."""
+        """Return the settings of `me` when these nodes are the members."""
         return Revision(1, FILE, dict.fromkeys(members, "disk"), **more).settings(me, {"id": me})
 
-    def test_all_there(self):
-        """The file as it was written, and the node's own settings."""
+    def test_complete_membership_uses_the_file_plus_local_settings(self):
         assert_that(self.settings("abcd", "a"), equal_to({**FILE, "id": "a"}))
 
-    def test_on_its_way(self):
-        """Who has not come in counts neither as a server nor as a voter, nor in the quorum."""
+    def test_unjoined_server_is_excluded_from_servers_voters_and_quorum(self):
         settings = self.settings("abc", "a")
         assert_that(settings["servers"], contains_exactly("a", "b", "c"))
         assert_that(settings["cluster"]["system"]["web"], has_entries(voters=["a"], data=["x"]))
         assert_that(settings, not_(has_key("quorum")))
 
-    def test_own(self):
-        """A server that comes in counts itself."""
+    def test_joining_server_counts_itself(self):
         assert_that(self.settings("abc", "d"), equal_to({**FILE, "id": "d"}))
 
-    def test_leaving(self):
-        """Who has to go is a server until it has gone, and the quorum that of all of them."""
+    def test_leaving_server_counts_until_it_has_left(self):
         gone = {"address": "10.0.0.9", "systems": []}
         settings = self.settings("abcde", "a", leaving={"e": gone})
         assert_that(settings["servers"], equal_to({**SERVERS, "e": gone}))

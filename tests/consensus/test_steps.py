@@ -1,4 +1,4 @@
-"""Tests for `flip.consensus.steps`: which step is the next one, and what it waits for."""
+"""Tests for `flip.consensus.steps`: the next reconfiguration step and its preconditions."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.consensus.test_successors import FILE
 
 
 class NewcomerTests(SynchronousTestCase):
-    """a, b and c have let d in, by revision 2; this is a."""
+    """Node a, after revision 2 has added d to a, b and c."""
 
     def setUp(self) -> None:
         before = first(FILE, dict.fromkeys("abc", "disk"))
@@ -31,33 +31,28 @@ class NewcomerTests(SynchronousTestCase):
         self.roster = Roster("a", "abcd", 3, {})
         self.acceptor_set = AcceptorSet("a", acceptor_store, self.roster)
 
-    def hear(self, **revisions: int) -> None:
-        """By which revision each of these says that it goes."""
+    def announce(self, **revisions: int) -> None:
+        """Merge records that announce each node's active revision."""
         for id, number in revisions.items():
             record = Record(id, 1, number, Status.ACTIVE, 1, 1, b"digest", revision=number + 1)
             self.roster.merge((Update(id, record, b""),), id)
 
-    def test_shares(self) -> None:
-        """It gets its share when all that are there have heard of it, and not before.
-
-        Who has not would divide the data among the others, and some of it would move twice.
-        """
-        self.hear(b=2, c=1, d=2)
+    def test_new_node_gets_its_share_once_all_live_nodes_know_it(self) -> None:
+        """A node that does not would place the resources without it, and some would move twice."""
+        self.announce(b=2, c=1, d=2)
         assert_that(next_step(self.revision, self.document, self.acceptor_set), none())
-        self.hear(c=2)
+        self.announce(c=2)
         step = next_step(self.revision, self.document, self.acceptor_set)
         assert step is not None
         assert_that(step().newcomers, equal_to(()))
 
-    def test_own(self) -> None:
-        """This node has to go by that revision itself."""
-        self.hear(b=2, c=2, d=2)
+    def test_step_waits_until_this_node_runs_the_revision(self) -> None:
+        self.announce(b=2, c=2, d=2)
         self.acceptor_set.runs = 1
         assert_that(next_step(self.revision, self.document, self.acceptor_set), none())
 
-    def test_away(self) -> None:
-        """Nobody waits for who is down."""
-        self.hear(b=2, c=1, d=2)
+    def test_step_does_not_wait_for_a_down_node(self) -> None:
+        self.announce(b=2, c=1, d=2)
         self.roster.accuse("c", 1, "abd")
         step = next_step(self.revision, self.document, self.acceptor_set)
         assert step is not None
@@ -87,11 +82,9 @@ class LeavingTests(SynchronousTestCase):
             roster.accuse(id, 0, "ab")
         return next_step(revision, page.document, AcceptorSet("a", acceptor_store, roster))
 
-    def test_half_is_not_enough(self):
-        """No member leaves until a majority of the wanted servers runs the revision."""
+    def test_no_member_leaves_until_a_new_majority_runs_the_revision(self):
         assert_that(self.step(), none())
         assert_that(self.step("e", behind="e"), none())
 
-    def test_majority(self):
-        """Then they leave one at a time."""
+    def test_members_leave_one_at_a_time_once_a_new_majority_runs(self):
         assert_that([*self.step("e")().leaving], equal_to(["d"]))

@@ -1,4 +1,4 @@
-"""Tests for `flip.consensus.successors`: where data is from one revision to the next."""
+"""Tests for `flip.consensus.successors`: placement from one revision to the next."""
 
 from __future__ import annotations
 
@@ -22,10 +22,9 @@ FILE = {
 
 
 class NewcomerTests(SynchronousTestCase):
-    """Three servers, and a fourth that comes in."""
+    """Three servers, and a fourth that joins."""
 
-    def test_share(self) -> None:
-        """It has nothing before all have heard of it; then its share, and nothing else moves."""
+    def test_new_node_gets_its_share_in_a_second_step_and_nothing_else_moves(self) -> None:
         before = first(FILE, dict.fromkeys("abc", "disk"))
         known = with_member(before, encode(before), "d", "disk")
         homes = known.homes["web"]

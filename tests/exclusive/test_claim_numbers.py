@@ -14,29 +14,28 @@ from flip.wire.messages import INCARNATIONS, ClaimNumber
 
 
 class NumbersTests(SynchronousTestCase):
-    """The numbers of one life."""
+    """The claim numbers of one run."""
 
     def setUp(self) -> None:
         self.risen: list[int] = []
         self.numbers = ClaimNumberSource(100, random.Random(1), self.risen.append)
 
-    def test_next(self) -> None:
-        """Each is above the one before it, and above all of an earlier life."""
+    def test_numbers_increase_and_exceed_those_of_earlier_runs(self) -> None:
         assert_that(self.numbers.floor, greater_than(ClaimNumber(99, 10**9)))
         first, second = self.numbers.next(), self.numbers.next()
         assert_that([first, second], equal_to([ClaimNumber(100, 1), ClaimNumber(100, 2)]))
         assert_that(first, greater_than(self.numbers.floor))
 
-    def test_own_numbers(self) -> None:
-        """What this life has used is nothing to rise above."""
+    def test_own_or_lower_numbers_cause_no_leap(self) -> None:
         self.numbers.next()
         self.numbers.rise_above(ClaimNumber(100, 1))
         self.numbers.rise_above(ClaimNumber(99, 7))
         assert_that([self.numbers.next(), self.risen], equal_to([ClaimNumber(100, 2), []]))
 
     @given(st.integers(100, INCARNATIONS - 1), st.integers(1, INCARNATIONS - 1))
-    def test_rise(self, generation: int, counter: int) -> None:
-        """Above a later life everything that follows is above its numbers, and on disk first."""
+    def test_higher_number_causes_a_leap_that_is_persisted(
+        self, generation: int, counter: int
+    ) -> None:
         self.setUp()
         seen = ClaimNumber(generation, counter)
         self.numbers.rise_above(seen)
@@ -45,8 +44,7 @@ class NumbersTests(SynchronousTestCase):
             assert_that(self.numbers.floor, greater_than(seen))
         assert_that(self.numbers.last.generation, equal_to(min(self.risen[0], INCARNATIONS - 1)))
 
-    def test_follow(self) -> None:
-        """When the node raises its incarnation, claims from there on are above it."""
+    def test_numbers_follow_a_raised_incarnation(self) -> None:
         self.numbers.next()
         self.numbers.follow(90)
         assert_that(self.numbers.next(), equal_to(ClaimNumber(100, 2)))
@@ -55,8 +53,8 @@ class NumbersTests(SynchronousTestCase):
         self.numbers.follow(150)
         assert_that(self.numbers.next(), equal_to(ClaimNumber(150, 2)))
 
-    def test_random(self) -> None:
-        """Two lives that rise above the same number do not use the same ones."""
+    def test_leaps_are_randomized(self) -> None:
+        """Two runs that leap above the same number must not use the same numbers."""
         leaps = set()
         for seed in range(10):
             numbers = ClaimNumberSource(100, random.Random(seed), lambda generation: None)

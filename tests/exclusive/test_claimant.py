@@ -30,11 +30,11 @@ class ClaimantTestCase(SynchronousTestCase):
         self.nonce = 0
         self.numbers = ClaimNumberSource(100, random.Random(1), lambda generation: None)
         self.claimant = Claimant(TERMS, "abc", self.numbers, random.Random(2), patience=PATIENCE)
-        for datum in "abc":  # `down` has run for what an earlier life left
+        for datum in "abc":  # `down` has run for the leftovers of an earlier run
             self.claimant.relinquish(datum)
 
     def ask(self, voter: str) -> int:
-        """Ask a voter for what is due; returns the nonce."""
+        """Request the claims that are due from a voter, and return the nonce."""
         self.nonce += 1
         points = self.claimant.due(voter, self.now)
         self.claimant.asked(self.nonce, voter, dict(points), self.now)
@@ -46,19 +46,19 @@ class ClaimantTestCase(SynchronousTestCase):
     def answer(
         self, voter: str, nonce: int, data: str = "a", number: ClaimNumber = FIRST
     ) -> list[str]:
-        """A voter says yes."""
+        """Deliver a voter's grant, and return the data points that it permits."""
         granted = [(datum, number) for datum in data]
         return self.claimant.answered(voter, nonce, granted, self.now).permitted
 
     def grant(self, datum: str = "a", voters: Iterable[str] = VOTERS) -> None:
-        """Voters grant a data point, as soon as they are asked."""
+        """Have voters grant a data point immediately."""
         number = self.claimant.number(datum)
         assert number is not None
         for voter in voters:
             self.answer(voter, self.ask(voter), datum, number)
 
     def contest(self, datum: str = "a") -> None:
-        """It shows that somebody else wants a data point."""
+        """Record that another node also claims a data point."""
         number = self.claimant.number(datum)
         assert number is not None
         self.claimant.contested([(datum, number)], self.now)
@@ -67,7 +67,7 @@ class ClaimantTestCase(SynchronousTestCase):
         return self.claimant.permitted(datum, self.now)
 
     def deadline(self) -> float:
-        """When "a" has to be let go of; long ago without a quorum."""
+        """Return the release deadline of "a", or 0 without a quorum."""
         return self.claimant.deadline("a") or 0.0
 
     def due(self, voter: str) -> list[str]:
@@ -75,10 +75,9 @@ class ClaimantTestCase(SynchronousTestCase):
 
 
 class QuorumTests(ClaimantTestCase):
-    """E2, E5: what answers permit, and for how long."""
+    """E2, E5: the permit that grants give, and its duration."""
 
-    def test_quorum(self) -> None:
-        """A majority of the voters permits, and who completes it is told."""
+    def test_grant_that_completes_a_majority_permits(self) -> None:
         self.claimant.pursue("a")
         nonces = self.ask_all()
         assert_that(self.answer("v1", nonces["v1"]), empty())
@@ -87,16 +86,15 @@ class QuorumTests(ClaimantTestCase):
         assert_that(self.permitted(), equal_to(True))
         assert_that(self.answer("v2", nonces["v2"]), empty())
 
-    def test_nobody_twice(self) -> None:
-        """One voter's second answer is not a second voter's."""
+    def test_repeated_grants_from_one_voter_count_once(self) -> None:
         self.claimant.pursue("a")
         for _ in range(3):
             self.grant("a", ("v1",))
             self.now += PATIENCE
         assert_that(self.permitted(), equal_to(False))
 
-    def test_age(self) -> None:
-        """An answer is as old as its question, however late it comes (E-b)."""
+    def test_grant_is_dated_by_its_request(self) -> None:
+        """Covers E-b."""
         self.claimant.pursue("a")
         nonces = self.ask_all()
         self.now += 2
@@ -104,8 +102,8 @@ class QuorumTests(ClaimantTestCase):
             self.answer(voter, nonce)
         assert_that(self.deadline(), close_to(1000 + TERMS.permit, 1e-9))
 
-    def test_too_late(self) -> None:
-        """Grants that are found in the socket after a stall permit nothing any more (E-e)."""
+    def test_grants_read_after_a_long_stall_permit_nothing(self) -> None:
+        """Covers E-e."""
         self.claimant.pursue("a")
         nonces = self.ask_all()
         self.now += TERMS.permit - NOTICE + 1e-6
@@ -113,16 +111,15 @@ class QuorumTests(ClaimantTestCase):
             assert_that(self.answer(voter, nonce), empty())
         assert_that(self.permitted(), equal_to(False))
 
-    def test_newest_quorum(self) -> None:
-        """What permits longest is the newest quorum: the second newest of three answers."""
+    def test_deadline_follows_the_newest_quorum(self) -> None:
+        """With three voters, that is the second newest grant."""
         self.claimant.pursue("a")
         for seconds, voter in ((0.0, "v1"), (1.0, "v2"), (0.5, "v3")):
             self.now += seconds
             self.grant("a", (voter,))
         assert_that(self.deadline(), close_to(1001 + TERMS.permit, 1e-9))
 
-    def test_end(self) -> None:
-        """It ends the margin before the lease does, and a notice before that for the daemon."""
+    def test_permit_ends_a_margin_and_a_notice_before_the_lease(self) -> None:
         self.claimant.pursue("a")
         self.grant()
         self.now += TERMS.lease - TERMS.margin - NOTICE - 0.001
@@ -131,16 +128,14 @@ class QuorumTests(ClaimantTestCase):
         assert_that(self.permitted(), equal_to(False))
         assert_that(self.deadline(), close_to(self.now + NOTICE, 0.01))
 
-    def test_other_nonce(self) -> None:
-        """An answer to another question, or from another voter, counts for nothing."""
+    def test_grant_with_the_wrong_nonce_or_voter_is_ignored(self) -> None:
         self.claimant.pursue("a")
         nonces = self.ask_all()
         for voter, nonce in (("v1", nonces["v2"]), ("v2", nonces["v1"]), ("v3", 999)):
             self.answer(voter, nonce)
         assert_that(self.claimant.grants("a"), equal_to({}))
 
-    def test_other_number(self) -> None:
-        """Nor does one that grants another claim, or a data point that was not asked for."""
+    def test_grant_for_another_claim_or_unrequested_data_point_is_ignored(self) -> None:
         self.claimant.pursue("a")
         nonce = self.ask("v1")
         self.answer("v1", nonce, "a", SECOND)
@@ -148,8 +143,8 @@ class QuorumTests(ClaimantTestCase):
         self.answer("v1", nonce, "b", SECOND)
         assert_that([self.claimant.grants(datum) for datum in "ab"], equal_to([{}, {}]))
 
-    def test_former_claim(self) -> None:
-        """An answer to a claim that is over does not count for the next one (E-f)."""
+    def test_grant_for_an_ended_claim_does_not_count_for_the_next(self) -> None:
+        """Covers E-f."""
         self.claimant.pursue("a")
         nonces = self.ask_all()
         self.claimant.relinquish("a")
@@ -158,8 +153,7 @@ class QuorumTests(ClaimantTestCase):
             self.answer(voter, nonce)
         assert_that(self.claimant.grants("a"), equal_to({}))
 
-    def test_second_answer(self) -> None:
-        """Who refused first may grant the same question later; that is as old as the question."""
+    def test_grant_after_a_refusal_is_dated_by_the_original_request(self) -> None:
         self.claimant.pursue("a")
         nonces = self.ask_all()
         self.claimant.refused([("a", FIRST)], self.now)
@@ -168,8 +162,7 @@ class QuorumTests(ClaimantTestCase):
             self.answer(voter, nonce)
         assert_that(self.deadline(), close_to(1000 + TERMS.permit, 1e-9))
 
-    def test_forfeit(self) -> None:
-        """What was asked before counts no more, also where the answer is still to come."""
+    def test_forfeit_voids_existing_and_outstanding_grants(self) -> None:
         self.claimant.pursue("a")
         self.grant("a", ("v1", "v2"))
         late = self.ask("v3")
@@ -179,8 +172,7 @@ class QuorumTests(ClaimantTestCase):
         self.grant()
         assert_that(self.permitted(), equal_to(True))
 
-    def test_forfeit_one(self) -> None:
-        """It can be one data point only."""
+    def test_forfeiting_one_data_point_leaves_the_others(self) -> None:
         self.claimant.pursue("a")
         self.claimant.pursue("b")
         late = self.ask("v1")
@@ -192,14 +184,13 @@ class QuorumTests(ClaimantTestCase):
 
 
 class ChangedLeaseTests(ClaimantTestCase):
-    """What was asked for before the lease changed is granted for the one before."""
+    """A request sent before the lease changed is granted for the old duration."""
 
     def change(self, lease: float) -> None:
-        """The configuration has another lease."""
+        """Switch to a different lease duration."""
         self.claimant.switch(LeaseTerms(VOTERS, lease, TERMS.margin), "abc", PATIENCE)
 
-    def test_longer(self) -> None:
-        """Voters forget it as early as they said; the longer one takes a quorum of new answers."""
+    def test_longer_lease_needs_a_quorum_of_new_grants(self) -> None:
         self.claimant.pursue("a")
         nonces = self.ask_all()
         self.answer("v1", nonces["v1"])
@@ -212,8 +203,7 @@ class ChangedLeaseTests(ClaimantTestCase):
         self.grant("a", ("v1",))
         assert_that(self.deadline(), close_to(1001 + 10 - TERMS.margin, 1e-9))
 
-    def test_shorter(self) -> None:
-        """What was granted for longer stays permitted for as long."""
+    def test_shorter_lease_does_not_shorten_existing_grants(self) -> None:
         self.claimant.pursue("a")
         self.grant("a")
         self.change(3.0)
@@ -224,25 +214,22 @@ class ChangedLeaseTests(ClaimantTestCase):
 
 
 class RenewalTests(ClaimantTestCase):
-    """E8: who is asked when."""
+    """E8: when each voter is asked."""
 
     def setUp(self) -> None:
         super().setUp()
         self.claimant.pursue("a")
 
-    def test_at_once(self) -> None:
-        """A new claim is due with every voter."""
+    def test_new_claim_is_due_at_every_voter(self) -> None:
         assert_that([self.due(voter) for voter in VOTERS], equal_to([["a"]] * 3))
 
-    def test_silent_voters(self) -> None:
-        """Who does not answer is asked again, six times in a ping_timeout."""
+    def test_silent_voter_is_retried_six_times_per_ping_timeout(self) -> None:
         self.ask("v1")
         assert_that(self.due("v1"), empty())
         self.now += PATIENCE / FEWEST_TRIES + 1e-9
         assert_that(self.due("v1"), equal_to(["a"]))
 
-    def test_renewal(self) -> None:
-        """Who has granted is asked again four times, at least, before the permission ends."""
+    def test_grant_is_renewed_at_least_four_times_per_permit(self) -> None:
         self.grant()
         for voter in VOTERS:
             self.now = 1000.0
@@ -251,16 +238,14 @@ class RenewalTests(ClaimantTestCase):
             assert_that(self.now - 1000, less_than(TERMS.permit / RENEWALS + 0.02))
             assert_that(self.now - 1000, greater_than(0.75 * TERMS.permit / RENEWALS))
 
-    def test_own_nonces(self) -> None:
-        """The answer to the first of two questions is older than that to the second."""
+    def test_grant_is_dated_by_its_own_request_not_a_later_one(self) -> None:
         first = self.ask("v1")
         self.now += 1
         self.ask("v1")
         self.answer("v1", first)
         assert_that(self.claimant.grants("a"), equal_to({"v1": 1000.0}))
 
-    def test_order(self) -> None:
-        """A late answer to an earlier question makes nothing older."""
+    def test_late_reply_does_not_backdate_a_newer_grant(self) -> None:
         first = self.ask("v1")
         self.now += 1
         self.answer("v1", self.ask("v1"))
@@ -269,8 +254,9 @@ class RenewalTests(ClaimantTestCase):
 
     @settings(max_examples=examples(100))
     @given(st.lists(st.tuples(st.sampled_from(VOTERS), st.floats(0, 2), st.booleans())))
-    def test_law(self, steps: list[tuple[str, float, bool]]) -> None:
-        """Whatever is asked and answered when: a quorum was asked less than the permit ago."""
+    def test_permitted_exactly_while_a_quorum_of_grants_is_recent(
+        self, steps: list[tuple[str, float, bool]]
+    ) -> None:
         self.setUp()
         asked: dict[str, float] = {}
         for voter, pause, answers in steps:
@@ -285,15 +271,14 @@ class RenewalTests(ClaimantTestCase):
             assert_that(self.permitted(), equal_to(young >= TERMS.quorum))
 
 
-class SilenceTests(ClaimantTestCase):
+class SilentVoterTests(ClaimantTestCase):
     """Voters that do not answer."""
 
     def setUp(self) -> None:
         super().setUp()
         self.claimant.pursue("a")
 
-    def test_silent(self) -> None:
-        """Who has owed an answer for more than a lease is silent, since its oldest question."""
+    def test_voter_is_silent_a_lease_after_its_oldest_unanswered_request(self) -> None:
         nonces = self.ask_all()
         self.claimant.heard("v1", nonces["v1"])
         self.now += TERMS.lease
@@ -303,8 +288,7 @@ class SilenceTests(ClaimantTestCase):
         silent = self.claimant.silent(self.now)
         assert_that(silent, equal_to({"v2": TERMS.lease + 1, "v3": TERMS.lease + 1}))
 
-    def test_any_answer(self) -> None:
-        """Any answer to its own question ends that."""
+    def test_any_reply_to_its_own_request_ends_a_voters_silence(self) -> None:
         nonces = self.ask_all()
         self.now += TERMS.lease + 1
         self.claimant.heard("v2", nonces["v3"])
@@ -314,8 +298,7 @@ class SilenceTests(ClaimantTestCase):
         self.claimant.heard("v2", late)
         assert_that(list(self.claimant.silent(self.now)), equal_to(["v1", "v3"]))
 
-    def test_nothing_claimed(self) -> None:
-        """Who asks for nothing misses nobody."""
+    def test_no_voter_is_silent_without_claims(self) -> None:
         self.ask_all()
         self.claimant.relinquish("a")
         self.now += 100
@@ -323,10 +306,9 @@ class SilenceTests(ClaimantTestCase):
 
 
 class WithdrawalTests(ClaimantTestCase):
-    """E6: what is not needed is given back."""
+    """E6: grants that are not needed are released."""
 
-    def test_split(self) -> None:
-        """A contested claim that some have granted, and no quorum, is over after ping_timeout."""
+    def test_contested_minority_claim_is_withdrawn_after_ping_timeout(self) -> None:
         self.claimant.pursue("a")
         self.grant("a", ("v1",))
         self.now += PATIENCE - 0.01
@@ -336,8 +318,7 @@ class WithdrawalTests(ClaimantTestCase):
         assert_that(self.claimant.expire(self.now), equal_to([("a", FIRST)]))
         assert_that(self.due("v1"), empty())
 
-    def test_next_try(self) -> None:
-        """After a pause it is claimed again, by the next number; no longer than it may be."""
+    def test_withdrawn_claim_is_retried_with_the_next_number_after_a_pause(self) -> None:
         self.claimant.pursue("a")
         self.grant("a", ("v1",))
         self.now += PATIENCE
@@ -350,8 +331,7 @@ class WithdrawalTests(ClaimantTestCase):
         self.claimant.expire(self.now)
         assert_that(self.claimant.number("a"), equal_to(SECOND))
 
-    def test_pauses(self) -> None:
-        """The pauses grow, to a bound, and are at random."""
+    def test_backoff_is_growing_bounded_and_random(self) -> None:
         pauses = []
         for _ in range(12):
             self.claimant.pursue("a")
@@ -369,10 +349,10 @@ class WithdrawalTests(ClaimantTestCase):
         assert_that(max(pauses), less_than(4 * PATIENCE + 0.02))
         assert_that(len({round(pause, 2) for pause in pauses[4:]}), greater_than(5))
 
-    def test_late_voter(self) -> None:
-        """Nobody else wants it: a voter is slow, and to ask it anew would not make it faster."""
+    def test_uncontested_claim_waits_for_a_slow_voter(self) -> None:
+        """A new claim would not make the voter faster."""
         self.claimant.pursue("a")
-        self.contest()  # with a dead owner, whose lease is over now
+        self.contest()  # with a dead owner, whose lease has now expired
         self.now += PATIENCE
         self.grant("a", ("v1",))
         self.now += 10 * PATIENCE
@@ -380,16 +360,15 @@ class WithdrawalTests(ClaimantTestCase):
         self.contest()
         assert_that(self.claimant.expire(self.now), equal_to([("a", FIRST)]))
 
-    def test_nothing_granted(self) -> None:
-        """What nobody has granted there is nothing to give back of: it goes on asking."""
+    def test_claim_without_grants_is_not_withdrawn(self) -> None:
         self.claimant.pursue("a")
         self.ask_all()
         self.now += 10 * PATIENCE
         assert_that(self.claimant.expire(self.now), empty())
         assert_that(self.due("v1"), equal_to(["a"]))
 
-    def test_begun(self) -> None:
-        """What was begun is never given back from here: only `down` ends it."""
+    def test_begun_claim_is_never_withdrawn(self) -> None:
+        """Only the `down` hook ends it."""
         self.claimant.pursue("a")
         self.grant("a", ("v1", "v2"))
         self.claimant.begin("a")
@@ -398,8 +377,7 @@ class WithdrawalTests(ClaimantTestCase):
             assert_that(self.claimant.expire(self.now), empty())
             self.now += 100
 
-    def test_granted_once_and_never_begun(self) -> None:
-        """What lost its quorum before anything was begun is given back after a while."""
+    def test_unbegun_claim_that_lost_its_quorum_is_withdrawn_when_contested(self) -> None:
         self.claimant.pursue("a")
         self.grant("a", ("v1", "v2"))
         self.now += 3
@@ -411,15 +389,13 @@ class WithdrawalTests(ClaimantTestCase):
         self.contest()
         assert_that(self.claimant.expire(self.now), equal_to([("a", FIRST)]))
 
-    def test_not_wanted(self) -> None:
-        """What is not wanted any more is over at once; and no pause remembers it."""
+    def test_relinquished_claim_ends_immediately(self) -> None:
         self.claimant.pursue("a")
         assert_that(self.claimant.relinquish("a"), equal_to(FIRST))
         assert_that(self.claimant.active, equal_to(False))
         assert_that(self.claimant.relinquish("a"), none())
 
-    def test_not_wanted_in_a_pause(self) -> None:
-        """Nor is it asked for after a pause."""
+    def test_relinquished_claim_is_not_retried_after_a_pause(self) -> None:
         self.claimant.pursue("a")
         self.grant("a", ("v1",))
         self.now += PATIENCE
@@ -429,8 +405,8 @@ class WithdrawalTests(ClaimantTestCase):
         self.claimant.expire(self.now)
         assert_that(self.claimant.number("a"), none())
 
-    def test_greater_number_seen(self) -> None:
-        """A voter that has seen a greater number is asked with one above that (E1)."""
+    def test_refusal_with_a_higher_number_renumbers_the_claim(self) -> None:
+        """Rule E1."""
         self.claimant.pursue("a")
         self.ask_all()
         seen = ClaimNumber(500, 3)
@@ -440,8 +416,7 @@ class WithdrawalTests(ClaimantTestCase):
         assert_that(number, greater_than(seen))
         assert_that(self.claimant.refused([("a", seen)], self.now), empty())
 
-    def test_greater_number_while_it_holds(self) -> None:
-        """What was begun is not changed by that."""
+    def test_refusal_with_a_higher_number_does_not_affect_a_begun_claim(self) -> None:
         self.claimant.pursue("a")
         self.grant()
         self.claimant.begin("a")
@@ -449,35 +424,32 @@ class WithdrawalTests(ClaimantTestCase):
         assert_that(self.claimant.number("a"), equal_to(FIRST))
 
 
-class OverTests(ClaimantTestCase):
-    """E7: what a voter may take back."""
+class EndedClaimTests(ClaimantTestCase):
+    """E7: the claims whose grants a voter may revoke."""
 
     def over(self, *numbers: ClaimNumber) -> list[ClaimNumber]:
         return [number for _, number in self.claimant.over([("a", number) for number in numbers])]
 
-    def test_earlier_claims(self) -> None:
-        """Claims before the present one are over; the present one is not."""
+    def test_earlier_claims_have_ended_but_the_current_one_has_not(self) -> None:
         self.claimant.pursue("a")
         self.claimant.relinquish("a")
         self.claimant.pursue("a")
         assert_that(self.over(FIRST, SECOND), equal_to([FIRST]))
 
-    def test_no_claim(self) -> None:
-        """Without a present one all are."""
+    def test_all_claims_have_ended_when_there_is_no_current_one(self) -> None:
         self.claimant.pursue("a")
         self.claimant.relinquish("a")
         assert_that(self.over(FIRST), equal_to([FIRST]))
 
-    def test_later_than_the_present(self) -> None:
-        """Of a number above the present one nothing is said: its release would end that, too."""
+    def test_number_above_the_current_claim_is_not_reported_as_ended(self) -> None:
+        """Releasing it would also end the current claim."""
         self.claimant.pursue("a")
         assert_that(self.over(ClaimNumber(500, 1)), empty())
         self.claimant.relinquish("a")
         self.claimant.pursue("a")
         assert_that(self.over(ClaimNumber(500, 1)), equal_to([ClaimNumber(500, 1)]))
 
-    def test_earlier_life(self) -> None:
-        """Until `down` has run here, an earlier life's claim is not over; then it is."""
+    def test_claim_of_an_earlier_run_ends_only_after_down_has_run(self) -> None:
         claimant = Claimant(TERMS, "ab", self.numbers, random.Random(1), patience=PATIENCE)
         earlier = ClaimNumber(99, 7)
         assert_that(claimant.over([("a", earlier)]), empty())

@@ -16,41 +16,39 @@ from tests.matchers import is_not
 
 
 class LeaseTests(SynchronousTestCase):
-    """How long a grant counts, and is kept."""
+    """Lease durations and quorums."""
 
     @given(
         st.floats(0.02, 3600),
         st.floats(1 - DRIFT, 1 + DRIFT),
         st.floats(1 - DRIFT, 1 + DRIFT),
     )
-    def test_drift(self, lease: float, claimant: float, voter: float) -> None:
-        """However two clocks drift, the voter's wait ends when the claimant's lease is over."""
+    def test_voter_outlasts_the_claimants_lease_under_any_allowed_drift(
+        self, lease: float, claimant: float, voter: float
+    ) -> None:
         really_over = lease / claimant
         really_free = kept(lease) / voter
         assert_that(really_free, greater_than_or_equal_to(really_over * (1 - 1e-12)))
 
-    def test_no_longer_than_needed(self) -> None:
-        """With the slowest claimant and the fastest voter both end together."""
+    def test_both_end_together_at_the_worst_drift(self) -> None:
         assert_that(kept(5.0) / (1 + DRIFT), close_to(5.0 / (1 - DRIFT), 1e-9))
 
     @given(st.integers(1, 15))
-    def test_majority(self, voters: int) -> None:
-        """Two quorums have a voter in common, and none is larger than needed for that."""
+    def test_majority_is_the_smallest_intersecting_quorum(self, voters: int) -> None:
         assert_that(2 * majority(voters), greater_than(voters))
         assert_that(2 * (majority(voters) - 1), is_not(greater_than(voters)))
 
-    def test_hash(self) -> None:
-        """The order of the voters is nothing, every name is something."""
+    def test_voters_hash_depends_on_names_but_not_their_order(self) -> None:
         assert_that(voters_hash(["a", "b"]), equal_to(voters_hash(["b", "a"])))
         assert_that(voters_hash(["a", "b"]), is_not(equal_to(voters_hash(["ab"]))))
         assert_that(len(voters_hash([])), equal_to(8))
 
 
 class TermsTests(SynchronousTestCase):
-    """What a system's settings come to."""
+    """The lease terms that derive from a system's settings."""
 
-    def test_of(self) -> None:
-        """The margin is a hook's time and the guard's; the rest permits, a quarter renews."""
+    def test_terms_derive_from_the_lease_and_hook_timeout(self) -> None:
+        """The margin covers the hook and the watchdog; renewal is due after a quarter of the rest."""
         terms = LeaseTerms.of(
             system(exclusive=True, lease=5.0, hook_timeout=1.0, voters=("a", "b"))
         )
@@ -60,18 +58,17 @@ class TermsTests(SynchronousTestCase):
         assert_that(terms.quorum, equal_to(2))
 
     @given(st.floats(0.01, 86_400))
-    def test_asked_for(self, lease: float) -> None:
-        """In milliseconds it is not shorter than it counts."""
+    def test_requested_milliseconds_are_never_less_than_the_lease(self, lease: float) -> None:
         terms = LeaseTerms(("a",), lease, 0.01)
         assert_that(terms.asked_for() / 1000, greater_than_or_equal_to(lease * (1 - 1e-12)))
 
-    def test_guard(self) -> None:
-        """The configuration knows by how much the guard may be late."""
+    def test_configured_watchdog_delay_matches_its_resolution(self) -> None:
         assert_that(declarations.GUARD_DELAY, close_to(RESOLUTION * 1000, 1e-9))
 
     @given(st.floats(10, 10_000), st.floats(10, 10_000))
-    def test_shortest_lease(self, ping: float, hook: float) -> None:
-        """The shortest lease bears a probe's silence, with the daemon's own notice."""
+    def test_shortest_lease_permits_for_at_least_ping_timeout(
+        self, ping: float, hook: float
+    ) -> None:
         described = {"hook_timeout": hook, "exclusive": True}
         lease = shortest_lease({"ping_timeout": ping}, described) / 1000
         terms = LeaseTerms(("a",), lease, hook / 1000 + RESOLUTION)

@@ -1,4 +1,4 @@
-"""Tests for `flip.exclusive.lease_client`, `right` and `post`: a claimant on the wire."""
+"""Tests for `flip.exclusive.lease_client`, with its permits and transport."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ Kind = TypeVar("Kind", bound=GrantMessage)
 
 
 class FakeGuard:
-    """A guard that only remembers what it was told."""
+    """A lease watchdog that only records its calls."""
 
     def __init__(self) -> None:
         self.deadlines: dict[Point, float] = {}
@@ -72,7 +72,7 @@ class FakeGuard:
         return succeed(None)
 
 
-class AskingTestCase(SynchronousTestCase):
+class LeaseClientTestCase(SynchronousTestCase):
     """The node "me", a server of the system "ip" whose voters are flip1, flip2 and flip3."""
 
     voters: tuple[str, ...] = ("flip1", "flip2", "flip3")
@@ -84,9 +84,9 @@ class AskingTestCase(SynchronousTestCase):
         self.clock.advance(1000)
         self.wall_offset = NOON
         self.wire = Wire()
-        self.heard: list[GrantMessage] = []  # by the voter that this node is itself
+        self.local_messages: list[GrantMessage] = []  # sent to this node's own voter
         for kind in (GrantRequest, GrantRelease):
-            self.wire.answers[kind] = lambda sender, message: self.heard.append(message)
+            self.wire.answers[kind] = lambda sender, message: self.local_messages.append(message)
         self.guard = FakeGuard()
         self.changed: list[str] = []
         self.notes: list[str] = []
@@ -94,7 +94,7 @@ class AskingTestCase(SynchronousTestCase):
             data=self.data, exclusive=True, hook_timeout=1.0, lease=5.0, voters=self.voters
         )
         rng = random.Random(1)
-        self.asking = LeaseClient(
+        self.client = LeaseClient(
             config(exclusive),
             self.clock,
             rng,
@@ -104,42 +104,41 @@ class AskingTestCase(SynchronousTestCase):
             wall=lambda: self.wall_offset + self.clock.seconds(),
             note=lambda kind, text, about: self.notes.append(text),
         )
-        self.addCleanup(self.asking.stop)
-        self.asking.on_changed(lambda name, data: self.changed.extend(data))
-        self.right: LeasePermit = self.asking.rights["ip"]
+        self.addCleanup(self.client.stop)
+        self.client.on_changed(lambda name, data: self.changed.extend(data))
+        self.permit: LeasePermit = self.client.rights["ip"]
         self.terms = LeaseTerms.of(exclusive)
         for datum in self.data:
-            self.right.relinquish(datum)
+            self.permit.relinquish(datum)
         self.sent(GrantRelease)
 
     def sent(self, kind: type[Kind]) -> list[tuple[str, Kind]]:
-        """The messages of a kind that leave in a moment; others are forgotten."""
+        """Run pending calls and return the sent messages of one type, discarding the others."""
         self.clock.advance(0)
         return [(to, message) for to, message in self.wire.news() if isinstance(message, kind)]
 
     def grant(self, *voters: str) -> None:
-        """These voters grant whatever they are asked for now."""
+        """Have these voters grant all pending requests."""
         for to, request in self.sent(GrantRequest):
             if to in voters:
                 answer = GrantAnswer(0, 0, request.nonce, "ip", request.points)
                 self.wire.hear(to, answer)
 
     def hold(self, *data: str) -> None:
-        """A quorum has granted them, and `alive` was begun."""
+        """Obtain a quorum of grants for the data points and begin their `alive` hooks."""
         for datum in data:
-            self.right.pursue(datum)
+            self.permit.pursue(datum)
         self.grant("flip1", "flip2")
         for datum in data:
-            self.right.begin(datum, DOWN)
+            self.permit.begin(datum, DOWN)
         self.changed.clear()
 
 
-class RequestTests(AskingTestCase):
-    """What is asked, and when again."""
+class RequestTests(LeaseClientTestCase):
+    """Requests and renewals."""
 
-    def test_everybody(self) -> None:
-        """All voters are asked at once, each by a question of its own."""
-        self.right.pursue("a")
+    def test_all_voters_are_asked_immediately_with_distinct_nonces(self) -> None:
+        self.permit.pursue("a")
         requests = self.sent(GrantRequest)
         assert_that([to for to, _ in requests], equal_to(list(self.voters)))
         for _, request in requests:
@@ -147,77 +146,69 @@ class RequestTests(AskingTestCase):
             assert_that(request.points, equal_to((("a", FIRST),)))
         assert_that(len({request.nonce for _, request in requests}), equal_to(3))
 
-    def test_together(self) -> None:
-        """What is wanted at the same time is asked for in one message."""
-        self.right.pursue("a")
-        self.right.pursue("b")
+    def test_simultaneous_claims_share_one_request(self) -> None:
+        self.permit.pursue("a")
+        self.permit.pursue("b")
         _, request = self.sent(GrantRequest)[0]
         assert_that(request.points, equal_to((("a", FIRST), ("b", SECOND))))
 
-    def test_granted(self) -> None:
-        """A quorum's answers permit, and that is told once."""
-        self.right.pursue("a")
+    def test_quorum_of_grants_permits_and_notifies_once(self) -> None:
+        self.permit.pursue("a")
         self.grant("flip1")
-        assert_that([self.right.permitted("a"), self.changed], equal_to([False, []]))
+        assert_that([self.permit.permitted("a"), self.changed], equal_to([False, []]))
         self.clock.advance(0.3)
         self.grant("flip2", "flip3")
-        assert_that([self.right.permitted("a"), self.changed], equal_to([True, ["a"]]))
+        assert_that([self.permit.permitted("a"), self.changed], equal_to([True, ["a"]]))
 
-    def test_silence(self) -> None:
-        """Who does not answer is asked again, six times in a ping_timeout."""
-        self.right.pursue("a")
+    def test_silent_voter_is_retried_six_times_per_ping_timeout(self) -> None:
+        self.permit.pursue("a")
         self.grant("flip1", "flip2")
         self.wire.news()
         self.clock.pump([0.01] * 74)
         asked = [to for to, _ in self.sent(GrantRequest)]
         assert_that(asked.count("flip3"), equal_to(2))
 
-    def test_renewal(self) -> None:
-        """What is held is renewed with everybody before a quarter of the permit has passed."""
+    def test_held_claim_is_renewed_with_all_voters_after_a_quarter_permit(self) -> None:
         self.hold("a")
         self.clock.pump([0.01] * round(self.terms.permit / 4 / 0.01 + 26))
         assert_that({to for to, _ in self.sent(GrantRequest)}, equal_to(set(self.voters)))
 
-    def test_renewal_among_new_claims(self) -> None:
-        """Also while other claims are made, one after the other, for longer than that."""
+    def test_stream_of_new_claims_does_not_starve_renewals(self) -> None:
         self.hold("a")
         for _ in range(round(self.terms.permit / 2 / 0.05)):
-            self.right.relinquish("b")
-            self.right.pursue("b")
+            self.permit.relinquish("b")
+            self.permit.pursue("b")
             self.clock.pump([0, 0.05])
         asked = {to for to, request in self.sent(GrantRequest) if ("a", FIRST) in request.points}
         assert_that(asked, equal_to(set(self.voters)))
 
     def renewals(self) -> list[tuple[str, GrantRenewal]]:
-        """What is asked for at the next renewal, of voters that know how to."""
+        """Hold two claims, and return the next batch renewals to voters that support them."""
         self.wire.version = 2
         self.hold("a", "b")
         self.clock.advance(self.terms.permit / 4)
         return self.sent(GrantRenewal)
 
-    def test_all_at_once(self) -> None:
-        """All that a voter has granted is renewed by a hash; its yes is one to each."""
+    def test_one_hash_renews_all_claims_at_a_voter(self) -> None:
         renewals = self.renewals()
         claims = claims_hash({"a": FIRST, "b": SECOND})
         expected = [(voter, claims) for voter in self.voters]
         assert_that([(to, one.points) for to, one in renewals], equal_to(expected))
-        before = self.right.claimant.deadline("a")
+        before = self.permit.claimant.deadline("a")
         assert before is not None
         for to, renewal in renewals:
             self.wire.hear(to, AllGranted(0, 0, renewal.nonce, "ip", True))
-        after = self.right.claimant.deadline("b")
+        after = self.permit.claimant.deadline("b")
         assert_that(after, close_to(before + self.terms.permit / 4, 0.01))
 
-    def test_something_else(self) -> None:
-        """A voter that has granted something else is asked by name."""
+    def test_hash_mismatch_falls_back_to_listing_the_claims(self) -> None:
         to, renewal = self.renewals()[0]
         self.wire.hear(to, AllGranted(0, 0, renewal.nonce, "ip", False))
         ((asked, request),) = self.sent(GrantRequest)
         assert_that(asked, equal_to(to))
         assert_that(request.points, equal_to((("a", FIRST), ("b", SECOND))))
 
-    def test_few_by_name(self) -> None:
-        """Where not all are asked for at once each has its turn, whichever comes first."""
+    def test_claims_beyond_a_burst_are_listed_in_turn(self) -> None:
         self.patch(lease_client, "BURST", 1)
         voter, renewal = self.renewals()[0]
         named = []
@@ -228,23 +219,21 @@ class RequestTests(AskingTestCase):
             named.append(request.points)
         assert_that(named, equal_to([(("a", FIRST),), (("b", SECOND),)]))
 
-    def test_over_several_turns(self) -> None:
-        """Of many claims some are asked for in the next turn, unless they are over by then."""
+    def test_claims_beyond_a_slice_are_requested_next_turn_unless_ended(self) -> None:
         self.patch(lease_client, "SLICE", 1)
         for ends, later in ((False, len(self.voters)), (True, 0)):
             for datum in "ab":
-                self.right.relinquish(datum)
-                self.right.pursue(datum)
-            self.asking.act()
+                self.permit.relinquish(datum)
+                self.permit.pursue(datum)
+            self.client.act()
             first = [one for _, one in self.wire.news() if isinstance(one, GrantRequest)]
             assert_that({datum for one in first for datum, _ in one.points}, equal_to({"a"}))
             if ends:
-                self.right.relinquish("b")
+                self.permit.relinquish("b")
             asked = [datum for _, one in self.sent(GrantRequest) for datum, _ in one.points]
             assert_that(asked, equal_to(["b"] * later))
 
-    def test_guard_of_all(self) -> None:
-        """The guard hears of what is renewed as a whole, but only by a quorum."""
+    def test_batch_renewal_moves_watchdog_deadlines_only_with_a_quorum(self) -> None:
         first, second, _ = self.renewals()
         before = dict(self.guard.deadlines)
         self.wire.hear(first[0], AllGranted(0, 0, first[1].nonce, "ip", True))
@@ -254,8 +243,7 @@ class RequestTests(AskingTestCase):
             later = before[point] + self.terms.permit / 4
             assert_that(self.guard.deadlines[point], close_to(later, 0.01))
 
-    def test_guard_of_a_part(self) -> None:
-        """The guard hears of no later deadline for what the voters have not named."""
+    def test_watchdog_deadline_moves_only_for_the_granted_claims(self) -> None:
         self.hold("a", "b")
         before = dict(self.guard.deadlines)
         self.clock.advance(self.terms.renewal)
@@ -264,69 +252,61 @@ class RequestTests(AskingTestCase):
         later = [point for point, at in self.guard.deadlines.items() if at > before[point]]
         assert_that(later, equal_to([("ip", "a")]))
 
-    def test_yes_to_a_part(self) -> None:
-        """Of what was renewed as a whole so far, only that goes on which voters name."""
+    def test_partial_grant_renews_only_the_listed_claims_of_a_batch(self) -> None:
         for to, renewal in self.renewals():
             self.wire.hear(to, AllGranted(0, 0, renewal.nonce, "ip", False))
         for to, request in self.sent(GrantRequest):
             self.wire.hear(to, GrantAnswer(0, 0, request.nonce, "ip", (("a", FIRST),)))
         self.clock.advance(0.8 * self.terms.permit)
-        assert_that([self.right.permitted(one) for one in "ab"], equal_to([True, False]))
+        assert_that([self.permit.permitted(one) for one in "ab"], equal_to([True, False]))
 
-    def test_yes_to_an_earlier_whole(self) -> None:
-        """A yes to all says nothing of a claim that was made after the question."""
+    def test_batch_renewal_does_not_cover_a_later_claim(self) -> None:
         renewals = self.renewals()
-        self.right.relinquish("b")
-        self.right.pursue("b")
+        self.permit.relinquish("b")
+        self.permit.pursue("b")
         for to, renewal in renewals:
             self.wire.hear(to, AllGranted(0, 0, renewal.nonce, "ip", True))
         self.clock.advance(0.8 * self.terms.permit)
-        assert_that([self.right.permitted(one) for one in "ab"], equal_to([True, False]))
+        assert_that([self.permit.permitted(one) for one in "ab"], equal_to([True, False]))
 
-    def test_nothing_to_ask(self) -> None:
-        """Without a claim nothing is said, and no timer runs."""
+    def test_client_without_claims_sends_nothing_and_has_no_timer(self) -> None:
         self.clock.advance(10)
         assert_that([self.wire.news(), self.clock.getDelayedCalls()], equal_to([[], []]))
 
-    def test_stop(self) -> None:
-        """After the stop nothing is asked any more."""
+    def test_nothing_is_requested_after_stop(self) -> None:
         self.hold("a")
-        self.asking.stop()
+        self.client.stop()
         self.clock.advance(10)
         assert_that([self.wire.news(), self.clock.getDelayedCalls()], equal_to([[], []]))
 
 
-class ReleaseTests(AskingTestCase):
-    """What is given back."""
+class ReleaseTests(LeaseClientTestCase):
+    """Releasing grants."""
 
-    def test_all_voters(self) -> None:
-        """Every voter hears that a claim is over; the guard, that nothing is left of it."""
+    def test_release_goes_to_all_voters_and_disarms_the_watchdog(self) -> None:
         self.hold("a")
-        self.right.relinquish("a")
+        self.permit.relinquish("a")
         released = self.sent(GrantRelease)
         assert_that([to for to, _ in released], equal_to(list(self.voters)))
         assert_that([message.points for _, message in released], equal_to([(("a", FIRST),)] * 3))
         assert_that(self.guard.disarmed, equal_to([("ip", "a")]))
 
-    def test_never_begun(self) -> None:
-        """What was not begun is nothing to the guard."""
-        self.right.pursue("a")
-        self.right.relinquish("a")
+    def test_unbegun_claim_never_reaches_the_watchdog(self) -> None:
+        self.permit.pursue("a")
+        self.permit.relinquish("a")
         assert_that([self.guard.disarmed, self.guard.deadlines], equal_to([[], {}]))
 
-    def test_before_the_next_claim(self) -> None:
-        """A release leaves before the request for the next claim."""
+    def test_release_is_sent_before_the_next_request(self) -> None:
         self.hold("a")
-        self.right.relinquish("a")
-        self.right.pursue("a")
+        self.permit.relinquish("a")
+        self.permit.pursue("a")
         self.clock.advance(0)
         kinds = [type(message) for to, message in self.wire.news() if to == "flip1"]
         assert_that(kinds, equal_to([GrantRelease, GrantRequest]))
 
-    def test_earlier_life(self) -> None:
-        """When `down` has run after a start all that an earlier life claimed is over."""
+    def test_first_relinquish_releases_all_claims_of_earlier_runs(self) -> None:
         self.setUp()
-        asking = LeaseClient(
+        client = LeaseClient(
             config(
                 system(data="a", exclusive=True, lease=5.0, hook_timeout=1.0, voters=("flip1",))
             ),
@@ -338,56 +318,52 @@ class ReleaseTests(AskingTestCase):
             wall=self.clock.seconds,
             note=lambda kind, text, about: None,
         )
-        self.addCleanup(asking.stop)
-        asking.rights["ip"].relinquish("a")
+        self.addCleanup(client.stop)
+        client.rights["ip"].relinquish("a")
         ((to, release),) = self.sent(GrantRelease)
         assert_that([to, release.points], equal_to(["flip1", (("a", ClaimNumber(100, 0)),)]))
 
-    def test_late_answer(self) -> None:
-        """A grant to a claim that is over is given back, to that voter (E6)."""
-        self.right.pursue("a")
+    def test_late_grant_for_an_ended_claim_is_released_at_that_voter(self) -> None:
+        """Rule E6."""
+        self.permit.pursue("a")
         ((_, request), *_) = self.sent(GrantRequest)
-        self.right.relinquish("a")
+        self.permit.relinquish("a")
         self.sent(GrantRelease)
         self.wire.hear("flip1", GrantAnswer(0, 0, request.nonce, "ip", request.points))
         ((to, release),) = self.sent(GrantRelease)
         assert_that([to, release.points], equal_to(["flip1", (("a", FIRST),)]))
 
-    def test_query(self) -> None:
-        """A question about a claim that is over is answered, one about the present one is not."""
-        self.right.pursue("a")
-        self.right.relinquish("a")
-        self.right.pursue("a")
+    def test_query_is_answered_with_a_release_only_for_ended_claims(self) -> None:
+        self.permit.pursue("a")
+        self.permit.relinquish("a")
+        self.permit.pursue("a")
         self.sent(GrantRelease)
         self.wire.hear("flip2", GrantQuery(0, 0, "ip", (("a", FIRST), ("a", SECOND))))
         ((to, release),) = self.sent(GrantRelease)
         assert_that([to, release.points], equal_to(["flip2", (("a", FIRST),)]))
 
-    def test_refused(self) -> None:
-        """A voter that has seen a greater number hears that the lower one is over, and is asked."""
-        self.right.pursue("a")
+    def test_refusal_releases_the_claim_and_requests_a_higher_number(self) -> None:
+        self.permit.pursue("a")
         self.sent(GrantRequest)
         seen = ClaimNumber(500, 1)
         self.wire.hear("flip1", GrantAnswer(0, 0, 1, "ip", (), (("a", seen),)))
         self.clock.advance(0)
-        said = [message for to, message in self.wire.news() if to == "flip1"]
-        assert isinstance(said[0], GrantRelease)
-        assert isinstance(said[1], GrantRequest)
-        assert_that(said[0].points, equal_to((("a", FIRST),)))
-        assert_that(said[1].points[0][1] > seen, equal_to(True))
+        messages = [message for to, message in self.wire.news() if to == "flip1"]
+        assert isinstance(messages[0], GrantRelease)
+        assert isinstance(messages[1], GrantRequest)
+        assert_that(messages[0].points, equal_to((("a", FIRST),)))
+        assert_that(messages[1].points[0][1] > seen, equal_to(True))
 
-    def test_unknown_system(self) -> None:
-        """About a system that this server does not list there is nothing to say."""
+    def test_messages_about_an_unknown_system_are_ignored(self) -> None:
         self.wire.hear("flip1", GrantAnswer(0, 0, 1, "job", (("a", FIRST),)))
         self.wire.hear("flip1", GrantQuery(0, 0, "job", (("a", FIRST),)))
         assert_that(self.wire.news(), empty())
 
 
-class GuardTests(AskingTestCase):
-    """E5, E10: deadlines, at the guard and here."""
+class WatchdogTests(LeaseClientTestCase):
+    """E5, E10: deadlines in the lease watchdog and in the daemon."""
 
-    def test_armed(self) -> None:
-        """What is begun is armed with its deadline, and renewals move that."""
+    def test_begun_claim_is_armed_and_renewals_move_its_deadline(self) -> None:
         self.hold("a")
         deadline = 1000 + self.terms.permit
         assert_that(self.guard.deadlines["ip", "a"], close_to(deadline, 1e-6))
@@ -395,19 +371,17 @@ class GuardTests(AskingTestCase):
         self.grant("flip1", "flip2")
         assert_that(self.guard.deadlines["ip", "a"], close_to(deadline + 1, 1e-6))
 
-    def test_not_begun(self) -> None:
-        """What was only granted is not armed."""
-        self.right.pursue("a")
+    def test_granted_but_unbegun_claim_is_not_armed(self) -> None:
+        self.permit.pursue("a")
         self.grant("flip1", "flip2")
         assert_that(self.guard.deadlines, equal_to({}))
 
-    def test_lapse(self) -> None:
-        """When nobody renews it the right ends, a notice before the guard has to act."""
+    def test_unrenewed_permit_lapses_a_notice_before_the_deadline(self) -> None:
         self.hold("a")
         self.clock.advance(self.terms.permit - NOTICE - 0.001)
-        assert_that([self.changed, self.right.lapsed("a")], equal_to([[], False]))
+        assert_that([self.changed, self.permit.lapsed("a")], equal_to([[], False]))
         self.clock.advance(0.002)
-        assert_that([self.changed, self.right.lapsed("a")], equal_to([["a"], True]))
+        assert_that([self.changed, self.permit.lapsed("a")], equal_to([["a"], True]))
         assert_that(
             self.notes,
             equal_to(
@@ -418,8 +392,7 @@ class GuardTests(AskingTestCase):
             ),
         )
 
-    def test_told_once(self) -> None:
-        """That is told once, however long letting go takes; and anew after it was renewed."""
+    def test_each_lapse_is_reported_once(self) -> None:
         self.hold("a", "b")
         self.clock.pump([0.1] * 80)
         assert_that(len(self.notes), equal_to(1))
@@ -428,40 +401,36 @@ class GuardTests(AskingTestCase):
         self.clock.pump([0.1] * 80)
         assert_that(len(self.notes), equal_to(2))
 
-    def test_renewed(self) -> None:
-        """What is renewed in time does not lapse."""
+    def test_permit_renewed_in_time_does_not_lapse(self) -> None:
         self.hold("a")
         for _ in range(100):
             self.clock.advance(0.1)
             self.grant("flip2", "flip3")
         assert_that([self.notes, self.changed], equal_to([[], []]))
 
-    def test_one_of_two(self) -> None:
-        """A data point that was granted earlier lapses by itself."""
+    def test_older_claim_lapses_independently(self) -> None:
         self.hold("a")
         self.clock.advance(1)
         self.wire.news()
-        self.right.pursue("b")
+        self.permit.pursue("b")
         for to, request in self.sent(GrantRequest):
             points = tuple(point for point in request.points if point[0] == "b")
             self.wire.hear(to, GrantAnswer(0, 0, request.nonce, "ip", points))
-        self.right.begin("b", DOWN)
+        self.permit.begin("b", DOWN)
         self.changed.clear()
         self.clock.pump([0.01] * round((self.terms.permit - 1) / 0.01))
         assert_that(self.changed, equal_to(["a"]))
 
-    def test_kill(self) -> None:
-        """A running `alive` is for the guard to kill."""
-        self.right.kill("a")
+    def test_kill_is_delegated_to_the_watchdog(self) -> None:
+        self.permit.kill("a")
         assert_that(self.guard.killed, equal_to([("ip", "a")]))
 
-    def test_guard_lets_go(self) -> None:
-        """What the guard lets go of by itself is permitted no more, whatever was granted."""
+    def test_forced_release_by_the_watchdog_ends_the_permit(self) -> None:
         self.hold("a", "b")
         for observer in self.guard.observers:
             observer(ForcedRelease(("ip", "a"), ReleaseStage.BEGAN, "its deadline has passed"))
         assert_that(
-            [self.right.lapsed("a"), self.right.lapsed("b"), self.changed],
+            [self.permit.lapsed("a"), self.permit.lapsed("b"), self.changed],
             equal_to([True, False, ["a"]]),
         )
         assert_that(
@@ -471,13 +440,12 @@ class GuardTests(AskingTestCase):
             observer(ForcedRelease(("ip", "a"), ReleaseStage.ENDED, "", 0.1))
         assert_that(self.changed, equal_to(["a", "a"]))
 
-    def test_clock_step(self) -> None:
-        """After a step between the clocks everything lapses, and answers so far count no more."""
+    def test_clock_jump_voids_permits_and_outstanding_requests(self) -> None:
         self.hold("a")
         self.clock.advance(1)
         late = self.sent(GrantRequest)
         self.wall_offset += 0.6
-        assert_that(self.right.lapsed("a"), equal_to(True))
+        assert_that(self.permit.lapsed("a"), equal_to(True))
         self.clock.advance(0)
         assert_that(self.changed, equal_to(["a"]))
         assert_that(
@@ -485,33 +453,30 @@ class GuardTests(AskingTestCase):
         )
         for to, request in late:
             self.wire.hear(to, GrantAnswer(0, 0, request.nonce, "ip", request.points))
-        assert_that(self.right.permitted("a"), equal_to(False))
+        assert_that(self.permit.permitted("a"), equal_to(False))
 
-    def test_clock_step_without_claims(self) -> None:
-        """Without a claim a step of the clock is nobody's business."""
+    def test_clock_jump_without_claims_is_not_reported(self) -> None:
         self.wall_offset += 60
-        self.asking.act()
+        self.client.act()
         assert_that([self.notes, self.changed], equal_to([[], []]))
 
 
-class LargeTests(AskingTestCase):
+class LargeTests(LeaseClientTestCase):
     """More data points than fit one datagram."""
 
     data = tuple(f"{number:03d}" + "x" * 100 for number in range(50))
     room = 512 - 100
 
-    def test_split(self) -> None:
-        """Each message fits, and all data points are asked for and given back."""
+    def test_requests_and_releases_are_split_to_fit_datagrams(self) -> None:
         for datum in self.data:
-            self.right.pursue(datum)
+            self.permit.pursue(datum)
         requests = [request for to, request in self.sent(GrantRequest) if to == "flip1"]
         self.check(requests)
         for datum in self.data:
-            self.right.relinquish(datum)
+            self.permit.relinquish(datum)
         self.check([release for to, release in self.sent(GrantRelease) if to == "flip1"])
 
-    def test_longest(self) -> None:
-        """The longest data point fits the smallest datagram, with any numbers."""
+    def test_longest_data_point_fits_the_smallest_datagram(self) -> None:
         post = self.wire.post(room=512 - 99 - 64)
         bare = GrantRequest(2**62 - 1, 2**64 - 1, 2**64 - 1, "s" * 64, b"hash" * 2, 86_400_000, ())
         number = ClaimNumber(2**62 - 1, 2**62 - 1)
@@ -524,19 +489,19 @@ class LargeTests(AskingTestCase):
         assert_that(len(messages), less_than(26))
 
 
-class LocalTests(AskingTestCase):
+class LocalTests(LeaseClientTestCase):
     """A claimant that is a voter, too."""
 
     voters = ("flip1", "flip2", "me")
 
-    def test_local(self) -> None:
-        """What it says to itself does not leave it."""
-        self.heard.clear()
-        self.right.pursue("a")
+    def test_messages_to_the_local_voter_bypass_the_network(self) -> None:
+        self.local_messages.clear()
+        self.permit.pursue("a")
         self.clock.advance(0)
-        self.right.relinquish("a")
+        self.permit.relinquish("a")
         self.clock.advance(0)
         assert_that(
-            [type(message) for message in self.heard], equal_to([GrantRequest, GrantRelease])
+            [type(message) for message in self.local_messages],
+            equal_to([GrantRequest, GrantRelease]),
         )
         assert_that({to for to, _ in self.wire.news()}, equal_to({"flip1", "flip2"}))

@@ -1,4 +1,4 @@
-"""Tests for `flip.exclusive.lease_server` and `silence`: a voter on the wire."""
+"""Tests for `flip.exclusive.lease_server` and `hold_down`."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ FIRST, SECOND = ClaimNumber(7, 1), ClaimNumber(7, 2)
 Kind = TypeVar("Kind", bound=GrantMessage)
 
 
-class GrantingTestCase(SynchronousTestCase):
-    """The voter "me", whose journal is whole."""
+class LeaseServerTestCase(SynchronousTestCase):
+    """The voter "me", with a complete grant store."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -57,7 +57,7 @@ class GrantingTestCase(SynchronousTestCase):
         self.addCleanup(self.lease_server.stop)
 
     def keep(self, grants: Mapping[Point, Grant]) -> Deferred[bool]:
-        """What the disk does with new grants: `disk`, or what it should."""
+        """Store new grants, or return `disk` if the test controls the write."""
         return self.journal.grant(grants) if self.disk is None else self.disk
 
     def request(
@@ -68,30 +68,28 @@ class GrantingTestCase(SynchronousTestCase):
         self.wire.hear(sender, GrantRequest(0, 0, nonce, "ip", digest, 5000, points))
 
     def sent(self, kind: type[Kind]) -> list[tuple[str, Kind]]:
-        """The messages of a kind since the last time; others are forgotten."""
+        """Return the messages of one type sent since the last call, discarding the others."""
         return [(to, message) for to, message in self.wire.news() if isinstance(message, kind)]
 
 
-class AnswerTests(GrantingTestCase):
-    """What a voter says."""
+class AnswerTests(LeaseServerTestCase):
+    """A voter's responses."""
 
-    def test_granted(self) -> None:
-        """Yes, to the question's nonce; and it is on disk."""
+    def test_grant_is_stored_and_echoes_the_nonce(self) -> None:
         self.request("flip1", 9)
         ((to, answer),) = self.sent(GrantAnswer)
         assert_that([to, answer.nonce, answer.granted], equal_to(["flip1", 9, (("a", FIRST),)]))
         assert_that(self.journal.grants()["ip", "a"].node, equal_to("flip1"))
 
     def renewed(self, claims: dict[str, ClaimNumber], lease: int = 5000) -> bool:
-        """Whether flip1 is told that all of that stands."""
+        """Send a batch renewal from flip1, and return whether it is granted."""
         digest, points = voters_hash(VOTERS), claims_hash(claims)
         self.wire.hear("flip1", GrantRenewal(0, 0, 3, "ip", digest, lease, points))
         ((to, answer),) = self.sent(AllGranted)
         assert_that([to, answer.nonce], equal_to(["flip1", 3]))
         return answer.same
 
-    def test_renewed(self) -> None:
-        """By their hash alone all grants of a member stand for another lease."""
+    def test_matching_hash_renews_all_grants_of_a_member(self) -> None:
         self.request("flip1", 9, data="ab")
         self.request("flip2", 9, data="c")
         self.clock.advance(LEASE)
@@ -101,8 +99,7 @@ class AnswerTests(GrantingTestCase):
         self.request("flip2", 10)
         assert_that(self.sent(GrantAnswer)[0][1].refused, equal_to((("a", FIRST),)))
 
-    def test_renewed_while_another_waits(self) -> None:
-        """Who waits for a grant to run out does not get what was renewed at the last moment."""
+    def test_last_moment_renewal_wins_over_a_waiting_claimant(self) -> None:
         self.request("flip1", 9)
         self.clock.advance(LEASE)
         self.request("flip2", 10)
@@ -110,8 +107,7 @@ class AnswerTests(GrantingTestCase):
         self.clock.advance(LEASE / 5)
         assert_that(self.journal.grants()["ip", "a"].node, equal_to("flip1"))
 
-    def test_not_the_same(self) -> None:
-        """What was granted to another claim, or not, or for a shorter lease, has to be named."""
+    def test_hash_of_different_claims_is_not_renewed(self) -> None:
         self.request("flip1", 9, data="ab")
         assert_that(self.renewed({"a": FIRST}), equal_to(False))
         assert_that(self.renewed({"a": FIRST, "b": SECOND}), equal_to(False))
@@ -119,23 +115,20 @@ class AnswerTests(GrantingTestCase):
         self.request("flip1", 9, SECOND)
         assert_that(self.renewed({"a": FIRST, "b": FIRST}), equal_to(False))
 
-    def test_slow_disk(self) -> None:
-        """The answer is sent when the disk has the grant for sure."""
+    def test_grant_is_sent_only_once_it_is_durable(self) -> None:
         self.disk = Deferred()
         self.request("flip1", 9)
         assert_that(self.wire.news(), empty())
         self.disk.callback(True)
         assert_that([to for to, _ in self.sent(GrantAnswer)], equal_to(["flip1"]))
 
-    def test_broken_disk(self) -> None:
-        """There is no answer when it has not."""
+    def test_failed_write_sends_no_response(self) -> None:
         self.disk = Deferred()
         self.request("flip1", 9)
         self.disk.callback(False)
         assert_that(self.wire.news(), empty())
 
-    def test_refused(self) -> None:
-        """No; and whoever has it is asked whether it still does."""
+    def test_conflicting_request_is_refused_and_the_owner_queried(self) -> None:
         self.request("flip1", 9)
         self.wire.news()
         self.request("flip2", 8)
@@ -145,8 +138,7 @@ class AnswerTests(GrantingTestCase):
         assert_that([to, answer.nonce, answer.refused], equal_to(["flip2", 8, (("a", FIRST),)]))
         assert_that([owner, query.points], equal_to(["flip1", (("a", FIRST),)]))
 
-    def test_release(self) -> None:
-        """Who waits for it is granted at the release, to its own nonce."""
+    def test_waiting_claimant_is_granted_on_release(self) -> None:
         self.request("flip1", 9)
         self.request("flip2", 8)
         self.wire.news()
@@ -154,8 +146,7 @@ class AnswerTests(GrantingTestCase):
         ((to, answer),) = self.sent(GrantAnswer)
         assert_that([to, answer.nonce, answer.granted], equal_to(["flip2", 8, (("a", FIRST),)]))
 
-    def test_expiry(self) -> None:
-        """Who goes on asking is granted when the lease in the way has run out, to the moment."""
+    def test_waiting_claimant_is_granted_exactly_at_expiry(self) -> None:
         self.request("flip1", 9)
         for nonce in range(100):
             if nonce * 0.25 < kept(LEASE):
@@ -169,8 +160,7 @@ class AnswerTests(GrantingTestCase):
         self.clock.advance(0.002)
         assert_that([to for to, _ in self.sent(GrantAnswer)], equal_to(["flip2"]))
 
-    def test_together(self) -> None:
-        """What one question waits for is granted by one answer."""
+    def test_claims_waiting_from_one_request_share_one_response(self) -> None:
         self.request("flip1", 9, FIRST, "abc")
         self.request("flip2", 8, SECOND, "abc")
         self.wire.news()
@@ -179,8 +169,7 @@ class AnswerTests(GrantingTestCase):
         ((_, answer),) = self.sent(GrantAnswer)
         assert_that([datum for datum, _ in answer.granted], equal_to(["a", "b", "c"]))
 
-    def test_other_voters(self) -> None:
-        """Who goes by another list of voters is not answered, and complained about, rarely."""
+    def test_different_voter_list_is_ignored_with_a_rate_limited_warning(self) -> None:
         with capturedLogs() as logs:
             for _ in range(3):
                 request = GrantRequest(0, 0, 1, "ip", voters_hash(["me"]), 5000, (("a", FIRST),))
@@ -192,8 +181,7 @@ class AnswerTests(GrantingTestCase):
         assert_that(logs[0]["objection"], contains_string("a different voter list"))
         assert_that([self.wire.news(), self.journal.grants()], equal_to([[], {}]))
 
-    def test_longer_lease(self) -> None:
-        """So it is with a longer lease than this node's own."""
+    def test_lease_longer_than_configured_is_ignored_with_a_warning(self) -> None:
         with capturedLogs() as logs:
             digest = voters_hash(VOTERS)
             request = GrantRequest(0, 0, 1, "ip", digest, 5001, (("a", FIRST),))
@@ -201,8 +189,7 @@ class AnswerTests(GrantingTestCase):
         assert_that(logs[0]["objection"], contains_string("requests a longer lease (5001 ms)"))
         assert_that([self.wire.news(), self.journal.grants()], equal_to([[], {}]))
 
-    def test_stop(self) -> None:
-        """After the stop nobody is granted anything by a timer."""
+    def test_no_timer_grants_after_stop(self) -> None:
         self.request("flip1", 9)
         self.request("flip2", 8)
         self.lease_server.stop()
@@ -211,50 +198,46 @@ class AnswerTests(GrantingTestCase):
         assert_that([self.wire.news(), self.clock.getDelayedCalls()], equal_to([[], []]))
 
 
-class SilenceTests(GrantingTestCase):
+class HoldDownTests(LeaseServerTestCase):
     """E4: a voter that cannot know what it has granted."""
 
-    def silence(self) -> VoterHoldDown:
-        silence = VoterHoldDown(self.config, self.clock, self.journal)
-        silence.begin()
-        self.addCleanup(silence.stop)
-        return silence
+    def hold_down(self) -> VoterHoldDown:
+        hold_down = VoterHoldDown(self.config, self.clock, self.journal)
+        hold_down.begin()
+        self.addCleanup(hold_down.stop)
+        return hold_down
 
-    def test_new_journal(self) -> None:
-        """It says nothing for as long as a voter keeps a grant, and is then whole for good."""
-        silence = self.silence()
-        assert_that(silence.until, equal_to(self.clock.seconds() + kept(LEASE)))
-        assert_that(silence.alarm, contains_string("grants no leases for 5.5 s"))
+    def test_new_grant_store_is_complete_after_a_hold_down_with_an_alarm(self) -> None:
+        hold_down = self.hold_down()
+        assert_that(hold_down.until, equal_to(self.clock.seconds() + kept(LEASE)))
+        assert_that(hold_down.alarm, contains_string("grants no leases for 5.5 s"))
         assert_that(self.journal.events(1)[0].kind, equal_to("silent"))
         self.clock.advance(kept(LEASE) - 0.01)
         assert_that(self.journal.has_grants_of("me"), equal_to(False))
         self.clock.advance(0.02)
         assert_that(self.journal.has_grants_of("me"), equal_to(True))
-        assert_that(silence.alarm, equal_to(""))
+        assert_that(hold_down.alarm, equal_to(""))
 
-    def test_whole_journal(self) -> None:
-        """With all its grants on disk it speaks at once."""
+    def test_complete_grant_store_needs_no_hold_down(self) -> None:
         self.journal.keep_grants_of("me")
-        silence = self.silence()
-        assert_that([silence.until, silence.alarm], equal_to([self.clock.seconds(), ""]))
+        hold_down = self.hold_down()
+        assert_that([hold_down.until, hold_down.alarm], equal_to([self.clock.seconds(), ""]))
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_ended_before_it_is_over(self) -> None:
-        """A node that stops before is no wiser the next time."""
-        silence = self.silence()
-        silence.stop()
+    def test_interrupted_hold_down_leaves_the_grant_store_incomplete(self) -> None:
+        hold_down = self.hold_down()
+        hold_down.stop()
         self.clock.advance(100)
         assert_that(self.journal.has_grants_of("me"), equal_to(False))
 
-    def test_no_vote(self) -> None:
-        """A node that has no vote has nothing to be silent about; nor is it whole by that."""
+    def test_non_voter_has_no_hold_down_and_its_store_stays_incomplete(self) -> None:
         self.config = config(servers=("me", "flip1"))
-        silence = self.silence()
-        assert_that([silence.alarm, self.clock.getDelayedCalls()], equal_to(["", []]))
+        hold_down = self.hold_down()
+        assert_that([hold_down.alarm, self.clock.getDelayedCalls()], equal_to(["", []]))
         assert_that(self.journal.has_grants_of("me"), equal_to(False))
 
 
-class HoldDownTestCase(GrantingTestCase):
+class HoldDownTestCase(LeaseServerTestCase):
     def leasing(self, lease, **settings):
         systems = {"ip": replace(self.config.systems["ip"], lease=lease)}
         return replace(self.config, systems=systems, **settings)
@@ -279,29 +262,27 @@ class RestartedHoldDownTests(HoldDownTestCase):
         self.clock.advance(away)
         return memory
 
-    def test_longer_of_both_leases(self):
+    def test_resumed_hold_down_uses_the_longer_of_both_leases(self):
         memory = self.memory()
         for lease in (LEASE / 2, LEASE, LEASE * 2):
             until = self.hold_down(self.leasing(lease), memory=memory).until
             assert_that(until, close_to(kept(max(lease, LEASE)), 0.001))
 
-    def test_ends_between_the_runs(self):
+    def test_hold_down_can_end_between_two_runs(self):
         self.hold_down(self.config, memory=self.memory(away=10))
         assert self.journal.has_grants_of("me")
 
-    def test_grants_may_have_followed(self):
-        """A hold-down that has ended does not count if the grant store is lost afterwards."""
+    def test_finished_hold_down_does_not_cover_a_later_loss_of_the_store(self):
         memory = self.memory(after=10)
         self.journal.keep_grants_of("lost")
         until = self.hold_down(self.config, memory=memory).until
         assert_that(until, equal_to(self.clock.seconds() + kept(LEASE)))
 
-    def test_forced_reconfiguration_meanwhile(self):
+    def test_forced_reconfiguration_starts_the_hold_down_again(self):
         until = self.hold_down(self.leasing(LEASE, revision=1_000_000), memory=self.memory()).until
         assert_that(until, equal_to(self.clock.seconds() + kept(LEASE)))
 
-    def test_no_longer_a_voter(self):
-        """Its grant store does not become complete by a hold-down that it does not need."""
+    def test_former_voters_grant_store_stays_incomplete(self):
         self.hold_down(config(servers=("me", "flip1")), memory=self.memory(away=10))
         assert not self.journal.has_grants_of("me")
 
@@ -318,29 +299,28 @@ class LongerLeaseTests(HoldDownTestCase):
             found.append(hold_down.until)
         return found
 
-    def test_unknown_storage(self):
+    def test_unknown_storage_extends_the_hold_down(self):
         assert_that(self.ends(lambda revision: revision > 2, (3, 20)), equal_to([kept(20)]))
 
-    def test_known_since_the_start(self):
+    def test_storage_known_after_the_start_does_not_extend_it(self):
         found = self.ends(lambda revision: self.clock.seconds() > 0, (3, 20))
         assert_that(found, equal_to([kept(LEASE)]))
 
-    def test_known_at_the_start(self):
+    def test_storage_known_at_the_start_does_not_extend_it(self):
         found = self.ends(lambda revision: self.clock.seconds() == 0, (3, 20))
         assert_that(found, equal_to([kept(LEASE)]))
 
-    def test_same_revision(self):
+    def test_longer_lease_in_the_same_revision_extends_the_hold_down(self):
         assert_that(self.ends(lambda revision: True, (2, 20)), equal_to([kept(20)]))
 
-    def test_reload_after_the_end(self):
+    def test_reload_after_the_end_starts_no_new_hold_down(self):
         found = self.ends(lambda revision: True, (3, 20), (3, 20), wait=6)
         assert_that(found, equal_to([kept(LEASE)] * 2))
 
-    def test_reload_before_the_end(self):
-        """The grant store is not complete before the end, whatever changes."""
+    def test_reload_before_the_end_does_not_complete_the_grant_store(self):
         self.ends(lambda revision: True, (3, LEASE), (3, LEASE))
         assert not self.journal.has_grants_of("me")
 
-    def test_forced_reconfiguration(self):
+    def test_forced_reconfiguration_starts_the_hold_down_again(self):
         found = self.ends(lambda revision: True, (1_000_000, 20))
         assert_that(found, equal_to([1 + kept(20)]))

@@ -1,4 +1,4 @@
-"""Tests for `flip.exclusive.renewal_batches`: a claim among others fares as it would alone."""
+"""Tests for `flip.exclusive.renewal_batches`: batching does not change a claim's deadline."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from tests.exclusive.test_claimant import FIRST, SECOND, TERMS, VOTERS, Claimant
 DATA = "abc"
 
 
-class Alone:
-    """One claim, by the words of E2 and E5."""
+class ReferenceClaim:
+    """A single claim that implements E2 and E5 literally."""
 
     def __init__(self) -> None:
         self.granted = {}
@@ -25,11 +25,11 @@ class Alone:
             self.deadline = sorted(self.granted.values())[-TERMS.quorum] + TERMS.permit
 
 
-class LotTests(ClaimantTestCase):
-    def test_as_if_alone(self) -> None:
-        """Whatever is asked, answered in part or late, ended and forfeited, in whatever order."""
-        rng, claimant, questions = random.Random(1), self.claimant, []
-        alone = {datum: Alone() for datum in DATA}
+class RenewalBatchTests(ClaimantTestCase):
+    def test_batched_claims_have_the_same_deadlines_as_single_ones(self) -> None:
+        """The schedule mixes requests, partial and late grants, releases and forfeits."""
+        rng, claimant, requests = random.Random(1), self.claimant, []
+        alone = {datum: ReferenceClaim() for datum in DATA}
         for nonce in range(20_000):
             for datum in DATA:
                 claimant.pursue(datum)
@@ -40,11 +40,11 @@ class LotTests(ClaimantTestCase):
                 claims = rng.choice((whole, dict(named)))
                 claimant.asked(nonce, voter, claims, self.now)
                 asked = {datum: (number, alone[datum]) for datum, number in claims.items()}
-                questions.append((nonce, voter, self.now, asked))
-            elif step == "answer" and questions:
-                question, voter, sent, asked = rng.choice(questions[-6:])
+                requests.append((nonce, voter, self.now, asked))
+            elif step == "answer" and requests:
+                request, voter, sent, asked = rng.choice(requests[-6:])
                 yes = [(datum, number) for datum, (number, _) in asked.items() if datum in some]
-                claimant.answered(voter, question, yes if len(yes) < len(asked) else None, self.now)
+                claimant.answered(voter, request, yes if len(yes) < len(asked) else None, self.now)
                 for datum, _ in yes:
                     asked[datum][1].grant(voter, sent)
             elif step == "wait":
@@ -52,26 +52,24 @@ class LotTests(ClaimantTestCase):
                 claimant.expire(self.now)
             elif step == "end":
                 claimant.relinquish(some[0])
-                alone[some[0]] = Alone()
+                alone[some[0]] = ReferenceClaim()
             elif step == "forfeit":
                 claimant.forfeit(some[:1])
-                alone[some[0]] = Alone()
+                alone[some[0]] = ReferenceClaim()
             found = [max(self.now, claimant.deadline(datum) or NEVER) for datum in DATA]
             assert_that(found, equal_to([max(self.now, alone[datum].deadline) for datum in DATA]))
 
-    def test_all_of_then(self) -> None:
-        """What stood for all claims stands for none that came since, nor for one that went."""
-        lots = RenewalBatches()
-        lots.add("a", FIRST)
-        then = lots.claims(list(lots))
-        lots.add("b", SECOND)
-        assert_that([lot.claims for lot in lots.apart(then)], equal_to([{"a": FIRST}]))
-        assert_that(lots.claims(list(lots)), has_length(2))
-        lots.remove("a")
-        assert_that(lots.claims(list(lots)), equal_to({"b": SECOND}))
+    def test_batch_snapshot_excludes_later_and_removed_claims(self) -> None:
+        batches = RenewalBatches()
+        batches.add("a", FIRST)
+        snapshot = batches.claims(list(batches))
+        batches.add("b", SECOND)
+        assert_that([batch.claims for batch in batches.apart(snapshot)], equal_to([{"a": FIRST}]))
+        assert_that(batches.claims(list(batches)), has_length(2))
+        batches.remove("a")
+        assert_that(batches.claims(list(batches)), equal_to({"b": SECOND}))
 
-    def test_one_lot_after_a_renewal(self) -> None:
-        """What was granted at different times is renewed as one."""
+    def test_claims_granted_at_different_times_merge_on_renewal(self) -> None:
         for datum in DATA:
             self.claimant.pursue(datum)
             self.grant(datum)

@@ -9,26 +9,24 @@ from twisted.trial.unittest import SynchronousTestCase
 
 
 class TimersTests(SynchronousTestCase):
-    """When they ring."""
+    """Named one-shot timers."""
 
     def setUp(self) -> None:
         self.clock = Clock()
         self.clock.advance(100)
         self.timers = Timers(self.clock)
-        self.rang: list[float] = []
+        self.fired: list[float] = []
 
     def at(self, time: float, name: str = "one") -> None:
-        self.timers.at(name, time, lambda: self.rang.append(self.clock.seconds()))
+        self.timers.at(name, time, lambda: self.fired.append(self.clock.seconds()))
 
-    def test_earliest(self) -> None:
-        """A timer that is set twice rings once, at the earlier time."""
+    def test_timer_set_repeatedly_fires_once_at_the_earliest_time(self) -> None:
         for time in (103.0, 101.0, 102.0):
             self.at(time)
         self.clock.pump([0.5] * 10)
-        assert_that(self.rang, equal_to([101.0]))
+        assert_that(self.fired, equal_to([101.0]))
 
-    def test_again(self) -> None:
-        """After it rang it can be set again; whether it is can be asked."""
+    def test_fired_timer_is_unset_and_can_be_set_again(self) -> None:
         assert_that(self.timers.is_set("one"), equal_to(False))
         self.at(101)
         assert_that(self.timers.is_set("one"), equal_to(True))
@@ -36,26 +34,23 @@ class TimersTests(SynchronousTestCase):
         assert_that(self.timers.is_set("one"), equal_to(False))
         self.at(102)
         self.clock.advance(1)
-        assert_that(self.rang, equal_to([101.0, 102.0]))
+        assert_that(self.fired, equal_to([101.0, 102.0]))
 
-    def test_names(self) -> None:
-        """Two names are two timers."""
+    def test_timers_with_different_names_are_independent(self) -> None:
         self.at(101, "one")
         self.at(102, "two")
         self.clock.pump([1, 1])
-        assert_that(self.rang, equal_to([101.0, 102.0]))
+        assert_that(self.fired, equal_to([101.0, 102.0]))
 
-    def test_past(self) -> None:
-        """A time in the past is now, in the next round of the event loop."""
+    def test_time_in_the_past_fires_in_the_next_turn(self) -> None:
         self.at(5)
-        assert_that(self.rang, empty())
+        assert_that(self.fired, empty())
         self.clock.advance(0)
-        assert_that(self.rang, equal_to([100.0]))
+        assert_that(self.fired, equal_to([100.0]))
 
-    def test_stop(self) -> None:
-        """After the stop none rings, and none can be set."""
+    def test_no_timer_fires_or_can_be_set_after_stop(self) -> None:
         self.at(101)
         self.timers.stop()
         self.at(101, "two")
         self.clock.advance(5)
-        assert_that([self.rang, self.clock.getDelayedCalls()], equal_to([[], []]))
+        assert_that([self.fired, self.clock.getDelayedCalls()], equal_to([[], []]))

@@ -22,7 +22,7 @@ ONE, TWO, THREE = (ClaimNumber(7, count) for count in (1, 2, 3))
 
 
 class Disk:
-    """Where the voter keeps its grants; `full` lets no write through."""
+    """A fake grant store; no write is durable while `full` is set."""
 
     def __init__(self, grants: Mapping[Point, Grant] = {}) -> None:
         self.kept = dict(grants)
@@ -34,7 +34,7 @@ class Disk:
         return self.kept
 
     def grant(self, awards: Iterable[PendingGrant]) -> bool:
-        """Keep them; whether that is durable."""
+        """Store the grants, and return whether they are durable."""
         grants = {award.point: award.grant for award in awards}
         self.kept.update(grants)
         if not self.full and grants:
@@ -54,8 +54,8 @@ class VoterTestCase(SynchronousTestCase):
         self.nonce = 0
         self.start(Disk())
 
-    def start(self, disk: Disk, silence: float = 0.0) -> None:
-        """A voter's process, with what is on its disk."""
+    def start(self, disk: Disk, hold_down: float = 0.0) -> None:
+        """Start a voter with the grants on `disk`."""
         self.disk = disk
         exclusive = system(data="abc", exclusive=True, lease=LEASE, voters=VOTERS)
         other = system("job", data="xyz", exclusive=True, lease=LEASE, voters=("flip1", "flip2"))
@@ -66,13 +66,13 @@ class VoterTestCase(SynchronousTestCase):
             disk,
             patience=PATIENCE,
             now=self.now,
-            silent_until=self.now + silence,
+            silent_until=self.now + hold_down,
         )
 
     def request(
         self, sender: str, number: ClaimNumber, data: str = "a", **options: Any
     ) -> Reply | None:
-        """A question, each with a nonce of its own, and all that is said to it; see `ask`."""
+        """Call `ask`, store the new grants, and return the combined reply."""
         reply = self.ask(sender, number, data, **options)
         if reply is not None:
             awards, reply.awards = self.keep(reply.awards), []
@@ -89,7 +89,7 @@ class VoterTestCase(SynchronousTestCase):
         voters: Iterable[str] = VOTERS,
         lease: float = LEASE,
     ) -> Reply | None:
-        """A question, and what is said before the disk has anything new."""
+        """Send a request with a fresh nonce, and return the reply before any write."""
         self.nonce += 1
         points = tuple((datum, number) for datum in data)
         return self.voter.request(
@@ -99,13 +99,13 @@ class VoterTestCase(SynchronousTestCase):
         )
 
     def keep(self, awards: list[PendingGrant]) -> list[PendingGrant]:
-        """The disk takes new grants, or not; returns which of them are told."""
+        """Write new grants, and return those that may be sent."""
         durable = self.disk.grant(awards)
         wanted = self.voter.settle(awards, self.now)
         return wanted if durable else []
 
     def granted(self, sender: str, number: ClaimNumber, data: str = "a") -> bool:
-        """Whether the answer is yes, to all of it."""
+        """Return whether all of the request is granted."""
         reply = self.request(sender, number, data)
         assert reply is not None
         return reply.granted == [(datum, number) for datum in data]
@@ -115,7 +115,7 @@ class VoterTestCase(SynchronousTestCase):
         return self.keep(self.voter.release(sender, "ip", points, self.now))
 
     def holder(self, datum: str = "a") -> tuple[str, ClaimNumber] | None:
-        """To whom it is granted, on disk."""
+        """Return the node and claim number of the stored grant, if any."""
         grant = self.disk.kept.get(("ip", datum))
         return (grant.node, grant.number) if grant is not None else None
 
@@ -123,21 +123,19 @@ class VoterTestCase(SynchronousTestCase):
 class GrantTests(VoterTestCase):
     """E1, E3: one claim at a time."""
 
-    def test_free(self) -> None:
-        """What nobody has is granted, on disk before it is said."""
+    def test_free_data_point_is_granted_and_stored(self) -> None:
         self.now += 1
         reply = self.request("flip1", ONE)
         assert_that(reply, equal_to(Reply([("a", ONE)], [], {})))
         assert_that(self.disk.writes, equal_to([{("ip", "a"): Grant("flip1", ONE, 5000)}]))
 
-    def test_refusal(self) -> None:
-        """What another has is refused, with the greatest number seen of who asks, and inquired."""
+    def test_held_data_point_is_refused_and_its_owner_queried(self) -> None:
+        """The refusal carries the highest number seen from the requester."""
         self.granted("flip1", TWO)
         reply = self.request("flip2", ONE)
         assert_that(reply, equal_to(Reply([], [("a", ONE)], {"flip1": [("a", TWO)]})))
 
-    def test_renewal(self) -> None:
-        """The claim that has it is granted again; that writes nothing, and keeps it longer."""
+    def test_renewal_extends_the_grant_without_a_write(self) -> None:
         self.granted("flip1", ONE)
         self.now += KEPT - 0.1
         assert_that(self.granted("flip1", ONE), equal_to(True))
@@ -145,8 +143,7 @@ class GrantTests(VoterTestCase):
         assert_that(self.granted("flip2", ONE), equal_to(False))
         assert_that(len(self.disk.writes), equal_to(1))
 
-    def test_run_out(self) -> None:
-        """After a lease, with both clocks' drift, since the last answer another is granted it."""
+    def test_grant_passes_on_only_after_the_lease_plus_drift(self) -> None:
         self.granted("flip1", ONE)
         self.now += KEPT - 0.001
         assert_that(self.granted("flip2", ONE), equal_to(False))
@@ -154,27 +151,23 @@ class GrantTests(VoterTestCase):
         assert_that(self.granted("flip2", ONE), equal_to(True))
         assert_that(self.granted("flip1", ONE), equal_to(False))
 
-    def test_run_out_and_nobody_came(self) -> None:
-        """It stays the old claim's until another asks."""
+    def test_expired_grant_is_kept_until_another_node_asks(self) -> None:
         self.granted("flip1", ONE)
         self.now += 10 * KEPT
         assert_that(self.granted("flip1", ONE), equal_to(True))
         assert_that(len(self.disk.writes), equal_to(1))
 
-    def test_own_next_claim(self) -> None:
-        """A later claim of the same member is another claim."""
+    def test_later_claim_of_the_same_node_conflicts_with_its_grant(self) -> None:
         self.granted("flip1", ONE)
         reply = self.request("flip1", TWO)
         assert_that(reply, equal_to(Reply([], [("a", TWO)], {"flip1": [("a", ONE)]})))
 
-    def test_own_earlier_claim(self) -> None:
-        """An earlier one than the last that was seen is over, and refused with that one."""
+    def test_earlier_claim_is_refused_with_the_highest_number_seen(self) -> None:
         self.granted("flip1", TWO)
         reply = self.request("flip1", ONE)
         assert_that(reply, equal_to(Reply([], [("a", TWO)], {})))
 
-    def test_longer_lease(self) -> None:
-        """A lease that grew is on disk before it is said; one that shrank changes nothing."""
+    def test_longer_lease_is_stored_and_a_shorter_one_changes_nothing(self) -> None:
         self.request("flip1", ONE, lease=3.0)
         self.request("flip1", ONE, lease=4.5)
         self.request("flip1", ONE, lease=2.0)
@@ -182,8 +175,7 @@ class GrantTests(VoterTestCase):
         self.now += kept(4.5) - 0.01
         assert_that(self.granted("flip2", ONE), equal_to(False))
 
-    def test_many(self) -> None:
-        """Each data point for itself, and one write for all of them."""
+    def test_data_points_are_decided_separately_and_written_together(self) -> None:
         self.granted("flip1", ONE, "b")
         reply = self.request("flip2", ONE, "abc")
         assert reply is not None
@@ -191,8 +183,7 @@ class GrantTests(VoterTestCase):
         assert_that(reply.refused, equal_to([("b", ONE)]))
         assert_that(len(self.disk.writes), equal_to(2))
 
-    def test_granted(self) -> None:
-        """What is granted, and when that was last said."""
+    def test_granted_lists_each_grant_with_its_last_response_time(self) -> None:
         self.granted("flip1", ONE)
         assert_that(
             self.voter.granted(),
@@ -201,42 +192,37 @@ class GrantTests(VoterTestCase):
 
 
 class ReleaseTests(VoterTestCase):
-    """E3, E7: claims that are over."""
+    """E3, E7: ended claims."""
 
-    def test_release(self) -> None:
-        """What is released is free, at once."""
+    def test_released_data_point_is_free_immediately(self) -> None:
         self.granted("flip1", ONE)
         self.release("flip1", ONE)
         assert_that(self.granted("flip2", ONE), equal_to(True))
 
-    def test_higher(self) -> None:
-        """A release takes all lower numbers with it."""
+    def test_release_also_ends_lower_numbers(self) -> None:
         self.granted("flip1", ONE)
         self.release("flip1", THREE)
         assert_that(self.holder(), none())
 
-    def test_overtaken(self) -> None:
-        """A late release of an earlier claim frees nothing of a later one (E-f)."""
+    def test_late_release_does_not_end_a_later_claim(self) -> None:
+        """Covers E-f."""
         self.granted("flip1", TWO)
         self.release("flip1", ONE)
         assert_that(self.holder(), equal_to(("flip1", TWO)))
 
-    def test_of_another(self) -> None:
-        """Nobody releases what another has."""
+    def test_release_does_not_end_another_nodes_grant(self) -> None:
         self.granted("flip1", ONE)
         self.release("flip2", THREE)
         assert_that(self.holder(), equal_to(("flip1", ONE)))
 
-    def test_late_request(self) -> None:
-        """A request that comes after its own release is refused, and so are lower ones."""
+    def test_request_at_or_below_a_released_number_is_refused(self) -> None:
         self.release("flip1", TWO)
         for number in (ONE, TWO):
             reply = self.request("flip1", number)
             assert_that(reply, equal_to(Reply([], [("a", TWO)], {})))
         assert_that(self.granted("flip1", THREE), equal_to(True))
 
-    def test_who_waits(self) -> None:
-        """Who was refused a moment ago is granted by a second answer to the same question."""
+    def test_recently_refused_claimant_is_granted_on_release(self) -> None:
         self.granted("flip1", ONE)
         self.request("flip2", TWO)
         self.now += PATIENCE
@@ -247,32 +233,28 @@ class ReleaseTests(VoterTestCase):
         assert_that(self.holder(), equal_to(("flip2", TWO)))
         assert_that(self.release("flip1", ONE), empty())
 
-    def test_who_waited_too_long(self) -> None:
-        """Of an older question nobody knows any more."""
+    def test_claimant_refused_too_long_ago_is_not_granted_on_release(self) -> None:
         self.granted("flip1", ONE)
         self.request("flip2", TWO)
         self.now += PATIENCE + 0.01
         assert_that(self.release("flip1", ONE), empty())
         assert_that(self.holder(), none())
 
-    def test_who_gave_up(self) -> None:
-        """Who has released its own question meanwhile is granted nothing."""
+    def test_claimant_that_withdrew_is_not_granted_on_release(self) -> None:
         self.granted("flip1", ONE)
         self.request("flip2", TWO)
         self.release("flip2", TWO)
         assert_that(self.release("flip1", ONE), empty())
         assert_that(self.holder(), none())
 
-    def test_first_come(self) -> None:
-        """Of several one is granted, who came first; the others go on waiting."""
+    def test_waiting_claimants_are_granted_in_order_of_arrival(self) -> None:
         self.granted("flip1", ONE)
         self.request("flip2", ONE)
         self.request("flip1", TWO)
         assert_that([one.grant.node for one in self.release("flip1", ONE)], equal_to(["flip2"]))
         assert_that([one.grant.node for one in self.release("flip2", ONE)], equal_to(["flip1"]))
 
-    def test_expiry(self) -> None:
-        """Who waits is granted when the lease that is in the way has run out."""
+    def test_waiting_claimant_is_granted_at_expiry(self) -> None:
         self.granted("flip1", ONE)
         answered = self.now
         assert_that(self.voter.next_expiry(), none())
@@ -286,8 +268,7 @@ class ReleaseTests(VoterTestCase):
         )
         assert_that(self.voter.next_expiry(), none())
 
-    def test_expiry_without_anybody(self) -> None:
-        """When who waited has given up, there is no time to wait for."""
+    def test_stale_wait_is_dropped_at_expiry(self) -> None:
         self.granted("flip1", ONE)
         self.request("flip2", ONE)
         self.now += KEPT
@@ -299,15 +280,14 @@ class SlowDiskTests(VoterTestCase):
     """E1: a grant that is not on disk yet."""
 
     def award(self, sender: str = "flip1", number: ClaimNumber = ONE) -> list[PendingGrant]:
-        """A grant that the disk has taken, and not for sure."""
+        """Return a grant that is written but not yet durable."""
         reply = self.ask(sender, number)
         assert reply is not None
         assert_that(reply.granted, empty())
         self.disk.grant(reply.awards)
         return reply.awards
 
-    def test_nobody_hears_of_it(self) -> None:
-        """Neither who asked, nor who reads what this node has granted; others are refused."""
+    def test_pending_grant_is_not_disclosed_but_blocks_other_claims(self) -> None:
         awards = self.award()
         assert_that(self.ask("flip1", ONE), equal_to(Reply()))
         assert_that(self.voter.granted(), empty())
@@ -318,16 +298,15 @@ class SlowDiskTests(VoterTestCase):
         assert_that(self.voter.settle(awards, self.now), has_length(1))
         assert_that(self.voter.next_expiry(), equal_to(self.now + KEPT))
 
-    def test_latest_question(self) -> None:
-        """The answer is to the latest question: what it permits is as old as that one."""
+    def test_pending_grant_answers_the_latest_request(self) -> None:
+        """The claimant dates its permit by the request that is answered."""
         awards = self.award()
         self.ask("flip1", ONE)
-        told = self.voter.settle(awards, self.now)
-        assert_that([award.nonce for award in told], equal_to([self.nonce]))
+        confirmed = self.voter.settle(awards, self.now)
+        assert_that([award.nonce for award in confirmed], equal_to([self.nonce]))
         assert_that(self.granted("flip1", ONE), equal_to(True))
 
-    def test_kept_from_when_it_is_told(self) -> None:
-        """Nobody else is granted it for a lease after the answer, however long the disk took."""
+    def test_lease_runs_from_the_response_not_from_the_write(self) -> None:
         awards = self.award()
         self.now += KEPT
         self.voter.settle(awards, self.now)
@@ -336,37 +315,33 @@ class SlowDiskTests(VoterTestCase):
         self.now += 0.02
         assert_that(self.granted("flip2", ONE), equal_to(True))
 
-    def test_released_meanwhile(self) -> None:
-        """A claim that is over before the disk has it is not told, and the next one is."""
+    def test_grant_released_while_pending_is_not_sent(self) -> None:
         first = self.award()
         self.release("flip1", ONE)
         second = self.award("flip2")
         assert_that(self.voter.settle(first, self.now), empty())
         assert_that(self.voter.settle(second, self.now), equal_to(second))
 
-    def test_lost(self) -> None:
-        """The disk failed: whoever comes next is as good as the first."""
+    def test_grant_lost_by_the_disk_does_not_block_the_next_claim(self) -> None:
         self.voter.settle(self.award(), self.now)
         del self.disk.kept["ip", "a"]
         assert_that(self.granted("flip2", ONE), equal_to(True))
 
 
 class ScopeTests(VoterTestCase):
-    """E9, and what this node has no say in."""
+    """E9, and requests outside this voter's scope."""
 
-    def test_other_voters(self) -> None:
-        """Who goes by another list of voters is not answered."""
+    def test_request_with_a_different_voter_list_is_ignored(self) -> None:
         assert_that(self.request("flip1", ONE, voters=("flip1", "me")), none())
         assert_that(self.disk.kept, empty())
 
-    def test_longer_lease(self) -> None:
-        """Nor is who asks for more than this node would be silent for without its disk."""
+    def test_request_for_a_longer_lease_than_configured_is_ignored(self) -> None:
+        """The hold-down after a lost grant store would not cover it."""
         assert_that(self.request("flip1", ONE, lease=LEASE + 0.001), none())
         assert_that(self.disk.kept, empty())
         assert_that(self.granted("flip1", ONE), equal_to(True))
 
-    def test_silence(self) -> None:
-        """Nor is who asks about a system without this voter, or who is no server of the system."""
+    def test_request_is_ignored_unless_this_node_votes_and_the_sender_serves(self) -> None:
         for sender, name, voters in (
             ("flip1", "job", ("flip1", "flip2")),
             ("flip2", "www", ()),
@@ -377,19 +352,16 @@ class ScopeTests(VoterTestCase):
             assert_that(self.request(sender, ONE, system=name, voters=voters), none())
         assert_that(self.disk.kept, empty())
 
-    def test_unknown_data(self) -> None:
-        """Of data points that are not in its file it says neither yes nor no."""
+    def test_unknown_data_point_is_neither_granted_nor_refused(self) -> None:
         assert_that(self.request("flip1", ONE, "ax"), equal_to(Reply([("a", ONE)], [], {})))
 
-    def test_release_by_former_claimant(self) -> None:
-        """A node from which the system was taken can still end its own grant, and no other."""
+    def test_former_server_of_a_system_can_release_only_its_own_grant(self) -> None:
         held = {("ip", "a"): Grant("flip3", ONE, 5000), ("ip", "b"): Grant("flip1", ONE, 5000)}
         self.start(Disk(held))
         self.release("flip3", ONE, "ab")
         assert_that(list(self.disk.kept), equal_to([("ip", "b")]))
 
-    def test_release_of_fenced_data_point(self) -> None:
-        """The grant ends, but does not pass to a claimant that was waiting before the fence."""
+    def test_released_fenced_data_point_does_not_pass_to_a_waiting_claimant(self) -> None:
         self.granted("flip1", ONE)
         self.request("flip2", TWO)
         ip = system(data="abc", exclusive=True, lease=LEASE, voters=VOTERS, fenced=frozenset("a"))
@@ -398,14 +370,12 @@ class ScopeTests(VoterTestCase):
         assert_that(self.release("flip1", ONE), empty())
         assert_that(self.holder(), none())
 
-    def test_release_of_unknown(self) -> None:
-        """Nor do releases of anything else do anything."""
+    def test_release_of_an_unknown_data_point_node_or_system_is_ignored(self) -> None:
         assert_that(self.release("flip1", ONE, "x"), empty())
         assert_that(self.release("flip3", ONE), empty())
         assert_that(self.voter.release("flip1", "none", (("a", ONE),), self.now), empty())
 
-    def test_other_grants(self) -> None:
-        """What is on disk of other systems is not told, and left there."""
+    def test_stored_grants_of_other_systems_are_kept_but_not_listed(self) -> None:
         left = {("gone", "a"): Grant("flip1", ONE, 5000)}
         self.start(Disk(left))
         assert_that([self.voter.granted(), self.disk.kept], equal_to([{}, left]))
@@ -414,11 +384,10 @@ class ScopeTests(VoterTestCase):
 class RestartTests(VoterTestCase):
     """E4: a voter forgets nothing."""
 
-    def restart(self, silence: float = 0.0) -> None:
-        self.start(Disk(self.disk.kept), silence)
+    def restart(self, hold_down: float = 0.0) -> None:
+        self.start(Disk(self.disk.kept), hold_down)
 
-    def test_grants_are_kept(self) -> None:
-        """What is on disk counts as answered when the voter starts."""
+    def test_stored_grants_get_a_full_lease_after_a_restart(self) -> None:
         self.granted("flip1", ONE)
         self.now += KEPT - 0.1
         self.restart()
@@ -428,28 +397,24 @@ class RestartTests(VoterTestCase):
         self.now = started + KEPT
         assert_that(self.granted("flip2", ONE), equal_to(True))
 
-    def test_renewed(self) -> None:
-        """The claim that has it goes on after a restart."""
+    def test_owner_can_renew_after_a_restart(self) -> None:
         self.granted("flip1", ONE)
         self.restart()
         assert_that(self.granted("flip1", ONE), equal_to(True))
 
-    def test_lost_disk(self) -> None:
-        """Who cannot know what it granted says nothing, to anybody, until all that is over."""
-        self.start(Disk(), silence=KEPT)
+    def test_requests_are_ignored_during_the_hold_down(self) -> None:
+        self.start(Disk(), hold_down=KEPT)
         assert_that(self.request("flip1", ONE), none())
         self.now += KEPT
         assert_that(self.granted("flip1", ONE), equal_to(True))
 
-    def test_silence_also_for_releases(self) -> None:
-        """A release that comes meanwhile is heeded, and makes nobody granted."""
-        self.start(Disk({("ip", "a"): Grant("flip1", ONE, 5000)}), silence=KEPT)
+    def test_release_during_the_hold_down_applies_but_grants_nothing(self) -> None:
+        self.start(Disk({("ip", "a"): Grant("flip1", ONE, 5000)}), hold_down=KEPT)
         assert_that(self.request("flip2", TWO), none())
         assert_that(self.release("flip1", ONE), empty())
         assert_that(self.holder(), none())
 
-    def test_full_disk(self) -> None:
-        """What cannot be written is not granted; what is on disk goes on."""
+    def test_full_disk_blocks_new_grants_but_not_renewals(self) -> None:
         self.granted("flip1", ONE, "a")
         self.disk.full = True
         reply = self.request("flip1", ONE, "ab")
@@ -457,21 +422,18 @@ class RestartTests(VoterTestCase):
         self.disk.full = False
         assert_that(self.granted("flip1", ONE, "ab"), equal_to(True))
 
-    def test_full_disk_and_longer_lease(self) -> None:
-        """A lease that cannot be written is not granted either."""
+    def test_full_disk_blocks_a_longer_lease(self) -> None:
         self.request("flip1", ONE, lease=3.0)
         self.disk.full = True
         assert_that(self.request("flip1", ONE), equal_to(Reply()))
 
-    def test_full_disk_and_who_waits(self) -> None:
-        """Who waits is told nothing that is not on disk."""
+    def test_full_disk_blocks_a_grant_to_a_waiting_claimant(self) -> None:
         self.granted("flip1", ONE)
         self.request("flip2", TWO)
         self.disk.full = True
         assert_that(self.release("flip1", ONE), empty())
 
-    def test_doubtful(self) -> None:
-        """While nobody knows what is on disk of a data point, nothing is said about it."""
+    def test_data_point_with_uncertain_stored_state_gets_no_response(self) -> None:
         self.granted("flip1", ONE, "ab")
         self.disk.doubtful = {("ip", "a")}
         reply = self.request("flip1", ONE, "ab")
@@ -481,10 +443,9 @@ class RestartTests(VoterTestCase):
 
 
 class ClockTests(VoterTestCase):
-    """What an answer to a claim does to the clock of another."""
+    """The expiry time of a grant."""
 
-    def test_refusals_keep_nothing(self) -> None:
-        """That somebody else was refused keeps a grant no longer."""
+    def test_refusing_other_claims_does_not_extend_a_grant(self) -> None:
         self.granted("flip1", ONE)
         begin = self.now
         for _ in range(20):
@@ -493,8 +454,7 @@ class ClockTests(VoterTestCase):
         self.now = begin + KEPT
         assert_that(self.granted("flip2", ONE), equal_to(True))
 
-    def test_wait_is_longer_than_the_lease(self) -> None:
-        """By what two clocks may differ."""
+    def test_expiry_allows_for_the_drift_of_both_clocks(self) -> None:
         self.granted("flip1", ONE)
         self.request("flip2", ONE)
         expiry = self.voter.next_expiry()
@@ -516,10 +476,10 @@ class UnservableWaitTests(VoterTestCase):
         assert_that(self.voter.expire(self.now), empty())
         assert_that(self.voter.next_expiry(), none())
 
-    def test_barred(self):
+    def test_wait_is_dropped_while_the_voter_is_barred(self):
         self.voter.barred = lambda: True
         self.assert_dropped()
 
-    def test_failed_write(self):
+    def test_wait_is_dropped_after_a_failed_write(self):
         self.disk.doubtful = {("ip", "a")}
         self.assert_dropped()

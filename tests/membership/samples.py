@@ -1,4 +1,4 @@
-"""What tests of membership share: records, rosters, and a clock that must end empty."""
+"""Shared fixtures for membership tests: records, rosters and a clock."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ LISTS: Mapping[bytes, tuple[str, ...]] = {data_digest(points): points for points
 
 
 def record(member: str, incarnation: int = 5, version: int = 0, **fields: Any) -> Record:
-    """A record of an active member's first life, but for the fields that are given."""
+    """Return the record of an active member's first run, with `fields` overridden."""
     plain = Record(
         member, incarnation, version, Status.ACTIVE, birth=5, boot=1, config_digest=b"same"
     )
@@ -28,30 +28,30 @@ def record(member: str, incarnation: int = 5, version: int = 0, **fields: Any) -
 
 
 def with_claims(member: str, claims: Any, data: Any = None, **fields: Any) -> Update:
-    """The record of a member and the claims that belong to it."""
+    """Return an update with a member's record and the matching claims."""
     body = encode_claims(claims, DATA if data is None else data)
     return Update(member, record(member, **fields, claims_hash=claims_hash(body)), body)
 
 
 def votes(suspect: str, incarnation: int, *voters: str) -> Update:
-    """Votes against one incarnation of a member."""
+    """Return an update with votes against one incarnation of a member."""
     return Update(suspect, accused=incarnation, voters=voters)
 
 
 def roster(me: str = "a", servers: tuple[str, ...] = FIVE, quorum: int | None = None) -> Roster:
-    """A roster that has heard of nobody."""
+    """Return a roster without any records."""
     return Roster(me, servers, quorum or len(servers) // 2 + 1, LISTS)
 
 
-def witnessed(roster: Roster) -> list[Change]:
-    """The list into which all changes of a roster will go."""
+def record_changes(roster: Roster) -> list[Change]:
+    """Return a list that collects all future changes of a roster."""
     changes: list[Change] = []
     roster.subscribe(changes.append)
     return changes
 
 
 class ClockTestCase(SynchronousTestCase):
-    """A test with a clock; whatever it started has to be stopped when it ends."""
+    """A test case with a clock, which must have no pending calls when the test ends."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -60,11 +60,11 @@ class ClockTestCase(SynchronousTestCase):
         self.addCleanup(lambda: assert_that(self.clock.getDelayedCalls(), empty()))
 
     def run_for(self, seconds: float, step: float = 0.01) -> None:
-        """Let time pass, smoothly."""
+        """Advance the clock in small steps."""
         self.clock.pump([step] * round(seconds / step))
 
     def seconds_until(self, happened: Callable[[], object], limit: float) -> float:
-        """Let time pass until something is true; the seconds that it took."""
+        """Advance the clock until a condition holds, and return the elapsed seconds."""
         began = self.clock.seconds()
         while not happened():
             self.run_for(0.05)
@@ -73,5 +73,5 @@ class ClockTestCase(SynchronousTestCase):
         return self.clock.seconds() - began
 
     def errors(self, expected: type[Exception] = Exception) -> list[Exception]:
-        """What was logged as a failure."""
+        """Flush and return the logged exceptions."""
         return [failure.value for failure in self.flushLoggedErrors(expected)]

@@ -1,4 +1,4 @@
-"""One node's whole membership in memory, and a member that sends it whatever it likes."""
+"""One node's complete membership stack in memory, and a peer that sends it arbitrary packets."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ME, PEER = "a", "b"
 
 
 class Node:
-    """A node that runs, on virtual time; `sent` is what it wrote to its socket."""
+    """A running node on virtual time; `sent` holds the packets that it wrote to its socket."""
 
     def __init__(self, config: Config) -> None:
         self.reactor = MemoryReactorClock()
@@ -43,17 +43,17 @@ class Node:
         return written
 
     def stop(self) -> None:
-        """End every timer."""
+        """Cancel all timers."""
         self.membership.stopService()
 
     def footprint(self) -> int:
-        """The bytes of everything that this node remembers, and its pending timers."""
+        """Estimate the node's memory use in bytes, including its pending timers."""
         timers = sum(call.active() for call in self.reactor.getDelayedCalls())
         return timers * 1000 + sum(sys.getsizeof(one) for one in reachable(self.membership))
 
 
 class Member:
-    """A member's life, with the right key, as far as its seal goes."""
+    """One run of a peer, reduced to its encryption; it has the cluster key by default."""
 
     def __init__(self, node: Node, id: str = PEER, boot: int = 2, key: bytes = KEY) -> None:
         self.id = id
@@ -62,16 +62,16 @@ class Member:
         self._node = node
 
     def send(self, payload: bytes) -> None:
-        """An authentic datagram with whatever inside."""
+        """Send an authentic datagram with an arbitrary payload."""
         packet = self.seal.seal(payload, Transport.UDP, "a")
         self._node.protocol.datagramReceived(packet, ("10.0.0.9", 999))
 
-    def say(self, message: Datagram) -> None:
-        """An authentic datagram with a message inside."""
+    def send_message(self, message: Datagram) -> None:
+        """Send an authentic datagram that contains a message."""
         self.send(encode(message))
 
-    def heard(self) -> list[Datagram]:
-        """What the node has sent since the last call; opened as any other member would."""
+    def receive(self) -> list[Datagram]:
+        """Decrypt and return the messages that the node has sent since the last call."""
         opened = [
             decode_datagram(self.seal.unseal(packet, Transport.UDP).payload)
             for packet, _ in self._node.sent
@@ -81,7 +81,7 @@ class Member:
 
 
 def reachable(root: Any) -> Iterator[Any]:
-    """Every object of flip, container and string that can be reached from an object."""
+    """Yield every flip object, container and string that is reachable from `root`."""
     seen: set[int] = set()
     waiting = [root]
     while waiting:

@@ -1,4 +1,4 @@
-"""`flip.membership.confirmations`: what an operator said, and when it is over."""
+"""Tests for `flip.membership.confirmations`: an operator confirms that a member is down."""
 
 from __future__ import annotations
 
@@ -26,84 +26,76 @@ class ConfirmationsTests(ClockTestCase):
         self.quorum_tracker.missed("b", self.clock.seconds())
 
     def learn(self, source: str, incarnation: int, **fields: Any) -> None:
-        """Hear of b from somebody."""
+        """Merge a record of b that `source` sent."""
         self.roster.merge((Update("b", record("b", incarnation, **fields)),), source)
 
-    def stands(self) -> bool:
+    def is_confirmed(self) -> bool:
         return OPERATOR in self.roster["b"].votes and self.roster.state("b") is State.DOWN
 
-    def test_alone(self) -> None:
-        """One word is a quorum."""
+    def test_confirmation_alone_marks_a_member_down(self) -> None:
         self.learn("b", 5)
         self.confirmations.confirm(["b"])
-        assert_that(self.stands(), equal_to(True))
+        assert_that(self.is_confirmed(), equal_to(True))
 
-    def test_return(self) -> None:
-        """Its own packet of a higher incarnation ends it, and it is not said again."""
+    def test_packet_with_a_higher_incarnation_ends_the_confirmation(self) -> None:
+        """Later gossip does not reinstate it."""
         self.learn("b", 5)
         self.confirmations.confirm(["b"])
         self.roster.witness("b", 6)
-        assert_that(self.stands(), equal_to(False))
+        assert_that(self.is_confirmed(), equal_to(False))
         self.learn("c", 7)
-        assert_that(self.stands(), equal_to(False))
+        assert_that(self.is_confirmed(), equal_to(False))
 
-    def test_hearsay(self) -> None:
-        """What others still tell of the life that is over does not end it."""
+    def test_gossip_about_the_same_run_keeps_the_confirmation(self) -> None:
         self.confirmations.confirm(["b"])
         self.learn("c", 5)
-        assert_that(self.stands(), equal_to(True))
+        assert_that(self.is_confirmed(), equal_to(True))
         self.learn("d", 6)
-        assert_that(self.stands(), equal_to(True))
+        assert_that(self.is_confirmed(), equal_to(True))
 
-    def test_votes_of_others(self) -> None:
-        """Nor does a vote of somebody who had heard more of that member, known here or not."""
+    def test_votes_against_a_higher_incarnation_keep_the_confirmation(self) -> None:
         self.confirmations.confirm(["b"])
         self.roster.merge((votes("b", 5, "c"),), "c")
-        assert_that(self.stands(), equal_to(True))
+        assert_that(self.is_confirmed(), equal_to(True))
         self.learn("c", 5)
         self.roster.merge((votes("b", 6, "d"),), "d")
-        assert_that(self.stands(), equal_to(True))
+        assert_that(self.is_confirmed(), equal_to(True))
 
-    def test_new_life(self) -> None:
-        """A new life does, whoever tells of it."""
+    def test_gossip_about_a_new_run_ends_the_confirmation(self) -> None:
         self.learn("b", 5)
         self.confirmations.confirm(["b"])
         self.learn("c", 9, boot=2)
-        assert_that(self.stands(), equal_to(False))
+        assert_that(self.is_confirmed(), equal_to(False))
 
-    def test_refutation(self) -> None:
-        """So does one that is repeated: it lives where this node does not reach it."""
+    def test_repeated_refutation_ends_the_confirmation(self) -> None:
+        """The member is evidently running where this node cannot reach it."""
         self.learn("b", 5)
         self.confirmations.confirm(["b"])
         for incarnation in range(6, 6 + REPEATS):
             self.learn("c", incarnation)
-            assert_that(self.stands(), equal_to(True))
+            assert_that(self.is_confirmed(), equal_to(True))
         self.learn("c", 6 + REPEATS)
-        assert_that(self.stands(), equal_to(False))
+        assert_that(self.is_confirmed(), equal_to(False))
 
-    def test_hearsay_of_a_leave(self) -> None:
-        """A good-bye of which this node hears late is one, and the word stands beside it."""
+    def test_late_leave_record_is_accepted_and_keeps_the_confirmation(self) -> None:
         self.confirmations.confirm(["b"])
         self.learn("c", 5, status=Status.LEFT)
         assert_that(self.roster.state("b"), equal_to(State.LEFT))
         assert_that(self.roster.confirmed, equal_to({"b"}))
 
-    def test_elsewhere(self) -> None:
-        """A word that was said to another node is a vote like any other."""
+    def test_confirmation_on_another_node_is_refuted_like_any_vote(self) -> None:
         self.learn("c", 5)
         self.roster.merge((votes("b", 5, OPERATOR),), "c")
-        assert_that(self.stands(), equal_to(True))
+        assert_that(self.is_confirmed(), equal_to(True))
         self.learn("c", 6)
-        assert_that(self.stands(), equal_to(False))
+        assert_that(self.is_confirmed(), equal_to(False))
 
-    def test_answering(self) -> None:
-        """A member whose last probe was answered is not off."""
+    def test_responding_member_cannot_be_confirmed(self) -> None:
         self.quorum_tracker.vouched("b", self.clock.seconds())
         confirming = calling(self.confirmations.confirm).with_args(["b"])
         assert_that(confirming, raises(CannotConfirm, "b still responds to this node"))
 
-    def test_none_or_all(self) -> None:
-        """With one that cannot be confirmed, none is."""
+    def test_one_unprobed_member_fails_the_whole_confirmation(self) -> None:
         confirming = calling(self.confirmations.confirm).with_args(["b", "c"])
         assert_that(confirming, raises(CannotConfirm, "has not probed c yet"))
-        assert_that(self.stands(), equal_to(False))
+        assert_that(self.is_confirmed(), equal_to(False))

@@ -1,4 +1,4 @@
-"""`flip.membership.detector`: who is probed when, and which silence becomes a vote."""
+"""Tests for `flip.membership.detector`: the probe schedule, and failure votes."""
 
 from __future__ import annotations
 
@@ -33,28 +33,28 @@ INTERVAL, TIMEOUT, LATENCY = 1.0, 1.5, 0.002
 
 
 class Network:
-    """Answers the detector's questions, after a while, for those that are not dead."""
+    """A fake network that answers probes after `LATENCY`, except for the members in `dead`."""
 
     def __init__(self, test: DetectorTestCase) -> None:
         self.test = test
         self.dead: set[str] = set()
         self.cannot_help: set[str] = set()
-        self.cut_from: set[str] = set()  # reached through helpers only
+        self.indirect_only: set[str] = set()  # reached through helpers only
         self.pings: list[str] = []
         self.requests: list[tuple[str, str]] = []
-        self.over: list[Probe] = []
+        self.forgotten: list[Probe] = []
 
     def ping(self, probe: Probe) -> None:
         self.pings.append(probe.target)
         sent = self.test.clock.seconds()
-        if probe.target not in self.dead | self.cut_from:
+        if probe.target not in self.dead | self.indirect_only:
             self.test.clock.callLater(LATENCY, self.answer, probe, sent)
 
     def ping_req(self, probe: Probe, helpers: Iterable[str]) -> None:
         sent = self.test.clock.seconds()
         for helper in helpers:
             self.requests.append((helper, probe.target))
-            if helper not in self.dead | self.cut_from | self.cannot_help:
+            if helper not in self.dead | self.indirect_only | self.cannot_help:
                 self.test.clock.callLater(LATENCY, self.help, probe, helper, sent)
 
     def answer(self, probe: Probe, sent: float) -> None:
@@ -70,7 +70,7 @@ class Network:
             probe.answered()
 
     def forget(self, probe: Probe) -> None:
-        self.over.append(probe)
+        self.forgotten.append(probe)
 
 
 class DetectorTestCase(ClockTestCase):
@@ -79,7 +79,7 @@ class DetectorTestCase(ClockTestCase):
     def prepare(
         self, servers: tuple[str, ...] = FIVE, per_interval: int = 3, seed: int = 1
     ) -> Detector:
-        """A detector that has not started."""
+        """Create a detector without starting it."""
         self.roster = roster("a", servers)
         self.quorum_tracker = QuorumTracker(self.roster, TIMEOUT, self.clock.seconds)
         self.health = Health(self.clock.seconds)
@@ -104,7 +104,7 @@ class DetectorTestCase(ClockTestCase):
     def start(
         self, servers: tuple[str, ...] = FIVE, per_interval: int = 3, seed: int = 1
     ) -> Detector:
-        """A detector in touch with everybody."""
+        """Start a detector and let it reach all peers."""
         detector = self.prepare(servers, per_interval, seed)
         if len(servers) > SMALL + 1:
             self.clock.advance(STARTUP_GAP * TIMEOUT)  # no more members are expected
@@ -121,15 +121,15 @@ class DetectorTestCase(ClockTestCase):
 
     def finish(self) -> None:
         self.detector.stop()
-        self.clock.advance(LATENCY)  # what is on its way
+        self.clock.advance(LATENCY)  # deliver the packets in flight
 
     def voters(self, suspect: str) -> frozenset[str]:
         return self.roster[suspect].votes
 
 
 class OverdueTests(DetectorTestCase):
-    def test_after_a_slow_start(self):
-        """One slow ack, as from a peer that is starting, does not delay later alerts."""
+    def test_one_slow_ack_does_not_delay_later_alerts(self):
+        """A peer that is starting may ack slowly."""
         self.prepare()
         self.quorum_tracker.acked("b", self.clock.seconds() - 0.5)
         self.detector.start()
@@ -148,8 +148,7 @@ class RotationTests(DetectorTestCase):
         pings = self.network.pings
         return [pings[at * members : (at + 1) * members] for at in range(count)]
 
-    def test_rounds(self) -> None:
-        """Nobody is left out, nobody comes twice, and steps may cross the border of a round."""
+    def test_each_round_probes_every_member_once_in_a_new_order(self) -> None:
         others = tuple(f"n{n}" for n in range(10))
         self.start(("a", *others))
         rounds = self.rounds(12, 10)
@@ -157,8 +156,7 @@ class RotationTests(DetectorTestCase):
             assert_that(members, contains_inanyorder(*others))
         assert_that({tuple(members) for members in rounds}, has_length(greater_than(6)))
 
-    def test_steps(self) -> None:
-        """A step probes that many members, and nobody twice, though the rounds overlap."""
+    def test_step_probes_distinct_members_across_round_boundaries(self) -> None:
         self.start(("a", "b", "c", "d", "e"))
         for _ in range(20):
             self.network.pings.clear()
@@ -166,8 +164,7 @@ class RotationTests(DetectorTestCase):
             assert_that(self.network.pings, has_length(3))
             assert_that(set(self.network.pings), has_length(3))
 
-    def test_gap(self) -> None:
-        """A member waits at most two rounds less two for its next probe."""
+    def test_member_is_probed_again_within_two_rounds(self) -> None:
         others = tuple(f"n{n}" for n in range(20))
         self.start(("a", *others), per_interval=1)
         self.run_for(200, 0.1)
@@ -179,14 +176,12 @@ class RotationTests(DetectorTestCase):
             last[member] = at
         assert_that(max(gaps), less_than_or_equal_to(2 * len(others) - 1))
 
-    def test_more_per_step_than_members(self) -> None:
-        """Everybody once per step."""
+    def test_small_cluster_probes_every_member_once_per_step(self) -> None:
         self.start(("a", "b", "c"))
         self.run_for(3 * INTERVAL, 0.05)
         assert_that(Counter(self.network.pings), equal_to({"b": 3, "c": 3}))
 
-    def test_left(self) -> None:
-        """Who left is not probed, until it is back."""
+    def test_departed_member_is_not_probed_until_it_returns(self) -> None:
         self.start()
         self.roster.merge((Update("b", record("b", 5, 1, status=Status.LEFT)),), "b")
         self.run_for(5, 0.05)
@@ -195,16 +190,15 @@ class RotationTests(DetectorTestCase):
         self.run_for(5, 0.05)
         assert_that("b" in self.network.pings, is_(True))
 
-    def test_all_left(self) -> None:
-        """The last one has nobody to probe."""
+    def test_last_remaining_node_sends_no_probes(self) -> None:
         self.start()
         gone = [Update(id, record(id, 5, 1, status=Status.LEFT)) for id in "bcde"]
         self.roster.merge(gone, "b")
         self.run_for(3, 0.05)
         assert_that(self.network.pings, empty())
 
-    def test_down(self) -> None:
-        """Who is down is probed on, so that a partition heals."""
+    def test_down_member_is_still_probed(self) -> None:
+        """Otherwise a partition would never heal."""
         self.start()
         self.network.dead.add("b")
         self.roster.accuse("b", 5, ("c", "d", "e"))
@@ -216,8 +210,7 @@ class RotationTests(DetectorTestCase):
             (self.quorum_tracker.reachable["b"], "b" in self.network.pings), equal_to((True, True))
         )
 
-    def test_an_error_does_not_end_it(self) -> None:
-        """A bug in what follows a step costs that step."""
+    def test_exception_in_a_step_does_not_stop_probing(self) -> None:
         detector = self.prepare()
         self.patch(detector, "_judged", lambda: 1 / 0)
         detector.start()
@@ -225,13 +218,11 @@ class RotationTests(DetectorTestCase):
         assert_that(len(self.network.pings), greater_than(3 + 2 * 3))
         assert_that(self.errors(ZeroDivisionError), is_not(empty()))
 
-    def test_start(self) -> None:
-        """At start everybody is probed, at once."""
+    def test_all_members_are_probed_at_start(self) -> None:
         self.prepare().start()
         assert_that(self.network.pings, contains_inanyorder("b", "c", "d", "e"))
 
-    def test_stopped(self) -> None:
-        """After the stop nothing is probed, whatever is learnt."""
+    def test_stopped_detector_sends_no_probes(self) -> None:
         detector = self.start()
         self.network.dead.add("b")
         self.run_for(2)
@@ -246,10 +237,9 @@ class RotationTests(DetectorTestCase):
 
 
 class VoteTests(DetectorTestCase):
-    """A vote is this node's own, fresh evidence."""
+    """A node votes only on its own recent evidence."""
 
-    def test_silence(self) -> None:
-        """A missed probe is a vote against the incarnation that was probed."""
+    def test_missed_probe_causes_a_vote_after_the_timeout(self) -> None:
         self.start()
         self.network.dead.add("b")
         self.detector.probe_soon("b")
@@ -258,17 +248,15 @@ class VoteTests(DetectorTestCase):
         self.run_for(0.1)
         assert_that(self.voters("b"), equal_to({"a"}))
 
-    def test_through_a_helper(self) -> None:
-        """Whom a helper reaches nobody votes against."""
+    def test_member_reachable_through_a_helper_gets_no_vote(self) -> None:
         self.start()
-        self.network.cut_from.add("b")
+        self.network.indirect_only.add("b")
         self.run_for(10, 0.05)
         assert_that(
             (self.voters("b"), self.quorum_tracker.reachable["b"]), equal_to((frozenset(), True))
         )
 
-    def test_without_witnesses(self) -> None:
-        """Who hears nobody at all is itself cut off, and accuses nobody."""
+    def test_isolated_node_casts_no_votes(self) -> None:
         self.start()
         self.network.dead.update("bcde")
         self.run_for(20, 0.05)
@@ -276,16 +264,15 @@ class VoteTests(DetectorTestCase):
             assert_that(self.voters(member), empty())
         assert_that(self.quorum_tracker.in_touch, is_(False))
 
-    def test_too_few_witnesses(self) -> None:
-        """One of four that answers is not enough for a quorum of three."""
+    def test_no_vote_when_too_few_peers_respond(self) -> None:
+        """One responding peer is not enough for a quorum of three."""
         self.start()
         self.network.dead.update("cde")
         self.detector.probe_soon("c")
         self.run_for(TIMEOUT + 0.1)
         assert_that(self.voters("c"), empty())
 
-    def test_not_in_touch(self) -> None:
-        """Who is not in touch accuses nobody."""
+    def test_node_that_never_had_quorum_casts_no_votes(self) -> None:
         self.prepare()
         self.network.dead.update("cde")
         self.detector.start()
@@ -294,8 +281,8 @@ class VoteTests(DetectorTestCase):
         for member in "cde":
             assert_that(self.voters(member), empty())
 
-    def test_doubt_from_before(self) -> None:
-        """A probe that began before this node was in touch is begun again, and then counts (K7)."""
+    def test_probe_begun_without_quorum_is_repeated_before_voting(self) -> None:
+        """Rule K7."""
         self.prepare()
         self.network.dead.add("b")
         began = self.clock.seconds()
@@ -306,8 +293,8 @@ class VoteTests(DetectorTestCase):
         assert_that(self.voters("b"), equal_to({"a"}))
         assert_that(self.clock.seconds() - began, less_than(2 * TIMEOUT + 0.3))
 
-    def test_silent_before(self) -> None:
-        """Whoever was silent before that, too, is asked anew at once: probes may be long."""
+    def test_regaining_quorum_restarts_running_probes_immediately(self) -> None:
+        """Waiting for them could take long, because poor local health stretches probes."""
         self.prepare()
         self.network.dead.update("bcde")
         self.detector.start()
@@ -323,8 +310,8 @@ class VoteTests(DetectorTestCase):
         self.run_for(4 * TIMEOUT)
         assert_that(self.voters("b"), equal_to({"a"}))
 
-    def test_accuses_what_was_probed(self) -> None:
-        """A member that rose during the probe is not accused for a time after its rise (D4)."""
+    def test_vote_targets_the_incarnation_that_was_probed(self) -> None:
+        """A member that raised its incarnation during the probe stays alive (D4)."""
         self.start()
         self.network.dead.add("b")
         self.detector.probe_soon("b")
@@ -335,16 +322,15 @@ class VoteTests(DetectorTestCase):
             (self.voters("b"), self.roster.state("b")), equal_to((frozenset(), State.ALIVE))
         )
 
-    def test_quorum_has_spoken(self) -> None:
-        """More votes than a quorum only cost bytes."""
+    def test_no_vote_is_added_to_a_complete_quorum(self) -> None:
+        """Further votes would only cost bandwidth."""
         self.start()
         self.network.dead.add("b")
         self.roster.accuse("b", 5, ("c", "d", "e"))
         self.run_for(10, 0.05)
         assert_that(self.voters("b"), equal_to({"c", "d", "e"}))
 
-    def test_hearsay(self) -> None:
-        """Nobody votes on hearsay, but looks for oneself at once."""
+    def test_vote_by_a_peer_triggers_a_probe_but_no_vote(self) -> None:
         self.start()
         self.network.pings.clear()
         self.roster.merge((votes("b", 5, "c"),), "c")
@@ -352,8 +338,7 @@ class VoteTests(DetectorTestCase):
         self.run_for(TIMEOUT + 0.1)
         assert_that(self.voters("b"), equal_to({"c"}))
 
-    def test_stall(self) -> None:
-        """Nobody is accused for what this node slept through; it asks again."""
+    def test_local_stall_repeats_the_probe_instead_of_voting(self) -> None:
         self.start()
         self.detector.probe_soon("b")
         self.clock.advance(LATENCY / 2)
@@ -367,8 +352,7 @@ class VoteTests(DetectorTestCase):
             assert_that(self.voters(member), empty())
         assert_that("b" in self.network.pings, is_(True))
 
-    def test_three_nodes_time(self) -> None:
-        """A death is a vote after an interval and a timeout at most."""
+    def test_three_nodes_vote_within_an_interval_and_a_timeout(self) -> None:
         for seed in range(5):
             self.start(("a", "b", "c"), seed=seed)
             self.run_for(0.37 * seed, 0.01)
@@ -389,26 +373,22 @@ class EarlyVoteTests(DetectorTestCase):
         self.run_for(TIMEOUT + 0.1)
         assert_that(self.roster.state("b"), is_(State.DOWN))
 
-    def test_late_refutation(self) -> None:
-        """Who has missed b votes at once against what others say that it says, and probes it."""
+    def test_relayed_refutation_of_a_missed_member_gets_a_vote_and_a_probe(self) -> None:
         self.network.pings.clear()
         self.roster.merge((Update("b", record("b", 6)),), "c")
         assert_that((self.voters("b"), self.network.pings), equal_to(({"a"}, ["b"])))
 
-    def test_from_itself(self) -> None:
-        """What b says itself is no hearsay: it is probed, not accused."""
+    def test_direct_refutation_gets_a_probe_but_no_vote(self) -> None:
         self.network.pings.clear()
         self.roster.merge((Update("b", record("b", 6)),), "b")
         assert_that((self.voters("b"), self.network.pings), equal_to((frozenset(), ["b"])))
 
-    def test_new_life(self) -> None:
-        """Nor is a new life a refutation: who hears of a restart from others first waits."""
+    def test_relayed_restart_gets_a_probe_but_no_vote(self) -> None:
         self.network.pings.clear()
         self.roster.merge((Update("b", record("b", 9, birth=9, boot=2)),), "c")
         assert_that((self.voters("b"), self.network.pings), equal_to((frozenset(), ["b"])))
 
-    def test_one_per_timeout(self) -> None:
-        """A member that refutes again and again gets one early vote per timeout."""
+    def test_repeated_refutations_get_one_early_vote_per_timeout(self) -> None:
         early = 0
         for incarnation in range(6, 36):
             self.roster.merge((Update("b", record("b", incarnation)),), "c")
@@ -416,23 +396,21 @@ class EarlyVoteTests(DetectorTestCase):
             self.run_for(0.1, 0.05)
         assert_that(early, equal_to(2))
 
-    def test_reachable(self) -> None:
-        """Who reaches b has no reason."""
+    def test_reachable_member_gets_no_early_vote(self) -> None:
         self.network.dead.clear()
         self.detector.probe_soon("b")
         self.run_for(TIMEOUT / 6 + 0.1)
         self.roster.merge((Update("b", record("b", 6)),), "c")
         assert_that(self.voters("b"), empty())
 
-    def test_cut_off(self) -> None:
-        """Who is cut off has no say."""
+    def test_isolated_node_casts_no_early_vote(self) -> None:
         self.network.dead.update("cde")
         self.run_for(5, 0.05)
         self.roster.merge((Update("b", record("b", 6)),), "c")
         assert_that(self.voters("b"), empty())
 
 
-class RisingTests(DetectorTestCase):
+class RaisedIncarnationTests(DetectorTestCase):
     """A silent member whose incarnation rises while it is being probed."""
 
     def setUp(self) -> None:
@@ -443,27 +421,26 @@ class RisingTests(DetectorTestCase):
         self.run_for(TIMEOUT + 0.1)
         self.seconds_until(lambda: "b" in self.detector._probes, 2)
 
-    def rise(self, incarnation: int, boot: int = 2) -> None:
+    def raise_incarnation(self, incarnation: int, boot: int = 2) -> None:
         self.roster.merge((Update("b", record("b", incarnation, boot=boot)),), "b")
 
-    def test_asked_anew(self) -> None:
-        """The probe that runs would accuse what is past: another begins, and its vote counts."""
+    def test_new_incarnation_restarts_the_probe(self) -> None:
+        """The running probe could only lead to a vote against the old incarnation."""
         self.run_for(1.0)
-        self.rise(9)
+        self.raise_incarnation(9)
         assert_that(self.detector._probes["b"].accused, equal_to(9))
         self.run_for(TIMEOUT + 0.05)
         assert_that(self.voters("b"), equal_to({"a"}))
 
-    def test_accused_at_another(self) -> None:
-        """The same when a vote tells of it: two who accuse different lives never agree."""
+    def test_vote_against_a_new_incarnation_restarts_the_probe(self) -> None:
+        """Votes against different incarnations would never add up to a quorum."""
         self.run_for(1.0)
         self.roster.merge((votes("b", 9, "c"),), "c")
         assert_that(self.detector._probes["b"].accused, equal_to(9))
         self.run_for(TIMEOUT + 0.05)
         assert_that(self.roster.state("b"), is_(State.DOWN))
 
-    def test_ever_rising(self) -> None:
-        """A member that rises all the time does not escape its verdict."""
+    def test_constantly_raised_incarnation_does_not_prevent_a_verdict(self) -> None:
         verdicts: list[str] = []
         missed = self.quorum_tracker.missed
 
@@ -473,19 +450,18 @@ class RisingTests(DetectorTestCase):
 
         self.patch(self.quorum_tracker, "missed", count)
         for incarnation in range(9, 109):
-            self.rise(incarnation)
+            self.raise_incarnation(incarnation)
             self.run_for(0.1)
         assert_that(len(verdicts), greater_than(10 / (2 * TIMEOUT) - 1))
 
 
-class DoubtTests(DetectorTestCase):
-    """Whether it is that member or this node is asked of others in time (D1, S1)."""
+class SuspicionTests(DetectorTestCase):
+    """A node probes other peers to tell a member's failure from its own isolation (D1, S1)."""
 
     def many(self, count: int) -> tuple[str, ...]:
         return ("a", *(f"n{n:03d}" for n in range(count)))
 
-    def test_sample(self) -> None:
-        """One death among a hundred costs a few dozen packets, once."""
+    def test_one_failure_among_a_hundred_costs_a_few_dozen_packets(self) -> None:
         self.start(self.many(100))
         self.run_for(40, 0.05)
         self.network.pings.clear()
@@ -498,8 +474,7 @@ class DoubtTests(DetectorTestCase):
         assert_that(len(self.network.pings), less_than(6 + 5 + rotation + 3))
         assert_that(self.network.requests, has_length(4 * 3))
 
-    def test_asked_for_help(self) -> None:
-        """Helpers are others that answer, never the suspect."""
+    def test_suspect_is_never_chosen_as_a_helper(self) -> None:
         self.start(self.many(30))
         self.network.dead.add("n007")
         self.detector.probe_soon(("n007",))
@@ -507,8 +482,7 @@ class DoubtTests(DetectorTestCase):
         assert_that({target for _, target in self.network.requests}, equal_to({"n007"}))
         assert_that("n007" in {helper for helper, _ in self.network.requests}, is_(False))
 
-    def test_dead_for_long(self) -> None:
-        """A member known to be silent raises no doubt: the cost of a death ends."""
+    def test_long_dead_member_triggers_no_further_sweeps(self) -> None:
         self.start(self.many(50))
         self.network.dead.add("n007")
         self.roster.accuse("n007", 5, self.many(50)[10:40])
@@ -519,8 +493,7 @@ class DoubtTests(DetectorTestCase):
         retries = 5 * (60 * 3 / 50 + 2)
         assert_that(len(self.network.pings), less_than_or_equal_to(rotation + retries))
 
-    def test_many_deaths(self) -> None:
-        """A hundred deaths at once are no storm."""
+    def test_hundred_simultaneous_failures_cause_no_probe_storm(self) -> None:
         members = self.many(200)
         self.start(members)
         self.run_for(70, 0.05)
@@ -535,8 +508,7 @@ class DoubtTests(DetectorTestCase):
         # Six tries each, and 200 new probes a second.
         assert_that(busiest, less_than(0.25 * 200 * 6 + 100))
 
-    def test_asked_about(self) -> None:
-        """Asked by others a node looks for itself, unless it knows of the silence."""
+    def test_ping_req_triggers_a_probe_unless_the_target_is_unreachable(self) -> None:
         self.start()
         self.network.pings.clear()
         self.detector.asked_about("b")
@@ -548,8 +520,7 @@ class DoubtTests(DetectorTestCase):
         self.detector.asked_about("c")
         assert_that(self.network.pings, empty())
 
-    def test_left_during_a_sweep(self) -> None:
-        """A member that leaves while it is being swept does not hold the sweep up."""
+    def test_members_that_leave_do_not_block_a_sweep(self) -> None:
         self.start(self.many(30))
         self.network.dead.update(self.many(30)[1:])
         self.detector.probe_soon(("n007",))
@@ -560,11 +531,10 @@ class DoubtTests(DetectorTestCase):
         assert_that(self.detector._sweep._waiting, empty())
 
 
-class SignTests(DetectorTestCase):
-    """Signs of life bring probes, not proof."""
+class SignOfLifeTests(DetectorTestCase):
+    """A packet from a member triggers a probe, but does not prove that it is reachable."""
 
-    def test_silent_member(self) -> None:
-        """A member that was silent and sends something is probed at once."""
+    def test_packet_from_an_unreachable_member_triggers_a_probe(self) -> None:
         self.start()
         self.network.dead.add("b")
         self.detector.probe_soon("b")
@@ -575,8 +545,7 @@ class SignTests(DetectorTestCase):
         self.run_for(0.1)
         assert_that(self.quorum_tracker.reachable["b"], is_(True))
 
-    def test_during_a_probe(self) -> None:
-        """A probe that runs asks again at once."""
+    def test_packet_during_a_probe_triggers_an_immediate_ping(self) -> None:
         self.start()
         self.network.dead.add("b")
         self.detector.probe_soon("b")
@@ -587,10 +556,9 @@ class SignTests(DetectorTestCase):
 
 
 class HealthTests(DetectorTestCase):
-    """Who is ill waits longer."""
+    """A node with poor local health waits longer."""
 
-    def test_no_help(self) -> None:
-        """Helpers that are all silent point at this node, one that answers does not."""
+    def test_health_worsens_only_if_all_helpers_are_silent(self) -> None:
         self.start()
         self.network.dead.add("b")
         self.network.cannot_help.update("cd")
@@ -604,23 +572,20 @@ class HealthTests(DetectorTestCase):
         self.run_for(0.7)
         assert_that(self.health.score, equal_to(score + 1))
 
-    def test_nobody_to_help(self) -> None:
-        """Where nobody could be asked, nobody was silent."""
+    def test_health_is_unaffected_when_there_are_no_helpers(self) -> None:
         self.start(("a", "b"))
         self.network.dead.add("b")
         self.run_for(10, 0.05)
         assert_that(self.health.score, equal_to(0))
 
-    def test_recovers(self) -> None:
-        """A few good probes later it is well again."""
+    def test_successful_probes_restore_health(self) -> None:
         self.start()
         for _ in range(5):
             self.health.worsen("a test")
         self.run_for(2.5, 0.05)
         assert_that(self.health.score, equal_to(0))
 
-    def test_stretch(self) -> None:
-        """A node that is ill waits up to four times as long."""
+    def test_worst_health_quadruples_the_timeout(self) -> None:
         self.start(("a", "b", "c"))
         self.network.dead.add("b")
         for _ in range(3):
@@ -631,21 +596,20 @@ class HealthTests(DetectorTestCase):
         self.run_for(0.2)
         assert_that(self.voters("b"), equal_to({"a"}))
 
-    def test_asks_fewer_for_help(self) -> None:
-        """What an ill node asks for makes others work: it asks for less, not for more."""
-        for illness, helpers in ((0, 3), (1, 2), (3, 1)):
+    def test_lagging_node_asks_fewer_helpers(self) -> None:
+        """Indirect probes put load on other nodes."""
+        for lag_events, helpers in ((0, 3), (1, 2), (3, 1)):
             self.start()
             self.network.dead.add("b")
-            for _ in range(illness):
+            for _ in range(lag_events):
                 self.health.late(1.0)
             self.network.requests.clear()
             self.detector.probe_soon("b")
             self.seconds_until(lambda: bool(self.network.requests), 4 * TIMEOUT)
-            assert_that(len(self.network.requests), equal_to(helpers), f"score {illness}")
+            assert_that(len(self.network.requests), equal_to(helpers), f"score {lag_events}")
             self.finish()
 
-    def test_search_is_paced(self) -> None:
-        """A node that is late again and again looks for the others less often."""
+    def test_lagging_node_searches_for_peers_less_often(self) -> None:
         self.prepare()
         self.detector.start()
         self.network.dead.update("bcde")
@@ -661,11 +625,8 @@ class HealthTests(DetectorTestCase):
 class TurnTests(DetectorTestCase):
     """A member's turn that comes while it is being probed."""
 
-    def test_exhausted(self) -> None:
-        """It is probed again when the probe has ended, if that had no try left by then.
-
-        Else a member that is back at that moment would wait for another round.
-        """
+    def test_turn_after_the_last_try_starts_a_new_probe(self) -> None:
+        """Otherwise a member that returns at that moment would wait for another round."""
         self.start(("a", "b", "c"))
         self.network.dead.add("b")
         self.run_for(0.1)
@@ -683,7 +644,7 @@ class WitnessTests(DetectorTestCase):
     """Votes of one of two nodes, with a witness."""
 
     def prepare_two(self) -> None:
-        """Node a, and node b, and a witness that answers while `link` is whole."""
+        """Start node a with peer b and a witness that responds while `link` is true."""
         self.link = True
         self.newest = -1.0
         self.asked: list[float] = []
@@ -717,16 +678,15 @@ class WitnessTests(DetectorTestCase):
         if self.link:
             self.newest = self.clock.seconds()
 
-    def test_two_votes(self) -> None:
-        """The survivor votes with two votes, its own and the witness's, which are a quorum."""
+    def test_survivor_and_witness_votes_form_a_quorum(self) -> None:
         self.prepare_two()
         self.network.dead.add("b")
         self.run_for(INTERVAL + TIMEOUT)
         assert_that(self.voters("b"), equal_to({"a", WITNESS}))
         assert_that(self.roster.state("b"), equal_to(State.DOWN))
 
-    def test_asked_meanwhile(self) -> None:
-        """The witness is asked with every try from the third on, so that its answer is fresh."""
+    def test_witness_is_pinged_only_while_a_probe_is_failing(self) -> None:
+        """Every try from the third on pings the witness, so that its reply is recent."""
         self.prepare_two()
         self.asked.clear()
         self.run_for(2 * INTERVAL)
@@ -735,8 +695,8 @@ class WitnessTests(DetectorTestCase):
         self.run_for(INTERVAL + TIMEOUT)
         assert_that(len(self.asked), greater_than(3))
 
-    def test_own_link(self) -> None:
-        """A node whose own link failed does not vote: what was answered before says nothing."""
+    def test_node_whose_own_link_failed_does_not_vote(self) -> None:
+        """Witness replies from before the link failure do not count."""
         self.prepare_two()
         self.network.dead.add("b")
         self.run_for(0.5 + 0.4 * TIMEOUT)  # the probe began 0.6 s ago

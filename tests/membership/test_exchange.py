@@ -1,4 +1,4 @@
-"""`flip.membership.exchange`: pings, their answers, and errands for others."""
+"""Tests for `flip.membership.exchange`: pings, acks and indirect probes."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from tests.membership.samples import ClockTestCase, record, roster
 TIMEOUT = 1.5
 
 
-class Sent:
-    """A gossip protocol that remembers what it was asked to send."""
+class FakeProtocol:
+    """A gossip protocol that records the messages to be sent."""
 
     def __init__(self) -> None:
         self.answers: dict[Any, Any] = {}
@@ -37,7 +37,7 @@ class Sent:
         self.messages.append(("nack", peer, nonce))
 
     def pop(self) -> tuple[Any, ...]:
-        """The only message since the last look."""
+        """Return the only message since the last call."""
         (message,) = self.messages
         self.messages.clear()
         return message
@@ -52,7 +52,7 @@ class ExchangeTestCase(ClockTestCase):
         for member in self.roster:
             self.roster.merge((Update(member.id, record(member.id)),), member.id)
         self.quorum_tracker = QuorumTracker(self.roster, TIMEOUT, self.clock.seconds)
-        self.sent = Sent()
+        self.sent = FakeProtocol()
         self.asked_about: list[str] = []
         self.signs: list[str] = []
         self.acked: list[str] = []
@@ -73,7 +73,7 @@ class ExchangeTestCase(ClockTestCase):
         self.answered: list[Probe] = []
 
     def probe(self, target: str = "b") -> Probe:
-        """A probe that only remembers whether it was answered."""
+        """Return a probe that only records whether it was answered."""
         probe = Probe(
             self.clock,
             target,
@@ -91,32 +91,28 @@ class ExchangeTestCase(ClockTestCase):
 
 
 class PingTests(ExchangeTestCase):
-    """What others ask of this node."""
+    """Incoming pings and gossip."""
 
-    def test_ping(self) -> None:
-        """A ping is answered with its nonce and this node's incarnation."""
+    def test_ack_carries_the_nonce_and_own_incarnation(self) -> None:
         self.receive("b", Ping(5, 0, 77))
         assert_that(self.sent.messages, equal_to([("ack", "b", 77, "a", 5)]))
 
-    def test_sign_of_life(self) -> None:
-        """A ping from a member that is not known to answer is a sign, and proves nothing."""
+    def test_ping_is_a_sign_of_life_but_no_proof_of_reachability(self) -> None:
         self.receive("b", Ping(5, 0, 77))
         assert_that((self.signs, self.quorum_tracker.reachable.get("b")), equal_to((["b"], None)))
         self.quorum_tracker.acked("b", self.clock.seconds())
         self.receive("b", Ping(5, 0, 78))
         assert_that(self.signs, equal_to(["b"]))
 
-    def test_gossip(self) -> None:
-        """News proves nothing and is not answered."""
+    def test_gossip_is_not_answered_and_proves_nothing(self) -> None:
         self.receive("b", Gossip(5, 0))
         assert_that((self.sent.messages, self.quorum_tracker.reachable), equal_to(([], {})))
 
 
 class AckTests(ExchangeTestCase):
-    """What proves life: the nonce of a ping of one's own, from the member that was asked."""
+    """Liveness is proven only by the nonce of an own ping, returned by its recipient."""
 
-    def test_direct(self) -> None:
-        """It proves life for the time at which the ping was sent."""
+    def test_ack_proves_liveness_as_of_when_the_ping_was_sent(self) -> None:
         probe, sent = self.probe(), self.clock.seconds()
         self.exchange.ping(probe)
         _, _, nonce = self.sent.pop()
@@ -128,8 +124,7 @@ class AckTests(ExchangeTestCase):
         )
         assert_that((self.answered, self.acked), equal_to(([probe], ["b"])))
 
-    def test_nonces(self) -> None:
-        """Each try has its own, and any of them answers the probe."""
+    def test_each_try_has_its_own_nonce(self) -> None:
         probe = self.probe()
         self.exchange.ping(probe)
         self.clock.advance(0.25)
@@ -140,8 +135,7 @@ class AckTests(ExchangeTestCase):
         self.receive("b", Ack(5, 0, two, "b", 5))
         assert_that(self.quorum_tracker.last_ack, equal_to({"b": second}))
 
-    def test_through_a_helper(self) -> None:
-        """The helper has proven that it is in reach, the target that it lives."""
+    def test_relayed_ack_proves_the_helper_reachable_and_the_target_alive(self) -> None:
         probe = self.probe()
         self.exchange.ping_req(probe, ("c", "d"))
         (_, _, nonce, _), _ = self.sent.messages
@@ -155,8 +149,7 @@ class AckTests(ExchangeTestCase):
         assert_that(probe.helped, equal_to({"c"}))
         assert_that(self.roster["b"].incarnation, equal_to(9))
 
-    def test_nack(self) -> None:
-        """A helper without an answer has proven that it is in reach, and nothing else."""
+    def test_nack_proves_only_that_the_helper_is_reachable(self) -> None:
         probe = self.probe()
         self.exchange.ping_req(probe, ("c",))
         _, _, nonce, _ = self.sent.pop()
@@ -164,8 +157,7 @@ class AckTests(ExchangeTestCase):
         assert_that((self.answered, self.quorum_tracker.reachable), equal_to(([], {})))
         assert_that((set(self.quorum_tracker.last_sign), probe.helped), equal_to(({"c"}, {"c"})))
 
-    def test_not_an_answer(self) -> None:
-        """Anything else is ignored: other nonces, other senders, other targets, other kinds."""
+    def test_reply_with_the_wrong_nonce_sender_target_or_type_is_ignored(self) -> None:
         probe = self.probe()
         self.exchange.ping(probe)
         self.exchange.ping_req(probe, ("c",))
@@ -187,8 +179,7 @@ class AckTests(ExchangeTestCase):
             (self.quorum_tracker.last_sign, self.quorum_tracker.last_ack), equal_to(({}, {}))
         )
 
-    def test_forgotten(self) -> None:
-        """After the verdict no answer counts, and nothing is remembered."""
+    def test_ack_for_a_forgotten_probe_is_ignored(self) -> None:
         probe = self.probe()
         self.exchange.ping(probe)
         _, _, nonce = self.sent.pop()
@@ -197,36 +188,33 @@ class AckTests(ExchangeTestCase):
         assert_that((self.quorum_tracker.last_ack, self.exchange._requests), equal_to(({}, {})))
 
 
-class ErrandTests(ExchangeTestCase):
-    """A ping for another member."""
+class IndirectProbeTests(ExchangeTestCase):
+    """Pings on behalf of another member."""
 
-    def send_out(self, client: str = "c", nonce: int = 7, target: str = "b") -> int:
+    def request_ping(self, client: str = "c", nonce: int = 7, target: str = "b") -> int:
         self.receive(client, PingReq(5, 0, nonce, target))
         sent: tuple[str, str, int] = self.sent.pop()
         _, peer, own = sent
         assert_that(peer, equal_to(target))
         return own
 
-    def test_answered(self) -> None:
-        """The target's answer goes to the member that asked, under its own nonce."""
+    def test_ack_is_relayed_with_the_requesters_nonce(self) -> None:
         sent = self.clock.seconds()
-        own = self.send_out()
+        own = self.request_ping()
         assert_that((own == 7, self.asked_about), equal_to((False, ["b"])))
         self.receive("b", Ack(6, 0, own, "b", 6))
         assert_that(self.sent.pop(), equal_to(("ack", "c", 7, "b", 6)))
         assert_that(self.quorum_tracker.last_ack, equal_to({"b": sent}))
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_no_time(self) -> None:
-        """Who does not keep up says at once that it has no answer, and asks nobody."""
+    def test_lagging_node_nacks_immediately_without_pinging(self) -> None:
         self.keeps_up = False
         self.receive("c", PingReq(5, 0, 7, "b"))
         assert_that(self.sent.messages, equal_to([("nack", "c", 7)]))
         assert_that((self.asked_about, self.clock.getDelayedCalls()), equal_to(([], [])))
 
-    def test_silence(self) -> None:
-        """A nack after a sixth of the timeout, and an answer that still comes is passed on."""
-        own = self.send_out()
+    def test_silent_target_causes_a_nack_and_a_late_ack_is_still_relayed(self) -> None:
+        own = self.request_ping()
         self.run_for(TIMEOUT / TRIES - 0.02)
         assert_that(self.sent.messages, empty())
         self.run_for(0.04)
@@ -235,30 +223,26 @@ class ErrandTests(ExchangeTestCase):
         self.receive("b", Ack(5, 0, own, "b", 5))
         assert_that(self.sent.pop(), equal_to(("ack", "c", 7, "b", 5)))
 
-    def test_over(self) -> None:
-        """In the end it is forgotten, and the answer that comes then goes nowhere."""
-        own = self.send_out()
+    def test_ack_after_expiry_is_not_relayed(self) -> None:
+        own = self.request_ping()
         self.run_for(TIMEOUT / TRIES + TIMEOUT + 0.1)
         self.sent.messages.clear()
         self.receive("b", Ack(5, 0, own, "b", 5))
         assert_that(self.sent.messages, empty())
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_wrong_answer(self) -> None:
-        """Only the target itself can answer."""
-        own = self.send_out()
+    def test_only_the_targets_own_ack_is_relayed(self) -> None:
+        own = self.request_ping()
         self.receive("d", Ack(5, 0, own, "b", 5))
         self.receive("b", Ack(5, 0, own, "d", 5))
         assert_that((self.sent.messages, self.quorum_tracker.last_ack), equal_to(([], {})))
 
-    def test_refused(self) -> None:
-        """Nobody is sent to a stranger or to oneself."""
+    def test_request_for_an_unknown_member_or_this_node_is_ignored(self) -> None:
         self.receive("c", PingReq(5, 0, 7, "x"))
         self.receive("c", PingReq(5, 0, 7, "a"))
         assert_that((self.sent.messages, self.asked_about), equal_to(([], [])))
 
-    def test_bounded(self) -> None:
-        """A member that asks without end gets so many at a time, and takes nothing from others."""
+    def test_open_requests_are_limited_per_requester(self) -> None:
         for nonce in range(10 * ERRANDS):
             self.receive("c", PingReq(5, 0, nonce, "b"))
         assert_that(self.exchange._indirect_probes, has_length(ERRANDS))
@@ -267,19 +251,17 @@ class ErrandTests(ExchangeTestCase):
         self.run_for(TIMEOUT / TRIES + TIMEOUT + 0.1)
         assert_that(self.exchange._indirect_probes, empty())
         self.sent.messages.clear()
-        self.send_out()
+        self.request_ping()
 
-    def test_bound_counts_what_is_open(self) -> None:
-        """Errands that were answered make room."""
+    def test_answered_requests_do_not_count_towards_the_limit(self) -> None:
         for nonce in range(3 * ERRANDS):
-            own = self.send_out(nonce=nonce)
+            own = self.request_ping(nonce=nonce)
             self.receive("b", Ack(5, 0, own, "b", 5))
             self.sent.messages.clear()
         assert_that(self.exchange._indirect_probes, empty())
 
-    def test_two_clients(self) -> None:
-        """Each gets its own answer."""
-        first, second = self.send_out("c", 7), self.send_out("d", 7)
+    def test_two_requesters_each_get_their_own_ack(self) -> None:
+        first, second = self.request_ping("c", 7), self.request_ping("d", 7)
         self.receive("b", Ack(5, 0, second, "b", 5))
         self.receive("b", Ack(5, 0, first, "b", 5))
         assert_that(
@@ -287,9 +269,8 @@ class ErrandTests(ExchangeTestCase):
             contains_inanyorder(("ack", "c", 7, "b", 5), ("ack", "d", 7, "b", 5)),
         )
 
-    def test_stop(self) -> None:
-        """At the stop everything is forgotten."""
-        self.send_out()
+    def test_stop_cancels_all_timers(self) -> None:
+        self.request_ping()
         self.exchange.ping(self.probe())
         self.exchange.stop()
         assert_that(self.clock.getDelayedCalls(), empty())

@@ -1,4 +1,4 @@
-"""Tests for `flip.membership.sync`."""
+"""Tests for `flip.membership.frames`."""
 
 from __future__ import annotations
 
@@ -43,22 +43,22 @@ KEY = bytes(32)
 
 
 def seal(sender: str, boot: int = 1, key: bytes = KEY) -> Seal:
-    """The seal of a member."""
+    """Return a member's `Seal`."""
     return Seal((key,), sender, boot, MEMBERS)
 
 
 def framed(packet: bytes) -> bytes:
-    """A packet as TCP carries it."""
+    """Prefix a packet with its length, as on TCP."""
     return struct.pack(">I", len(packet)) + packet
 
 
 def large(size: int) -> SyncResponse:
-    """A message of about as many bytes."""
+    """Return a message of about `size` bytes."""
     return SyncResponse(1, 2, (Update("b", claims=bytes(size)),))
 
 
 class Wire(StringTransport):
-    """A transport in memory that tells its protocol when it is gone."""
+    """An in-memory transport that notifies its protocol when the connection is lost."""
 
     aborting = False
     protocol: Protocol | None = None
@@ -68,7 +68,7 @@ class Wire(StringTransport):
         self.lose()
 
     def lose(self, reason: Exception | None = None) -> None:
-        """The connection ends."""
+        """End the connection."""
         protocol, self.protocol = self.protocol, None
         if protocol is not None:
             protocol.connectionLost(Failure(reason or ConnectionDone()))
@@ -91,12 +91,11 @@ class SyncProtocolTests(SynchronousTestCase):
         return protocol, wire
 
     def end(self, protocol: SyncProtocol, wire: Wire) -> None:
-        """The connection ends, if it has not yet."""
+        """End the connection if it is still open."""
         protocol.message.addErrback(lambda _: None)
         wire.lose()
 
-    def test_marked(self) -> None:
-        """A connection over a real socket is marked as network control, as datagrams are."""
+    def test_real_socket_is_marked_as_network_control(self) -> None:
         with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as real:
             wire = Wire()
             wire.getHandle = lambda: real  # type: ignore[attr-defined]
@@ -107,19 +106,20 @@ class SyncProtocolTests(SynchronousTestCase):
             protocol.connectionLost()
 
     def frame(self, chunk: bytes, more: bytes = LAST, by: Seal | None = None) -> bytes:
-        """One frame of a message."""
+        """Return one encrypted frame of a message."""
         return framed((by or self.b).seal(more + chunk, Transport.TCP, "a"))
 
-    def refused(self, error: type[Exception], words: str = "") -> None:
-        """The message failed with this error, and the connection was aborted."""
+    def assert_refused(self, error: type[Exception], words: str = "") -> None:
+        """Assert that the message failed with this error and the connection was aborted."""
         failure = self.failureResultOf(self.protocol.message, error)
         assert_that(str(failure.value), contains_string(words))
         assert_that(self.transport.aborting, equal_to(True))
 
     @settings(max_examples=40)
     @given(sync_messages, st.integers(1, 50))
-    def test_round_trip(self, message: SyncMessage, step: int) -> None:
-        """What one end sends the other receives, in however small pieces."""
+    def test_message_round_trips_in_pieces_of_any_size(
+        self, message: SyncMessage, step: int
+    ) -> None:
         sender, wire = self.connect(seal("b", 2))
         receiver, other = self.connect(seal("a"))
         sender.send("b", message)
@@ -131,8 +131,7 @@ class SyncProtocolTests(SynchronousTestCase):
         self.end(sender, wire)
         self.end(receiver, other)
 
-    def test_many_frames(self) -> None:
-        """A message of any size travels in frames of bounded size."""
+    def test_large_message_is_split_into_bounded_frames(self) -> None:
         for size in (CHUNK - 100, CHUNK, 3 * CHUNK + 1):
             sender, wire = self.connect(seal("b", size))
             receiver, _ = self.connect(seal("a"))
@@ -142,8 +141,7 @@ class SyncProtocolTests(SynchronousTestCase):
             receiver.dataReceived(wire.value())
             assert_that(self.successResultOf(receiver.message), equal_to(("b", large(size))))
 
-    def test_exactly_one_frame(self) -> None:
-        """A message that fills its frame is the last one."""
+    def test_message_that_exactly_fills_a_frame_is_complete(self) -> None:
         message = large(CHUNK - (len(encode(large(CHUNK))) - CHUNK))
         assert_that(encode(message), has_length(CHUNK))
         sender, wire = self.connect(self.b)
@@ -151,47 +149,41 @@ class SyncProtocolTests(SynchronousTestCase):
         self.protocol.dataReceived(wire.value())
         assert_that(self.successResultOf(self.protocol.message), equal_to(("b", message)))
 
-    def test_slow(self) -> None:
-        """Who does not finish in time is cut off, however much of it has come."""
+    def test_slow_sender_is_disconnected_at_the_time_limit(self) -> None:
         for _ in range(int(TIME_LIMIT) - 1):
             self.clock.advance(1)
             self.protocol.dataReceived(self.frame(b"x", MORE))
         self.assertNoResult(self.protocol.message)
         self.clock.advance(1)
-        self.refused(SyncFailed, "no complete message within 10 s")
+        self.assert_refused(SyncFailed, "no complete message within 10 s")
 
-    def test_too_long_a_frame(self) -> None:
-        """A frame longer than any node sends is refused before it has come."""
+    def test_oversized_frame_is_refused_by_its_length_prefix(self) -> None:
         self.protocol.dataReceived(struct.pack(">I", SyncProtocol.MAX_LENGTH + 1))
-        self.refused(MalformedPacket, "TCP frame of 61025 bytes")
+        self.assert_refused(MalformedPacket, "TCP frame of 61025 bytes")
 
-    def test_too_long_a_message(self) -> None:
-        """A message is bounded, even from a member."""
+    def test_oversized_message_is_refused_even_from_a_member(self) -> None:
         self.patch(frames, "LARGEST", 2 * CHUNK)
         for _ in range(2):
             self.protocol.dataReceived(self.frame(bytes(CHUNK), MORE))
         self.assertNoResult(self.protocol.message)
         self.protocol.dataReceived(self.frame(b"x", MORE))
-        self.refused(MalformedPacket, "over 120000 bytes")
+        self.assert_refused(MalformedPacket, "over 120000 bytes")
 
-    def test_lost_in_the_middle(self) -> None:
-        """A connection that ends before its message does is a failed exchange."""
+    def test_connection_lost_in_mid_message_fails_the_sync(self) -> None:
         self.protocol.dataReceived(self.frame(b"x", MORE))
         self.transport.lose()
         failure = self.failureResultOf(self.protocol.message, SyncFailed)
         assert_that(str(failure.value), contains_string("closed cleanly"))
         self.successResultOf(self.protocol.ended)
 
-    def test_two_senders(self) -> None:
-        """A message has one sender, and one life of it."""
+    def test_frames_from_two_senders_or_runs_are_refused(self) -> None:
         for other in (seal("c"), seal("b", 9)):
             self.protocol, self.transport = self.connect(seal("a"))
             self.protocol.dataReceived(self.frame(b"x", MORE))
             self.protocol.dataReceived(self.frame(b"x", by=other))
-            self.refused(MalformedPacket, "two senders")
+            self.assert_refused(MalformedPacket, "two senders")
 
-    def test_strangers(self) -> None:
-        """A stranger is found out at the first frame."""
+    def test_unauthenticated_client_is_refused_at_the_first_frame(self) -> None:
         for frame, error in (
             (framed(b""), MalformedPacket),
             (framed(b"GET / HTTP/1.1"), UnknownProtocolVersion),
@@ -202,16 +194,14 @@ class SyncProtocolTests(SynchronousTestCase):
         ):
             self.protocol, self.transport = self.connect(seal("a"))
             self.protocol.dataReceived(frame)
-            self.refused(error)
+            self.assert_refused(error)
             assert_that(self.protocol.peer, equal_to(None))
 
-    def test_http(self) -> None:
-        """So is a browser: its first four bytes are no length."""
+    def test_http_request_is_refused_as_an_oversized_frame(self) -> None:
         self.protocol.dataReceived(b"GET / HTTP/1.1\r\n")
-        self.refused(MalformedPacket, "TCP frame of 1195725856 bytes")
+        self.assert_refused(MalformedPacket, "TCP frame of 1195725856 bytes")
 
-    def test_replayed(self) -> None:
-        """A frame that was received before, on whatever connection."""
+    def test_frame_replayed_on_another_connection_is_refused(self) -> None:
         frame = self.frame(encode(SyncRequest(1, 2)))
         node = seal("a")
         first, _ = self.connect(node)
@@ -219,22 +209,19 @@ class SyncProtocolTests(SynchronousTestCase):
         self.successResultOf(first.message)
         self.protocol, self.transport = self.connect(node)
         self.protocol.dataReceived(frame)
-        self.refused(ReplayedPacket)
+        self.assert_refused(ReplayedPacket)
 
-    def test_nonsense(self) -> None:
-        """Authentic frames with no message inside."""
+    def test_authentic_frame_without_a_sync_message_is_refused(self) -> None:
         for chunk in (b"", b"\xc1", encode(Ping(1, 1, 1)), bytes(1000)):
             self.protocol, self.transport = self.connect(seal("a"))
             self.protocol.dataReceived(self.frame(chunk))
-            self.refused(MalformedPacket)
+            self.assert_refused(MalformedPacket)
 
-    def test_unknown_flag(self) -> None:
-        """A frame that is neither the last nor one of more."""
+    def test_unknown_continuation_flag_is_refused(self) -> None:
         self.protocol.dataReceived(self.frame(b"x", b"\x02"))
-        self.refused(MalformedPacket, "invalid continuation flag")
+        self.assert_refused(MalformedPacket, "invalid continuation flag")
 
-    def test_nothing_after_the_end(self) -> None:
-        """What comes after a refusal or a whole message is not even opened."""
+    def test_data_after_a_refusal_or_complete_message_is_not_decrypted(self) -> None:
         opened: list[bytes] = []
         node = seal("a")
         unseal = node.unseal
@@ -250,9 +237,8 @@ class SyncProtocolTests(SynchronousTestCase):
             self.protocol.dataReceived(first + framed(b"x") * 1000)
             assert_that(opened, has_length(1))
 
-    def test_cancelled(self) -> None:
-        """Cancelling the message ends the connection."""
-        self.transport.protocol = None  # a real one tells of its end in a later turn
+    def test_cancelling_the_message_aborts_the_connection(self) -> None:
+        self.transport.protocol = None  # a real transport reports the loss in a later turn
         self.protocol.message.cancel()
         assert_that(self.transport.aborting, equal_to(True))
         self.protocol.connectionLost(Failure(ConnectionDone()))
@@ -260,18 +246,16 @@ class SyncProtocolTests(SynchronousTestCase):
 
     @settings(max_examples=60)
     @given(st.binary(max_size=300))
-    def test_random_bytes(self, data: bytes) -> None:
-        """Random bytes never raise, and never make a message."""
+    def test_random_bytes_neither_raise_nor_authenticate(self, data: bytes) -> None:
         protocol, wire = self.connect(seal("a"))
         protocol.dataReceived(data)
         assert_that(protocol.peer, equal_to(None))
         self.end(protocol, wire)
 
-    def test_at_most_one_frame_of_a_stranger(self) -> None:
-        """What a stranger can make a node hold is one frame."""
+    def test_unauthenticated_client_can_buffer_at_most_one_frame(self) -> None:
         self.protocol.dataReceived(struct.pack(">I", SyncProtocol.MAX_LENGTH))
         for _ in range(SyncProtocol.MAX_LENGTH // 1000):
             self.protocol.dataReceived(bytes(1000))
         self.assertNoResult(self.protocol.message)
         self.protocol.dataReceived(bytes(1000))
-        self.refused(UnknownProtocolVersion)
+        self.assert_refused(UnknownProtocolVersion)

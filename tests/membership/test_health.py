@@ -1,4 +1,4 @@
-"""`flip.membership.health`: who is ill waits longer before it accuses (Lifeguard)."""
+"""Tests for `flip.membership.health`: poor local health stretches timeouts (Lifeguard)."""
 
 from __future__ import annotations
 
@@ -15,18 +15,15 @@ class HealthTests(ClockTestCase):
         super().setUp()
         self.health = Health(self.clock.seconds)
 
-    def test_well(self) -> None:
-        """At first nothing is stretched."""
+    def test_timeouts_are_not_stretched_initially(self) -> None:
         assert_that(self.health.stretch, equal_to(1))
 
-    def test_at_most_four_times(self) -> None:
-        """However ill, deadlines are at most four times as long."""
+    def test_timeouts_are_stretched_at_most_fourfold(self) -> None:
         for _ in range(10):
             self.health.worsen("a test")
         assert_that((self.health.score, self.health.stretch), equal_to((3, 4)))
 
-    def test_recovers(self) -> None:
-        """Good probes bring it back to normal, and no further."""
+    def test_successful_probes_reduce_the_stretch_to_one(self) -> None:
         self.health.worsen("a test")
         self.health.worsen("a test")
         self.health.improve()
@@ -35,8 +32,7 @@ class HealthTests(ClockTestCase):
             self.health.improve()
         assert_that(self.health.stretch, equal_to(1))
 
-    def test_late(self) -> None:
-        """A node that stands still now and then is not well because it hears answers between."""
+    def test_acks_do_not_restore_health_shortly_after_lag(self) -> None:
         self.health.late(0.5)
         self.clock.advance(CALM / 2)
         self.health.improve()
@@ -45,8 +41,7 @@ class HealthTests(ClockTestCase):
         self.health.improve()
         assert_that(self.health.score, equal_to(0))
 
-    def test_late_again_and_again(self) -> None:
-        """The longer that lasts, the longer it has to keep up before it is well."""
+    def test_repeated_lag_lengthens_the_recovery_period(self) -> None:
         for _ in range(10):
             self.health.late(0.5)
             self.clock.advance(CALM / 2)

@@ -43,25 +43,25 @@ class PassiveMonitorTests(ClockTestCase):
         assert_that(self.tracker.last_ack["b"], equal_to(sent))
         assert_that(self.overdue + self.unanswered, empty())
 
-    def test_overdue(self):
+    def test_late_ping_is_reported_as_overdue(self):
         self.ping()
         self.clock.advance(INTERVAL + 1.01 * TIMEOUT / PROMPT)
         assert_that(self.overdue, equal_to(["b"]))
         assert_that(self.monitor.peer, is_(none()))
 
-    def test_older_version(self):
+    def test_peer_without_challenge_support_is_not_monitored(self):
         self.ping(response=0)
         assert_that(self.monitor.peer, is_(none()))
         assert_that(self.overdue + self.unanswered, empty())
 
-    def test_earlier_challenge(self):
+    def test_response_to_an_earlier_challenge_counts_as_unanswered(self):
         earlier = self.challenge
         self.ping()
         self.ping(response=earlier)
         assert_that(self.unanswered, equal_to(["b"]))
         assert_that(self.monitor.peer, is_(none()))
 
-    def test_delayed_response(self):
+    def test_response_after_the_timeout_does_not_start_monitoring(self):
         self.ping(INTERVAL + TIMEOUT + 0.1)
         assert_that(self.monitor.peer, is_(none()))
 
@@ -70,7 +70,7 @@ class PassiveMonitorTests(ClockTestCase):
         self.ping()
         assert_that(self.tracker.reachable["b"], is_(False))
 
-    def test_adapts_to_jitter(self):
+    def test_tolerance_adapts_to_jitter(self):
         for number in range(60):
             if number == 40:
                 self.overdue.clear()

@@ -46,7 +46,7 @@ PEER = ("10.0.0.2", 2200)
 
 
 class BsdSocket(FakeSocket):
-    """Refuses a buffer of more than `most` bytes; it has 42,080."""
+    """A socket with a buffer of 42,080 bytes that refuses more than `most`."""
 
     most = 212_992
 
@@ -60,13 +60,13 @@ class BsdSocket(FakeSocket):
 
 
 class Listener(DatagramProtocol):
-    """Keeps what arrives; fails where it is told to."""
+    """Records datagrams, and raises an exception for `b"trip"`."""
 
     def __init__(self) -> None:
         self.received: list[bytes] = []
         self.failures: list[OSError] = []
         self.late = 0
-        self.takes = 0.0  # seconds for each
+        self.takes = 0.0  # seconds per datagram
         self.clock: Clock | None = None
 
     def datagramReceived(self, datagram: bytes, addr: Any) -> None:
@@ -96,21 +96,19 @@ class GossipPortTests(SynchronousTestCase):
         self.port._readable = SimpleNamespace(poll=lambda timeout: self.socket.queue)
 
     def arrive(self, *arrivals: bytes | OSError) -> None:
-        """Let datagrams wait in the socket, or errors."""
+        """Queue datagrams or errors in the socket."""
         self.socket.queue.extend(
             one if isinstance(one, OSError) else (one, PEER) for one in arrivals
         )
 
-    def test_timers_get_their_turn(self) -> None:
-        """A flood, if of empty datagrams, is read in bursts."""
+    def test_flood_of_empty_datagrams_is_read_in_bursts(self) -> None:
         self.arrive(*[b""] * (BURST + 7))
         self.port.doRead()
         assert_that(self.listener.received, has_length(BURST))
         self.port.doRead()
         assert_that(self.listener.received, has_length(BURST + 7))
 
-    def test_slow_handling(self) -> None:
-        """Where that takes long timers have their turn earlier, and the rest comes next."""
+    def test_slow_handling_yields_to_timers_and_resumes_next_turn(self) -> None:
         self.listener.takes = TURN / 4
         self.arrive(*(b"%d" % number for number in range(LEAST + 2)))
         self.port.doRead()
@@ -119,17 +117,15 @@ class GossipPortTests(SynchronousTestCase):
         assert_that(self.listener.received, has_length(LEAST + 2))
         assert_that(self.reactor.getDelayedCalls(), empty())
 
-    def test_turn_is_no_stall(self):
-        """However slow the datagrams are, timers run after `LONGEST` seconds."""
+    def test_one_turn_lasts_at_most_the_time_limit(self):
         self.listener.takes = LONGEST / 2
         self.arrive(*[b""] * LEAST)
         self.port.doRead()
         assert_that(self.listener.received, has_length(2))
 
-    def test_standing_queue(self):
-        """A node that gets twice as many datagrams as it can handle still answers promptly.
-
-        It handles a full queue in less than `STALE`, so the backlog would grow in the socket.
+    def test_sustained_overload_keeps_latency_low(self):
+        """The node gets twice as many datagrams as it can handle. It handles a full queue in less
+        than `STALE`, so the backlog would grow in the socket.
         """
         self.listener.takes = 0.9 * STALE / BURST
         self.arrive(*[b"0"] * 4 * BURST)
@@ -140,8 +136,7 @@ class GossipPortTests(SynchronousTestCase):
         oldest = min(map(float, self.listener.received))
         assert_that(self.reactor.seconds() - oldest, less_than(STALE / 10))
 
-    def test_short_backlog(self):
-        """A burst is handled completely and in order."""
+    def test_short_backlog_is_handled_completely_and_in_order(self):
         self.listener.takes = TURN / 100
         burst = [b"%d" % number for number in range(3 * BURST)]
         self.arrive(*burst)
@@ -149,8 +144,8 @@ class GossipPortTests(SynchronousTestCase):
             self.port.doRead()
         assert_that(self.listener.received, equal_to(burst))
 
-    def test_stale(self) -> None:
-        """What has waited for so long that nobody waits for an answer is passed over."""
+    def test_stale_datagrams_are_skipped(self) -> None:
+        """Their senders no longer wait for a response."""
         self.listener.takes = STALE
         self.arrive(*[b"old"] * 6)
         self.port.doRead()
@@ -160,8 +155,7 @@ class GossipPortTests(SynchronousTestCase):
         assert_that(self.listener.received, equal_to([b"new"]))
         assert_that(self.listener.late, equal_to(5))
 
-    def test_closed_between_turns(self) -> None:
-        """Nothing is read any more."""
+    def test_closing_between_turns_cancels_the_pending_read(self) -> None:
         self.listener.takes = TURN
         self.arrive(*[b""] * (LEAST + 1))
         self.port.doRead()
@@ -170,8 +164,7 @@ class GossipPortTests(SynchronousTestCase):
         self.port.connectionLost()
         assert_that(self.reactor.getDelayedCalls(), empty())
 
-    def test_error_in_place_of_a_datagram(self) -> None:
-        """What the kernel reports does not close the port."""
+    def test_receive_error_does_not_close_the_port(self) -> None:
         error = OSError(errno.EHOSTUNREACH, "No route to host")
         self.arrive(error, b"later")
         self.port.doRead()
@@ -179,8 +172,8 @@ class GossipPortTests(SynchronousTestCase):
         assert_that(self.listener.failures, contains_exactly(error))
         assert_that(self.listener.received, equal_to([b"later"]))
 
-    def test_error_alone(self) -> None:
-        """Nor does one with no datagram behind it, which the reactor takes for the end (ss -K)."""
+    def test_error_without_a_datagram_does_not_close_the_port(self) -> None:
+        """`ss -K` causes such an error, which the reactor takes for a disconnect."""
         error = OSError(errno.ECONNABORTED, "Software caused connection abort")
         self.arrive(error)
         self.port.connectionLost(Failure(ConnectionDone()))
@@ -189,39 +182,37 @@ class GossipPortTests(SynchronousTestCase):
         self.port.write(b"datagram", PEER)
         assert_that(self.socket.sent, has_length(1))
 
-    def test_bug(self) -> None:
-        """Nor does an error in what handles a datagram; it is logged."""
+    def test_handler_exception_is_logged_and_reading_continues(self) -> None:
         self.arrive(b"trip", b"later")
         self.port.doRead()
         self.port.doRead()
         assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
         assert_that(self.listener.received, equal_to([b"trip", b"later"]))
 
-    def test_write(self) -> None:
-        """A datagram goes to its address as it is."""
+    def test_write_sends_to_the_address_and_requires_one(self) -> None:
         self.port.write(b"datagram", PEER)
         assert_that(self.socket.sent, equal_to([(b"datagram", PEER)]))
         assert_that(calling(self.port.write).with_args(b"datagram"), fails(ValueError))
 
 
 class SyncPortTests(SynchronousTestCase):
-    """The port for connections."""
+    """The TCP port."""
 
-    def test_reset(self) -> None:
-        """After `ss -K` it listens again, on the same socket, and once."""
+    def test_reset_socket_listens_again_once(self) -> None:
+        """`ss -K` resets a listening socket."""
         self.patch(__import__("sys"), "platform", "linux")
 
         class Listening(FakeSocket):
-            """A socket that somebody has reset."""
+            """A listening socket that has been reset."""
 
             def listen(self, backlog: int) -> None:
                 self.options[socket.SOL_SOCKET, socket.SO_ACCEPTCONN] = 1
-                heard.append(backlog)
+                backlogs.append(backlog)
 
             def accept(self) -> None:
-                raise BlockingIOError(errno.EAGAIN, "nobody there")
+                raise BlockingIOError(errno.EAGAIN, "no pending connection")
 
-        heard: list[int] = []
+        backlogs: list[int] = []
         port = SyncPort(2200, Factory(), interface="10.0.0.1", reactor=MemoryReactorClock())
         sock = Listening()
         sock.options[socket.SOL_SOCKET, socket.SO_ACCEPTCONN] = 0
@@ -229,14 +220,13 @@ class SyncPortTests(SynchronousTestCase):
         port.numberAccepts = 1
         port.doRead()
         port.doRead()
-        assert_that(heard, equal_to([port.backlog]))
+        assert_that(backlogs, equal_to([port.backlog]))
 
 
 class ListenTests(SynchronousTestCase):
-    """Which port it is."""
+    """The choice of port implementation."""
 
-    def test_without_sockets(self) -> None:
-        """A reactor that has no sockets is asked for its own kind of port."""
+    def test_reactor_without_sockets_provides_its_own_port(self) -> None:
         asked: list[tuple[Any, ...]] = []
 
         class Reactor(Clock):
@@ -252,23 +242,20 @@ class ListenTests(SynchronousTestCase):
 class SocketTests(SynchronousTestCase):
     """Options of the socket."""
 
-    def test_as_root(self) -> None:
-        """Who may exceeds the limit of the host."""
+    def test_privileged_process_forces_the_receive_buffer_size(self) -> None:
         self.patch(__import__("sys"), "platform", "linux")
         sock = FakeSocket()
         enlarge(sock)
         assert_that(sock.options, equal_to({(socket.SOL_SOCKET, SO_RCVBUFFORCE): RECEIVE_BUFFER}))
 
-    def test_as_anybody(self) -> None:
-        """Who may not asks for as much as it gets."""
+    def test_unprivileged_process_falls_back_to_so_rcvbuf(self) -> None:
         self.patch(__import__("sys"), "platform", "linux")
         sock = FakeSocket()
         sock.unsettable[SO_RCVBUFFORCE] = PermissionError(errno.EPERM, "Operation not permitted")
         enlarge(sock)
         assert_that(sock.options, equal_to({(socket.SOL_SOCKET, socket.SO_RCVBUF): RECEIVE_BUFFER}))
 
-    def test_bsd(self) -> None:
-        """Where too much is refused, less is asked for, and never less than there was."""
+    def test_bsd_retries_smaller_buffers_but_never_shrinks_the_buffer(self) -> None:
         self.patch(__import__("sys"), "platform", "freebsd14")
         sock = BsdSocket()
         enlarge(sock)
@@ -278,8 +265,7 @@ class SocketTests(SynchronousTestCase):
         enlarge(sock)
         assert_that(sock.options, empty())
 
-    def test_marked(self) -> None:
-        """Both families are marked as network control; where that fails, gossip goes on."""
+    def test_both_families_are_marked_cs6_and_failure_is_ignored(self) -> None:
         four, six = FakeSocket(), FakeSocket(socket.AF_INET6)
         for sock in (four, six):
             mark(sock)
@@ -288,8 +274,7 @@ class SocketTests(SynchronousTestCase):
         four.unsettable[socket.IP_TOS] = PermissionError(errno.EPERM, "Operation not permitted")
         mark(four)
 
-    def test_real_socket(self) -> None:
-        """A real socket takes both."""
+    def test_real_socket_accepts_the_buffer_size_and_mark(self) -> None:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
             before = sock.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF)
             enlarge(sock)

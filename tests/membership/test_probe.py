@@ -1,4 +1,4 @@
-"""`flip.membership.probe`: six tries, helpers from a third on, a verdict at the end."""
+"""Tests for `flip.membership.probe`: retries, indirect probes and the verdict."""
 
 from __future__ import annotations
 
@@ -43,8 +43,8 @@ class ProbeTests(ClockTestCase):
     def start(self) -> None:
         self.probe.start().addCallback(self.verdicts.append)
 
-    def test_silence(self) -> None:
-        """Six pings, helpers with the last four, one doubt at a third, the verdict at the end."""
+    def test_silent_target_is_missed_after_six_tries(self) -> None:
+        """The last four tries also use helpers, and suspicion begins at a third of the timeout."""
         self.start()
         self.run_for(TIMEOUT - 0.02)
         assert_that(self.pings, contains_exactly(*(close_to(n / 4, 0.02) for n in range(6))))
@@ -55,8 +55,7 @@ class ProbeTests(ClockTestCase):
         assert_that(self.verdicts, equal_to([Verdict.MISSED]))
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_overdue(self):
-        """An overdue ack causes an extra try, which changes neither the others nor the deadline."""
+    def test_overdue_ack_adds_a_try_without_moving_the_deadline(self):
         self.probe = self.make(overdue=0.05, alert=True)
         self.start()
         self.run_for(TIMEOUT - 0.02)
@@ -66,16 +65,15 @@ class ProbeTests(ClockTestCase):
         self.run_for(0.04)
         assert_that(self.verdicts, equal_to([Verdict.MISSED]))
 
-    def test_once(self):
-        """A probe that cannot lead to a vote sends a single ping."""
+    def test_single_try_probe_sends_one_ping(self):
+        """Retries are pointless for a probe that cannot lead to a vote."""
         self.probe = self.make(once=True)
         self.start()
         self.run_for(TIMEOUT + 0.02)
         assert_that((self.pings, self.requests), equal_to(([0.0], [])))
         assert_that(self.verdicts, equal_to([Verdict.MISSED]))
 
-    def test_answer(self) -> None:
-        """An answer ends it at once, and silences its timers."""
+    def test_ack_ends_the_probe_and_cancels_its_timers(self) -> None:
         self.start()
         self.run_for(0.3)
         self.probe.answered()
@@ -83,8 +81,7 @@ class ProbeTests(ClockTestCase):
         assert_that(self.clock.getDelayedCalls(), empty())
         assert_that(self.requests + self.doubts, empty())
 
-    def test_answer_within_the_first_ping(self) -> None:
-        """Where the network is faster than the call that sends."""
+    def test_synchronous_ack_leaves_no_timers(self) -> None:
         self.probe = Probe(
             self.clock,
             "b",
@@ -98,21 +95,18 @@ class ProbeTests(ClockTestCase):
         assert_that(self.verdicts, equal_to([Verdict.ANSWERED]))
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_late_answer(self) -> None:
-        """An answer after the verdict changes nothing."""
+    def test_ack_after_the_verdict_is_ignored(self) -> None:
         self.start()
         self.run_for(TIMEOUT + 0.1)
         self.probe.answered()
         assert_that(self.verdicts, equal_to([Verdict.MISSED]))
 
-    def test_stop(self) -> None:
-        """Giving up says nothing about the target."""
+    def test_stopped_probe_is_unjudged(self) -> None:
         self.start()
         self.probe.stop()
         assert_that(self.verdicts, equal_to([Verdict.UNJUDGED]))
 
-    def test_nudge(self) -> None:
-        """A sign of life is answered with a ping at once, but once between two tries only."""
+    def test_nudge_pings_at_most_once_between_two_tries(self) -> None:
         self.start()
         self.run_for(0.1)
         self.probe.nudge()
@@ -122,48 +116,43 @@ class ProbeTests(ClockTestCase):
         self.probe.nudge()
         assert_that(self.pings, has_length(4))
 
-    def test_late_deadline(self) -> None:
-        """After a stall past the deadline there is no verdict, and the socket is read before."""
+    def test_stall_past_the_deadline_leaves_the_probe_unjudged(self) -> None:
         self.start()
         self.run_for(1.4)
         self.clock.rightNow += 10
         self.clock.advance(0)
         assert_that(self.verdicts, equal_to([Verdict.UNJUDGED]))
 
-    def test_answer_waits_in_the_socket(self) -> None:
-        """What is read between the deadline that came late and its judgement counts."""
+    def test_ack_queued_during_a_stall_does_not_count_as_a_miss(self) -> None:
         self.start()
         self.run_for(1.4)
-        # What the reactor does after a stall: the timers that are due, then the sockets.
+        # After a stall the reactor runs the due timers first, then reads the sockets.
         self.clock.callLater(0.1 + LATE, lambda: self.clock.callLater(0, self.probe.answered))
         self.clock.advance(5)
         assert_that(self.verdicts, equal_to([Verdict.UNJUDGED]))
 
-    def test_read_before_judged(self) -> None:
-        """Even a deadline in time is judged only after the socket was read."""
+    def test_socket_is_read_before_the_verdict(self) -> None:
         self.clock.callLater(TIMEOUT, lambda: self.clock.callLater(0, self.probe.answered))
         self.start()
         self.run_for(TIMEOUT + 0.02)
         assert_that(self.verdicts, equal_to([Verdict.ANSWERED]))
 
-    def test_stall_within(self) -> None:
-        """A stall that ate up the tries leaves no verdict: one ping is no evidence."""
+    def test_stall_that_skips_most_tries_leaves_the_probe_unjudged(self) -> None:
+        """A single unanswered ping is not enough evidence."""
         self.start()
         self.run_for(0.1)
         self.clock.advance(1.35)
         self.run_for(0.1)
         assert_that(self.verdicts, equal_to([Verdict.UNJUDGED]))
 
-    def test_one_late_try(self) -> None:
-        """One try lost to a late timer is no excuse."""
+    def test_one_skipped_try_still_allows_a_miss(self) -> None:
         self.start()
         self.run_for(0.2)
         self.clock.advance(0.35)
         self.run_for(1.0)
         assert_that((len(self.pings), self.verdicts), equal_to((5, [Verdict.MISSED])))
 
-    def test_error(self) -> None:
-        """A ping that fails with a bug of ours is a failure in the log, and accuses nobody."""
+    def test_exception_in_ping_is_logged_and_leaves_the_probe_unjudged(self) -> None:
 
         def ping(probe: Probe) -> None:
             raise ZeroDivisionError

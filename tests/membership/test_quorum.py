@@ -1,4 +1,4 @@
-"""`flip.membership.quorum`: in touch, settled, and the epoch of the evidence."""
+"""Tests for `flip.membership.quorum`: having quorum, being ready, and epochs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ THREE = ("a", "b", "c")
 GRACE = 1.5
 
 
-class ContactTestCase(ClockTestCase):
+class QuorumTestCase(ClockTestCase):
     """Node a of a cluster."""
 
     def quorum_tracker(
@@ -25,13 +25,13 @@ class ContactTestCase(ClockTestCase):
         return quorum_tracker
 
     def acked(self, quorum_tracker: QuorumTracker, *members: str) -> None:
-        """Pings sent now are answered."""
+        """Record acks for pings sent now."""
         for member in members:
             quorum_tracker.acked(member, self.clock.seconds())
         quorum_tracker.judge()
 
-    def settle(self, quorum_tracker: QuorumTracker) -> None:
-        """All answer and agree."""
+    def make_ready(self, quorum_tracker: QuorumTracker) -> None:
+        """Record an ack and a sync for every peer, and assert that the node is ready."""
         self.acked(quorum_tracker, *self.roster.others)
         for member in self.roster.others:
             quorum_tracker.synced(member)
@@ -39,7 +39,7 @@ class ContactTestCase(ClockTestCase):
         assert_that((quorum_tracker.in_touch, quorum_tracker.settled), equal_to((True, True)))
 
     def missed(self, quorum_tracker: QuorumTracker, *members: str) -> None:
-        """Probes that began now fail."""
+        """Record misses for probes begun now."""
         for member in members:
             quorum_tracker.missed(member, self.clock.seconds())
         quorum_tracker.judge()
@@ -49,19 +49,17 @@ class ContactTestCase(ClockTestCase):
         self.roster.accuse(member, incarnation, voters)
 
 
-class InTouchTests(ContactTestCase):
-    """Able to reach a quorum (S3)."""
+class HasQuorumTests(QuorumTestCase):
+    """Reaching a quorum (S3)."""
 
-    def test_start(self) -> None:
-        """Quorum - 1 others have to answer themselves."""
+    def test_quorum_needs_acks_from_quorum_minus_one_peers(self) -> None:
         quorum_tracker = self.quorum_tracker()
         self.acked(quorum_tracker, "b")
         assert_that(quorum_tracker.in_touch, is_(False))
         self.acked(quorum_tracker, "c")
         assert_that(quorum_tracker.in_touch, is_(True))
 
-    def test_through_others(self) -> None:
-        """An answer through a helper shows that the member lives, not that it is in touch."""
+    def test_indirect_acks_do_not_count_towards_quorum(self) -> None:
         quorum_tracker = self.quorum_tracker()
         for member in "bcde":
             quorum_tracker.vouched(member, self.clock.seconds())
@@ -69,8 +67,8 @@ class InTouchTests(ContactTestCase):
         assert_that(quorum_tracker.in_touch, is_(False))
         assert_that(quorum_tracker.unreachable(), empty())
 
-    def test_from_before(self) -> None:
-        """Answers to pings from before the epoch do not count (D5)."""
+    def test_acks_for_pings_before_the_epoch_do_not_count(self) -> None:
+        """Rule D5."""
         quorum_tracker = self.quorum_tracker()
         sent = self.clock.seconds()
         self.clock.advance(1)
@@ -82,19 +80,17 @@ class InTouchTests(ContactTestCase):
         self.acked(quorum_tracker, "b", "c")
         assert_that(quorum_tracker.in_touch, is_(True))
 
-    def test_lost(self) -> None:
-        """As many as servers - quorum may be out of reach, and no more."""
+    def test_quorum_is_lost_when_too_many_peers_are_unreachable(self) -> None:
         quorum_tracker = self.quorum_tracker()
-        self.settle(quorum_tracker)
+        self.make_ready(quorum_tracker)
         self.missed(quorum_tracker, "b", "c")
         assert_that(quorum_tracker.in_touch, is_(True))
         self.missed(quorum_tracker, "d")
         assert_that((quorum_tracker.in_touch, quorum_tracker.settled), equal_to((False, False)))
 
-    def test_regained(self) -> None:
-        """It takes fresh answers of a quorum again, whatever was known before."""
+    def test_regaining_quorum_needs_fresh_acks(self) -> None:
         quorum_tracker = self.quorum_tracker()
-        self.settle(quorum_tracker)
+        self.make_ready(quorum_tracker)
         self.clock.advance(1)
         self.missed(quorum_tracker, "b", "c", "d")
         self.clock.advance(1)
@@ -104,10 +100,9 @@ class InTouchTests(ContactTestCase):
         self.acked(quorum_tracker, "e")
         assert_that(quorum_tracker.in_touch, is_(True))
 
-    def test_left(self) -> None:
-        """Who left counts as out of reach, without any probe."""
+    def test_departed_member_counts_as_unreachable(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
-        self.settle(quorum_tracker)
+        self.make_ready(quorum_tracker)
         self.roster.merge((Update("b", record("b", status=Status.LEFT)),), "b")
         quorum_tracker.judge()
         assert_that(
@@ -116,42 +111,38 @@ class InTouchTests(ContactTestCase):
         self.missed(quorum_tracker, "c")
         assert_that(quorum_tracker.in_touch, is_(False))
 
-    def test_leaves(self) -> None:
-        """Who says good-bye is not cut off by that: a clean stop is no alarm."""
+    def test_leaving_node_keeps_quorum(self) -> None:
+        """A clean stop must not raise an alarm."""
         quorum_tracker = self.quorum_tracker(THREE)
-        self.settle(quorum_tracker)
+        self.make_ready(quorum_tracker)
         self.missed(quorum_tracker, "b")
         self.roster.merge((Update("a", record("a", status=Status.LEFT)),), "a")
         quorum_tracker.judge()
         assert_that(quorum_tracker.in_touch, is_(True))
 
-    def test_parted(self) -> None:
-        """Of a member that left and comes back nothing is known."""
+    def test_reachability_is_forgotten_when_a_member_leaves(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
-        self.settle(quorum_tracker)
+        self.make_ready(quorum_tracker)
         self.missed(quorum_tracker, "b")
         quorum_tracker.parted("b")
         assert_that(
             (quorum_tracker.reachable.get("b"), quorum_tracker.unreachable()), equal_to((None, []))
         )
 
-    def test_quorum_of_one(self) -> None:
-        """Who needs nobody is always in touch."""
+    def test_quorum_of_one_is_always_met(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE, 1)
         quorum_tracker.judge()
         assert_that(quorum_tracker.in_touch, is_(True))
         self.missed(quorum_tracker, "b", "c")
         assert_that(quorum_tracker.in_touch, is_(True))
 
-    def test_quorum_of_all(self) -> None:
-        """Who needs everybody is cut off by a single silence."""
+    def test_quorum_of_all_is_lost_by_one_miss(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE, 3)
-        self.settle(quorum_tracker)
+        self.make_ready(quorum_tracker)
         self.missed(quorum_tracker, "b")
         assert_that(quorum_tracker.in_touch, is_(False))
 
-    def test_reports_changes(self) -> None:
-        """`judge` says whether anything changed."""
+    def test_judge_returns_whether_anything_changed(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
         assert_that(quorum_tracker.judge(), is_(False))
         quorum_tracker.acked("b", self.clock.seconds())
@@ -164,11 +155,10 @@ class InTouchTests(ContactTestCase):
         )
 
 
-class SettledTests(ContactTestCase):
-    """Caught up with a quorum, and everybody heard out (R1, K7)."""
+class ReadyTests(QuorumTestCase):
+    """Synchronized with a quorum, and every peer has responded, left or timed out (R1, K7)."""
 
-    def test_sync(self) -> None:
-        """Answers alone do not settle: a quorum must know the same."""
+    def test_readiness_needs_a_sync_with_a_quorum(self) -> None:
         quorum_tracker = self.quorum_tracker()
         self.acked(quorum_tracker, "b", "c", "d", "e")
         quorum_tracker.synced("b")
@@ -178,10 +168,9 @@ class SettledTests(ContactTestCase):
         quorum_tracker.judge()
         assert_that(quorum_tracker.settled, is_(True))
 
-    def test_old_sync(self) -> None:
-        """What was the same before the epoch may differ now."""
+    def test_sync_before_the_epoch_does_not_count(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
-        self.settle(quorum_tracker)
+        self.make_ready(quorum_tracker)
         self.clock.advance(1)
         quorum_tracker.begin_epoch()
         self.acked(quorum_tracker, "b", "c")
@@ -190,8 +179,7 @@ class SettledTests(ContactTestCase):
             equal_to((True, False, False)),
         )
 
-    def test_silence(self) -> None:
-        """The first two who meet wait until the third has missed a whole probe, and its grace."""
+    def test_silent_peer_delays_readiness_by_a_probe_and_the_grace_period(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
         self.acked(quorum_tracker, "b")
         quorum_tracker.synced("b")
@@ -204,8 +192,7 @@ class SettledTests(ContactTestCase):
         quorum_tracker.judge()
         assert_that(quorum_tracker.settled, is_(True))
 
-    def test_doubt_from_before(self) -> None:
-        """A probe that began before this node was in touch says nothing of its target."""
+    def test_miss_begun_before_gaining_quorum_does_not_count(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
         began = self.clock.seconds()
         self.clock.advance(1)
@@ -217,10 +204,9 @@ class SettledTests(ContactTestCase):
         quorum_tracker.judge()
         assert_that(quorum_tracker.settled, is_(False))
 
-    def test_doubt_from_another_epoch(self) -> None:
-        """Nor does one of an earlier time in touch."""
+    def test_miss_from_an_earlier_epoch_does_not_count(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
-        self.settle(quorum_tracker)
+        self.make_ready(quorum_tracker)
         self.clock.advance(1)
         self.missed(quorum_tracker, "c")
         self.missed(quorum_tracker, "b")
@@ -231,8 +217,7 @@ class SettledTests(ContactTestCase):
         quorum_tracker.judge()
         assert_that((quorum_tracker.in_touch, quorum_tracker.settled), equal_to((True, False)))
 
-    def test_voted_down(self) -> None:
-        """A probe of its own and a quorum's votes settle it at once."""
+    def test_own_miss_and_a_quorum_of_votes_skip_the_grace_period(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
         self.acked(quorum_tracker, "b")
         quorum_tracker.synced("b")
@@ -242,8 +227,7 @@ class SettledTests(ContactTestCase):
         self.missed(quorum_tracker, "c")
         assert_that(quorum_tracker.settled, is_(True))
 
-    def test_answer_in_the_grace(self) -> None:
-        """A member that answers after all is heard, one that falls silent again waits again."""
+    def test_ack_during_the_grace_period_ends_the_wait(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
         self.acked(quorum_tracker, "b")
         self.missed(quorum_tracker, "c")
@@ -253,8 +237,7 @@ class SettledTests(ContactTestCase):
         quorum_tracker.judge()
         assert_that(quorum_tracker.settled, is_(True))
 
-    def test_left(self) -> None:
-        """Nobody waits for who left."""
+    def test_departed_member_does_not_delay_readiness(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
         self.acked(quorum_tracker, "b")
         quorum_tracker.synced("b")
@@ -262,30 +245,27 @@ class SettledTests(ContactTestCase):
         quorum_tracker.judge()
         assert_that(quorum_tracker.settled, is_(True))
 
-    def test_stays(self) -> None:
-        """A death later on does not unsettle."""
+    def test_later_failure_does_not_end_readiness(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
-        self.settle(quorum_tracker)
+        self.make_ready(quorum_tracker)
         self.clock.advance(5)
         self.missed(quorum_tracker, "c")
         assert_that(quorum_tracker.settled, is_(True))
 
-    def test_stall(self) -> None:
-        """After a stall everything has to be proven again."""
+    def test_new_epoch_resets_quorum_and_readiness(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
-        self.settle(quorum_tracker)
+        self.make_ready(quorum_tracker)
         self.clock.advance(5)
         quorum_tracker.begin_epoch()
         assert_that((quorum_tracker.in_touch, quorum_tracker.settled), equal_to((False, False)))
         assert_that(quorum_tracker.unheard(), contains_inanyorder("b", "c"))
-        self.settle(quorum_tracker)
+        self.make_ready(quorum_tracker)
 
 
-class SignTests(ContactTestCase):
-    """Who answered anything, and when it was asked."""
+class SignOfLifeTests(QuorumTestCase):
+    """Replies of any type, dated by when their requests were sent."""
 
-    def test_since(self) -> None:
-        """Only answers to what was sent since then count, and not the suspect's own."""
+    def test_signs_since_excludes_older_requests_and_the_suspect(self) -> None:
         quorum_tracker = self.quorum_tracker()
         quorum_tracker.signed("b", 10.0)
         quorum_tracker.signed("b", 5.0)
@@ -295,11 +275,11 @@ class SignTests(ContactTestCase):
         assert_that(quorum_tracker.signs_since(10.0, other_than="c"), equal_to(1))
 
 
-class WitnessTests(ContactTestCase):
-    """A witness is one more that is reached."""
+class WitnessTests(QuorumTestCase):
+    """A witness counts as one more reachable node."""
 
-    def two(self, quorum: int | None = None) -> QuorumTracker:
-        """One of two nodes; `answered` is when what a witness answered was asked."""
+    def two_nodes(self, quorum: int | None = None) -> QuorumTracker:
+        """Return a tracker for one of two nodes; `answered` dates the last answered witness ping."""
         self.answered = -1.0
         self.roster = roster("a", ("a", "b"), quorum)
         quorum_tracker = QuorumTracker(
@@ -312,9 +292,8 @@ class WitnessTests(ContactTestCase):
         quorum_tracker.judge()
         return quorum_tracker.in_touch, quorum_tracker.settled
 
-    def test_survivor(self) -> None:
-        """With it one of two is in touch, and settles once the other has missed its probe."""
-        quorum_tracker = self.two()
+    def test_survivor_has_quorum_and_is_ready_once_its_peer_is_voted_down(self) -> None:
+        quorum_tracker = self.two_nodes()
         assert_that(self.judged(quorum_tracker), equal_to((False, False)))
         self.answered = self.clock.seconds()
         assert_that(self.judged(quorum_tracker), equal_to((True, False)))
@@ -324,9 +303,8 @@ class WitnessTests(ContactTestCase):
         self.roster.accuse("b", 0, ("a",))
         assert_that(self.judged(quorum_tracker), equal_to((True, True)))
 
-    def test_lost(self) -> None:
-        """Without it and the other it is not; it takes a fresh answer to be in touch again."""
-        quorum_tracker = self.two()
+    def test_quorum_lost_with_the_witness_needs_a_fresh_reply(self) -> None:
+        quorum_tracker = self.two_nodes()
         self.answered = self.clock.seconds()
         self.judged(quorum_tracker)
         self.missed(quorum_tracker, "b")
@@ -340,32 +318,29 @@ class WitnessTests(ContactTestCase):
         self.answered = self.clock.seconds()
         assert_that(self.judged(quorum_tracker)[0], is_(True))
 
-    def test_not_worse(self) -> None:
-        """While both nodes reach each other, a witness that is dead takes nothing away."""
-        quorum_tracker = self.two()
-        self.settle(quorum_tracker)
+    def test_dead_witness_is_harmless_while_both_nodes_are_connected(self) -> None:
+        quorum_tracker = self.two_nodes()
+        self.make_ready(quorum_tracker)
 
-    def test_quorum_of_one(self) -> None:
-        """With a quorum of 1 a node that reaches neither member nor witness is not in touch."""
-        quorum_tracker = self.two(quorum=1)
+    def test_quorum_of_one_needs_the_peer_or_the_witness(self) -> None:
+        quorum_tracker = self.two_nodes(quorum=1)
         assert_that(self.judged(quorum_tracker)[0], is_(False))
         self.answered = self.clock.seconds()
         assert_that(self.judged(quorum_tracker)[0], is_(True))
 
-    def test_needed(self) -> None:
-        """Half with it; a majority without; and where there is none, the quorum."""
-        quorum_tracker = self.two(quorum=1)
+    def test_needs_half_with_the_witness_and_a_majority_without(self) -> None:
+        """If no witness is configured, the `quorum` setting applies."""
+        quorum_tracker = self.two_nodes(quorum=1)
         assert_that(
             [quorum_tracker.needed(witnessed=one) for one in (True, False)], equal_to([1, 2])
         )
         assert_that(self.quorum_tracker(FIVE, 2).needed(witnessed=False), equal_to(2))
 
 
-class ConfirmedTests(ContactTestCase):
-    """Members that are off, as an operator said, count as reached."""
+class ConfirmedTests(QuorumTestCase):
+    """Members that an operator confirmed as down count towards the quorum."""
 
-    def test_survivor(self) -> None:
-        """One of three, which has just started, with the two others confirmed."""
+    def test_lone_node_is_ready_when_both_peers_are_confirmed(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
         self.missed(quorum_tracker, "b", "c")
         for member in "bc":
@@ -374,16 +349,14 @@ class ConfirmedTests(ContactTestCase):
         assert_that((quorum_tracker.in_touch, quorum_tracker.settled), equal_to((True, True)))
         assert_that(quorum_tracker.unreachable(), empty())
 
-    def test_one(self) -> None:
-        """With one of them it is in touch, and waits until the other has had its time."""
+    def test_one_confirmed_peer_gives_quorum_but_not_readiness(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
         self.missed(quorum_tracker, "b", "c")
         self.roster.accuse("b", 0, (OPERATOR,))
         quorum_tracker.judge()
         assert_that((quorum_tracker.in_touch, quorum_tracker.settled), equal_to((True, False)))
 
-    def test_returned(self) -> None:
-        """It is over with the word."""
+    def test_quorum_is_lost_when_the_confirmations_end(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
         self.missed(quorum_tracker, "b", "c")
         for member in "bc":

@@ -44,8 +44,7 @@ def is_down(servers, quorum, voters):
 
 
 class QuorumRuleTests(SynchronousTestCase):
-    def test_disjoint_groups(self):
-        """Two groups both have quorum only if each is half of the servers and has the witness."""
+    def test_disjoint_groups_both_have_quorum_only_in_a_witnessed_tie(self):
         for (servers, quorum), witnessed in product(CLUSTERS, product(BOTH, BOTH)):
             for one in range(1, servers):
                 for two in range(1, servers - one + 1):
@@ -55,8 +54,8 @@ class QuorumRuleTests(SynchronousTestCase):
                     tie = 2 * one == 2 * two == servers and all(witnessed) and quorum <= one + 1
                     assert_that(both, equal_to(tie), f"{one} and {two} of {servers}, {quorum}")
 
-    def test_no_minority(self):
-        """The witness decides only for half of the running servers; `has_quorum` agrees."""
+    def test_witness_decides_only_for_exactly_half_of_the_running_nodes(self):
+        """`has_quorum` predicts the same result as the tracker."""
         for servers, quorum in CLUSTERS:
             for side, confirmed in product(range(1, servers + 1), range(3)):
                 if side + confirmed > servers:
@@ -69,8 +68,7 @@ class QuorumRuleTests(SynchronousTestCase):
                 predicted = [has_quorum(*asked, witnessed=one, confirmed=confirmed) for one in BOTH]
                 assert_that(predicted, equal_to(found), case)
 
-    def test_verdict(self):
-        """A witness vote from any node counts only together with half of the servers."""
+    def test_witness_vote_counts_only_with_half_of_the_servers(self):
         for servers, quorum in CLUSTERS:
             for count in range(1, servers):
                 case, voters = f"{count} of {servers}, {quorum}", ids(count)

@@ -1,4 +1,4 @@
-"""`flip.membership.roster`: the merge is a join, and what follows from it."""
+"""Tests for `flip.membership.roster`: the merge is a join, and member states derive from it."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from flip.membership.member import OPERATOR, WITNESS, spoken
 from flip.membership.roster import Change, Roster, State, supersedes
 from flip.wire.claims import Phase, claims_hash, data_digest, encode_claims
 from flip.wire.messages import Record, Status, Update
-from tests.membership.samples import FIVE, record, roster, votes, with_claims, witnessed
+from tests.membership.samples import FIVE, record, record_changes, roster, votes, with_claims
 from tests.samples import examples
 
-STRANGERS = ("x", "y")
+UNKNOWN_IDS = ("x", "y")
 CLAIMS: tuple[Any, ...] = ({}, {"ip": {"one": Phase.HELD}}, {"ip": {"two": Phase.TAKING}})
 OLD_DATA = {"ip": ("zero", "one")}
 DATA: tuple[dict[str, tuple[str, str]], ...] = ({}, OLD_DATA)
@@ -24,7 +24,7 @@ DATA: tuple[dict[str, tuple[str, str]], ...] = ({}, OLD_DATA)
 
 @st.composite
 def records(draw: st.DrawFn, member: str) -> tuple[Record, bytes]:
-    """Few different stamps and contents, so that ties are common."""
+    """Draw from few stamps and contents, so that ties are common."""
     body = encode_claims(draw(st.sampled_from(CLAIMS)), draw(st.sampled_from(DATA)))
     return (
         record(
@@ -48,12 +48,14 @@ def updates(draw: st.DrawFn) -> Update:
         written,
         draw(st.sampled_from((body, None, b"nonsense"))),
         draw(st.integers(0, 5)),
-        tuple(draw(st.lists(st.sampled_from((*FIVE, *STRANGERS, WITNESS, OPERATOR)), max_size=3))),
+        tuple(
+            draw(st.lists(st.sampled_from((*FIVE, *UNKNOWN_IDS, WITNESS, OPERATOR)), max_size=3))
+        ),
     )
 
 
 def known(view: Roster) -> dict[str, object]:
-    """All that a roster knows, except claims that are still on their way."""
+    """Return a roster's state, except for claims, which may arrive later."""
     return {
         member.id: (
             member.record,
@@ -70,8 +72,7 @@ def known(view: Roster) -> dict[str, object]:
 class TieTests(SynchronousTestCase):
     """Two records with one stamp: two processes with one id, or a restored disk (M2)."""
 
-    def test_order(self) -> None:
-        """Whichever comes first, the same one stays."""
+    def test_same_record_wins_in_either_order(self) -> None:
         one, two = Update("b", record("b", boot=1)), Update("b", record("b", boot=2))
         forth, back = roster(), roster()
         forth.merge((one, two), "c")
@@ -84,12 +85,13 @@ class MergeLawTests(SynchronousTestCase):
 
     @settings(max_examples=examples(300))
     @given(st.lists(updates(), max_size=8), st.randoms(use_true_random=False))
-    def test_join(self, told: list[Update], rng: Any) -> None:
-        """Lost order, doubles and detours through another node change nothing."""
+    def test_merge_is_unaffected_by_order_duplicates_and_relaying(
+        self, items: list[Update], rng: Any
+    ) -> None:
         plain, shuffled, relayed, relay = roster(), roster(), roster(), roster("c")
-        for update in told:
+        for update in items:
             plain.merge((update,), "b")
-        others = told + rng.choices(told, k=3) if told else []
+        others = items + rng.choices(items, k=3) if items else []
         rng.shuffle(others)
         shuffled.merge(others, "d")
         half = rng.randrange(len(others) + 1)
@@ -105,22 +107,22 @@ class MergeLawTests(SynchronousTestCase):
         st.lists(st.one_of(updates(), st.tuples(st.sampled_from("bc"), st.integers(0, 6)))),
         st.randoms(use_true_random=False),
     )
-    def test_witnessed(self, told: list[Any], rng: Any) -> None:
-        """The incarnations that packets carry join as well as what is told."""
+    def test_packet_incarnations_commute_with_updates(self, items: list[Any], rng: Any) -> None:
         plain, shuffled = roster(), roster()
         for view in (plain, shuffled):
-            for item in told:
+            for item in items:
                 if isinstance(item, Update):
                     view.merge((item,), "d")
                 else:
                     view.witness(*item)
-            rng.shuffle(told)
+            rng.shuffle(items)
         assert_that(known(shuffled), equal_to(known(plain)))
 
     @settings(max_examples=examples(200))
     @given(st.lists(updates(), max_size=4), st.lists(updates(), max_size=4))
-    def test_digest(self, mine: list[Update], yours: list[Update]) -> None:
-        """Digests are equal if and only if what has been told is."""
+    def test_digests_are_equal_exactly_when_records_and_votes_are(
+        self, mine: list[Update], yours: list[Update]
+    ) -> None:
         one, other = roster(), roster("b")
         one.merge(mine, "c")
         other.merge(yours, "c")
@@ -132,11 +134,10 @@ class MergeLawTests(SynchronousTestCase):
 
     @settings(max_examples=examples(100))
     @given(st.lists(updates(), max_size=8))
-    def test_idempotent(self, told: list[Update]) -> None:
-        """What is known already changes nothing, and nobody hears of it."""
+    def test_merging_known_updates_changes_nothing(self, items: list[Update]) -> None:
         view = roster()
-        view.merge(told, "b")
-        before, changes = known(view), witnessed(view)
+        view.merge(items, "b")
+        before, changes = known(view), record_changes(view)
         view.merge(tuple(member.update for member in view), "b")
         assert_that(known(view), equal_to(before))
         assert_that(changes, empty())
@@ -145,8 +146,7 @@ class MergeLawTests(SynchronousTestCase):
 class SupersedesTests(SynchronousTestCase):
     """The order of all records of one member."""
 
-    def test_table(self) -> None:
-        """Incarnation goes before version, version before bytes, and nothing replaces itself."""
+    def test_records_are_ordered_by_incarnation_then_version_then_bytes(self) -> None:
         old = record("b", 5, 5)
         for new, expected in (
             (record("b", 5, 5), False),
@@ -163,16 +163,14 @@ class SupersedesTests(SynchronousTestCase):
             assert_that(supersedes(new, old), is_(expected), str(new))
             assert_that(supersedes(old, new), is_(not expected and new != old), str(new))
 
-    def test_first(self) -> None:
-        """Any record is better than none."""
+    def test_any_record_supersedes_none(self) -> None:
         assert_that(supersedes(record("b", 0, 0), None), is_(True))
 
 
 class VoteTests(SynchronousTestCase):
     """Votes accuse one incarnation, and a quorum of them makes a member down."""
 
-    def test_states(self) -> None:
-        """None, some, a quorum."""
+    def test_votes_make_a_member_probably_down_and_a_quorum_down(self) -> None:
         view = roster()
         view.merge((Update("b", record("b", 5)),), "b")
         assert_that(view.state("b"), is_(State.ALIVE))
@@ -181,8 +179,7 @@ class VoteTests(SynchronousTestCase):
         view.accuse("b", 5, ("d",))
         assert_that((view.state("b"), view.present("b")), equal_to((State.DOWN, False)))
 
-    def test_absent(self) -> None:
-        """Who is down or left is absent, until it is back."""
+    def test_down_or_departed_member_is_absent_until_it_returns(self) -> None:
         view = roster()
         view.merge((Update("b", record("b", 5), None, 5, ("a", "c", "d")),), "c")
         view.merge((Update("c", record("c", 5, status=Status.LEFT)),), "c")
@@ -191,8 +188,7 @@ class VoteTests(SynchronousTestCase):
         view.merge((Update("c", record("c", 6)),), "c")
         assert_that((view.absent, view.present("b")), equal_to((set(), True)))
 
-    def test_many(self) -> None:
-        """However many votes are known already, what is told stays in order."""
+    def test_voters_in_an_update_stay_sorted(self) -> None:
         ids = tuple(f"n{number:02}" for number in range(40))
         view = roster("n00", ids)
         for voters in (ids[20:], ids[5:25], ids[1:30], ids[1:2]):
@@ -200,16 +196,14 @@ class VoteTests(SynchronousTestCase):
             assert_that(view["n03"].update.voters, equal_to(tuple(sorted(view["n03"].voters))))
         assert_that(view["n03"].voters, equal_to(set(ids[1:]) - {"n03"}))
 
-    def test_never_heard_of(self) -> None:
-        """A member without a record can be voted down, and its first record revives it."""
+    def test_unseen_member_can_be_voted_down_until_its_first_record(self) -> None:
         view = roster()
         view.accuse("b", 0, ("a", "c", "d"))
         assert_that(view.state("b"), is_(State.DOWN))
         view.merge((Update("b", record("b", 5)),), "b")
         assert_that(view.state("b"), is_(State.ALIVE))
 
-    def test_heard_of_by_another(self) -> None:
-        """Of one never heard of, a vote says how far it had come: all accuse that from now on."""
+    def test_vote_sets_the_incarnation_of_an_unseen_member(self) -> None:
         view = roster()
         view.accuse("b", 0, ("a", "d"))
         view.merge((votes("b", 7, "c"),), "c")
@@ -219,23 +213,21 @@ class VoteTests(SynchronousTestCase):
         view.witness("b", 8)
         assert_that(view.state("b"), is_(State.ALIVE))
 
-    def test_accused_before_it_was_heard(self) -> None:
-        """What a member's own packet says counts, also when a vote had said so before."""
+    def test_packet_incarnation_outdates_a_record_even_after_an_equal_vote(self) -> None:
         view = roster()
         view.merge((votes("b", 7, "c"),), "c")
         view.witness("b", 7)
         view.merge((Update("b", record("b", 6)),), "c")
         assert_that((view["b"].outdated, view["b"].incarnation), equal_to((True, 7)))
 
-    def test_lower_incarnation(self) -> None:
-        """Votes against an earlier incarnation are void, whenever they come."""
+    def test_votes_against_an_earlier_incarnation_are_ignored(self) -> None:
         view = roster()
         view.merge((Update("b", record("b", 6)),), "b")
         view.accuse("b", 5, ("a", "c", "d"))
         assert_that(view["b"].voters, empty())
 
-    def test_ahead_of_the_record(self) -> None:
-        """Who votes against an incarnation has heard of it: it counts before its record (M1)."""
+    def test_votes_count_before_the_record_of_their_incarnation_arrives(self) -> None:
+        """Rule M1."""
         view = roster()
         view.merge((Update("b", record("b", 5), None, 5, ("a", "d")),), "b")
         view.merge((votes("b", 6, "c"),), "c")
@@ -247,8 +239,7 @@ class VoteTests(SynchronousTestCase):
         view.merge((Update("b", record("b", 7)),), "c")
         assert_that(view.state("b"), is_(State.ALIVE))
 
-    def test_accused_after_leaving(self) -> None:
-        """A member that left is back for all when one of them accuses a later life of it."""
+    def test_vote_against_a_later_run_ends_the_left_state(self) -> None:
         view = roster()
         view.merge((Update("b", record("b", 5, status=Status.LEFT)),), "b")
         view.accuse("b", 5, ("a",))
@@ -256,30 +247,26 @@ class VoteTests(SynchronousTestCase):
         view.merge((votes("b", 6, "c"),), "c")
         assert_that((view.state("b"), view.left), equal_to((State.PROBABLY_DOWN, set())))
 
-    def test_strangers_and_the_suspect(self) -> None:
-        """Only other members of this node's own list have a vote."""
+    def test_votes_by_unknown_members_or_the_suspect_are_ignored(self) -> None:
         view = roster(quorum=1)
         view.merge((votes("b", 0, "b", "x", "y"), votes("x", 0, "a")), "c")
         assert_that(view.state("b"), is_(State.ALIVE))
         assert_that("x" in view, is_(False))
 
-    def test_strangers_make_no_watermark(self) -> None:
-        """Votes that do not count do not void those that do."""
+    def test_ignored_votes_do_not_displace_valid_ones(self) -> None:
         view = roster()
         view.accuse("b", 5, ("a",))
         view.merge((votes("b", 9, "x"), votes("b", 9)), "c")
         assert_that((view["b"].accused, view["b"].voters), equal_to((5, frozenset("a"))))
 
-    def test_new_votes(self) -> None:
-        """A voter's word against another incarnation is a new one."""
+    def test_same_voter_against_a_new_incarnation_is_a_new_vote(self) -> None:
         view = roster()
-        changes = witnessed(view)
+        changes = record_changes(view)
         view.merge((Update("b", record("b", 5), None, 5, ("c",)),), "c")
         view.merge((Update("b", record("b", 6), None, 6, ("c",)),), "c")
         assert_that([change.new_votes for change in changes], equal_to([frozenset("c")] * 2))
 
-    def test_witness(self) -> None:
-        """A witness is one more vote in a tie, however many voters reached it."""
+    def test_witness_counts_once_and_only_in_a_tie(self) -> None:
         view = roster("a", ("a", "b", "c", "d"))
         view.merge((Update("b", record("b", 5), None, 5, ("a", WITNESS)),), "a")
         view.merge((votes("b", 5, "c", WITNESS),), "c")
@@ -288,48 +275,43 @@ class VoteTests(SynchronousTestCase):
         view.accuse("d", 0, ("a", WITNESS))
         assert_that(view.state("d"), equal_to(State.PROBABLY_DOWN))
 
-    def test_operator(self) -> None:
-        """An operator's is a quorum by itself, until the member's next incarnation."""
+    def test_operator_vote_is_a_quorum_until_the_next_incarnation(self) -> None:
         view = roster()
         view.accuse("b", 0, (OPERATOR,))
         assert_that((view.state("b"), view.confirmed), equal_to((State.DOWN, {"b"})))
         view.witness("b", 7)
         assert_that((view.state("b"), view.confirmed), equal_to((State.ALIVE, set())))
 
-    def test_operator_against_this_node(self) -> None:
-        """A node hears that it was given up, though there is one vote only."""
+    def test_operator_vote_against_this_node_declares_it_down(self) -> None:
         view = roster()
         view.merge((Update("a", record("a", 5)), votes("a", 5, OPERATOR)), "b")
         assert_that(view.buried, equal_to(5))
 
-    def test_spoken(self) -> None:
-        """In sentences they are no ids."""
+    def test_operator_and_witness_are_described_in_words(self) -> None:
         named = spoken(("flip1", OPERATOR, WITNESS))
         assert_that(named, equal_to(["an operator", "the witness", "flip1"]))
 
-    def test_buried(self) -> None:
-        """A node learns that a quorum gave it up, even where it refuted the first vote before."""
+    def test_node_learns_once_that_a_refuted_incarnation_was_voted_down(self) -> None:
         view = roster()
         view.merge((Update("a", record("a", 5)),), "a")
         view.accuse("a", 5, ("b",))
         view.merge((Update("a", record("a", 6)),), "a")
-        told: list[int] = []
-        view.on_buried(lambda: told.append(view.buried))
+        items: list[int] = []
+        view.on_buried(lambda: items.append(view.buried))
         assert_that(view.buried, equal_to(0))
         view.accuse("a", 5, ("b", "c", "d"))
         assert_that((view.buried, view.state("a")), equal_to((5, State.ALIVE)))
         view.accuse("a", 5, ("b", "c", "d"))
-        assert_that(told, equal_to([5]))
+        assert_that(items, equal_to([5]))
 
 
-class WitnessTests(SynchronousTestCase):
+class PacketIncarnationTests(SynchronousTestCase):
     """The incarnation in a packet counts before the record that belongs to it (M3)."""
 
-    def test_revives(self) -> None:
-        """Who talks under a higher incarnation is not down."""
+    def test_higher_incarnation_revives_a_down_member(self) -> None:
         view = roster()
         view.merge((Update("b", record("b", 5), None, 5, ("a", "c", "d")),), "c")
-        changes = witnessed(view)
+        changes = record_changes(view)
         view.witness("b", 6)
         assert_that(view.state("b"), is_(State.ALIVE))
         assert_that(
@@ -339,8 +321,7 @@ class WitnessTests(SynchronousTestCase):
             ),
         )
 
-    def test_back_from_leaving(self) -> None:
-        """A good-bye is over as soon as the member speaks again."""
+    def test_higher_incarnation_ends_the_left_state(self) -> None:
         view = roster()
         view.merge((Update("b", record("b", 5, status=Status.LEFT)),), "b")
         assert_that(view.state("b"), is_(State.LEFT))
@@ -349,8 +330,7 @@ class WitnessTests(SynchronousTestCase):
         view.witness("b", 6)
         assert_that(view.state("b"), is_(State.ALIVE))
 
-    def test_claims_of_an_earlier_life(self) -> None:
-        """Until its record comes, a new incarnation may hold anything."""
+    def test_claims_of_a_new_incarnation_are_unknown_until_its_record_arrives(self) -> None:
         view = roster()
         held = {"ip": {"one": Phase.HELD}}
         view.merge((with_claims("b", held),), "b")
@@ -362,28 +342,25 @@ class WitnessTests(SynchronousTestCase):
         view.merge((Update("b", record("b", 6, claims_hash=earlier.claims_hash)),), "b")
         assert_that(view["b"].claims, equal_to(held))
 
-    def test_lower(self) -> None:
-        """An old packet changes nothing."""
+    def test_equal_or_lower_incarnation_changes_nothing(self) -> None:
         view = roster()
         view.merge((Update("b", record("b", 5)),), "b")
-        changes = witnessed(view)
+        changes = record_changes(view)
         view.witness("b", 5)
         view.witness("b", 4)
         assert_that(changes, empty())
 
 
 class LeftTests(SynchronousTestCase):
-    """A good-bye."""
+    """Members that have left."""
 
-    def test_votes(self) -> None:
-        """Who left cannot be voted down any more."""
+    def test_departed_member_cannot_be_voted_down(self) -> None:
         view = roster()
         view.merge((Update("b", record("b", 5, status=Status.LEFT)),), "b")
         view.accuse("b", 5, ("a", "c", "d"))
         assert_that(view.state("b"), is_(State.LEFT))
 
-    def test_late(self) -> None:
-        """A good-bye that arrives after the member came back is ignored."""
+    def test_leave_record_after_the_return_is_ignored(self) -> None:
         view = roster()
         view.merge((Update("b", record("b", 6)),), "b")
         view.merge((Update("b", record("b", 5, 9, status=Status.LEFT)),), "c")
@@ -391,20 +368,18 @@ class LeftTests(SynchronousTestCase):
 
 
 class ClaimTests(SynchronousTestCase):
-    """What a member holds, as far as it is known."""
+    """A member's claims, as far as this node knows them."""
 
     def setUp(self) -> None:
         super().setUp()
         self.view = roster()
         self.held: Any = {"ip": {"one": Phase.HELD}}
 
-    def test_nothing_claimed(self) -> None:
-        """A record that names no claims needs no body."""
+    def test_record_without_claims_needs_no_body(self) -> None:
         self.view.merge((Update("b", record("b")),), "b")
         assert_that(self.view["b"].claims, equal_to({}))
 
-    def test_body_follows(self) -> None:
-        """A record whose claims did not fit counts as claiming anything until they come."""
+    def test_claims_are_unknown_until_their_body_arrives(self) -> None:
         update = with_claims("b", self.held)
         self.view.merge((Update("b", update.record),), "b")
         assert_that(self.view["b"].claims, none())
@@ -412,49 +387,43 @@ class ClaimTests(SynchronousTestCase):
         self.view.merge((update,), "c")
         assert_that((self.view["b"].claims, self.view.digest), equal_to((self.held, digest)))
 
-    def test_wrong_body(self) -> None:
-        """Claims of another version of the record are not taken for this one's."""
+    def test_body_of_another_record_version_is_ignored(self) -> None:
         stale = with_claims("b", self.held)
         fresh = with_claims("b", {"ip": {"two": Phase.HELD}}, version=1)
         self.view.merge((Update("b", fresh.record), stale), "c")
         assert_that(self.view["b"].claims, none())
 
-    def test_other_data(self) -> None:
-        """Claims over an unknown data list may be anything until the list is learnt."""
+    def test_claims_over_an_unknown_data_list_are_read_when_it_arrives(self) -> None:
         self.view.merge((with_claims("b", self.held, OLD_DATA),), "b")
         digest = data_digest(OLD_DATA["ip"])
         assert_that((self.view["b"].claims, self.view.missing_lists), equal_to((None, {digest})))
-        changes = witnessed(self.view)
+        changes = record_changes(self.view)
         self.view.read_claims(self.view.take_lists({digest: OLD_DATA["ip"], b"unasked": ("z",)}))
         assert_that((self.view["b"].claims, self.view.missing_lists), equal_to((self.held, set())))
         assert_that([change.claims for change in changes], equal_to([self.held]))
         assert_that(b"unasked" in self.view.lists, is_(False))
 
-    def test_false_list(self) -> None:
-        """A list that is not what its digest says is not taken."""
+    def test_data_list_with_the_wrong_digest_is_ignored(self) -> None:
         self.view.merge((with_claims("b", self.held, OLD_DATA),), "b")
         digest = data_digest(OLD_DATA["ip"])
         self.view.read_claims(self.view.take_lists({digest: ("two", "one")}))
         assert_that((self.view["b"].claims, self.view.missing_lists), equal_to((None, {digest})))
 
-    def test_no_longer_missing(self) -> None:
-        """A list is not asked for once the claims made over it are gone."""
+    def test_list_is_no_longer_missing_once_its_claims_are_replaced(self) -> None:
         self.view.merge((with_claims("b", self.held, OLD_DATA),), "b")
         self.view.merge((with_claims("b", self.held, version=1),), "b")
         assert_that((self.view["b"].claims, self.view.missing_lists), equal_to((self.held, set())))
 
-    def test_nonsense(self) -> None:
-        """Claims that cannot be parsed may be anything, and no list would help."""
+    def test_malformed_claims_are_unknown_and_request_no_list(self) -> None:
         body = b"\xc1nonsense"
         self.view.merge((Update("b", record("b", claims_hash=claims_hash(body)), body),), "b")
         assert_that((self.view["b"].claims, self.view.missing_lists), equal_to((None, set())))
 
 
 class ObserverTests(SynchronousTestCase):
-    """Observers hear of every change exactly once, in the order it happened."""
+    """Observers are notified of every change exactly once, in order."""
 
-    def test_observer_that_merges(self) -> None:
-        """What an observer changes comes after what it is told of, for all observers."""
+    def test_changes_made_by_an_observer_are_delivered_in_order(self) -> None:
         view = roster()
         first: list[tuple[str, int]] = []
         second: list[tuple[str, int]] = []
@@ -474,10 +443,9 @@ class ObserverTests(SynchronousTestCase):
         assert_that(first, equal_to([("b", 5), ("d", 5), ("b", 6), ("c", 5)]))
         assert_that(second, equal_to(first))
 
-    def test_before_and_after(self) -> None:
-        """A change says what was and what is."""
+    def test_change_carries_the_old_and_new_values(self) -> None:
         view = roster()
-        changes = witnessed(view)
+        changes = record_changes(view)
         old, new = with_claims("b", {"ip": {"one": Phase.HELD}}), with_claims("b", {}, version=1)
         view.merge((old,), "b")
         view.merge((new,), "c")
@@ -492,8 +460,7 @@ class ObserverTests(SynchronousTestCase):
             ),
         )
 
-    def test_broken_observer(self) -> None:
-        """An observer's error is logged, and later observers still get every change."""
+    def test_observer_exception_is_logged_and_does_not_affect_others(self) -> None:
         view = roster()
         changes: list[Change] = []
         view.subscribe(lambda change: 1 / 0)
@@ -502,13 +469,12 @@ class ObserverTests(SynchronousTestCase):
         assert_that([change.member for change in changes], equal_to(["b", "c"]))
         assert_that(len(self.flushLoggedErrors(ZeroDivisionError)), equal_to(2))
 
-    def test_broken_observer_of_burial(self) -> None:
-        """It deprives neither the other observers of the burial nor those of the change."""
+    def test_exception_in_an_on_buried_observer_does_not_affect_others(self) -> None:
         view = roster()
-        told: list[object] = []
+        items: list[object] = []
         view.on_buried(lambda: 1 / 0)
-        view.on_buried(lambda: told.append("buried"))
-        view.subscribe(lambda change: told.append(change.member))
+        view.on_buried(lambda: items.append("buried"))
+        view.subscribe(lambda change: items.append(change.member))
         view.accuse("a", 1, ("b", "c", "d"))
-        assert_that(told, equal_to(["buried", "a"]))
+        assert_that(items, equal_to(["buried", "a"]))
         assert_that(len(self.flushLoggedErrors(ZeroDivisionError)), equal_to(1))

@@ -1,4 +1,4 @@
-"""A node that is out of touch looks for the others more often than its rotation does."""
+"""A node without quorum probes its peers more often than its normal rotation does."""
 
 from __future__ import annotations
 
@@ -11,15 +11,14 @@ from tests.cluster.case import ClusterTestCase
 
 
 class SearchTests(SynchronousTestCase):
-    """When it asks."""
+    """The search timer."""
 
     def setUp(self) -> None:
         self.clock = Clock()
         self.asked: list[float] = []
         self.search = PeerSearch(self.clock, lambda: self.asked.append(self.clock.seconds()))
 
-    def test_out_of_touch(self) -> None:
-        """It asks until the node is in touch, however often it is told the same."""
+    def test_searches_once_per_period_until_it_has_quorum(self) -> None:
         for _ in range(3):
             self.search.follow(in_touch=False)
         self.clock.pump([PERIOD] * 3)
@@ -29,8 +28,7 @@ class SearchTests(SynchronousTestCase):
         assert_that(self.asked, has_length(3))
         assert_that(self.clock.getDelayedCalls(), equal_to([]))
 
-    def test_stopped(self) -> None:
-        """Nothing is asked after the end, whether it was searching or not."""
+    def test_stop_leaves_no_timer_whether_searching_or_not(self) -> None:
         self.search.stop()
         self.search.follow(in_touch=False)
         self.search.stop()
@@ -38,16 +36,15 @@ class SearchTests(SynchronousTestCase):
 
 
 class HealedTests(ClusterTestCase):
-    """How soon a healed network is noticed."""
+    """Recovery from a network partition."""
 
-    def test_noticed(self) -> None:
-        """A node that was cut off is in touch within 0.1 s, whenever the cut heals."""
+    def test_quorum_is_regained_within_100_ms_of_healing(self) -> None:
         for seed in range(8):
-            alone = 4 + seed / 8  # another phase of the rotation every time
-            assert_that(self.notice(seed, alone), less_than(0.1), str(seed))
+            alone = 4 + seed / 8  # a different phase of the rotation each time
+            assert_that(self.recovery_time(seed, alone), less_than(0.1), str(seed))
 
-    def notice(self, seed: int, alone: float) -> float:
-        """The seconds that it takes a node that was alone for a while to be in touch again."""
+    def recovery_time(self, seed: int, alone: float) -> float:
+        """Isolate a node for `alone` seconds, and return how long it takes to regain quorum."""
         world = self.story(seed)
         world.cut(("flip1",), world.others("flip1"))
         world.run(alone)
@@ -56,8 +53,7 @@ class HealedTests(ClusterTestCase):
         world.heal()
         return world.run_until(lambda: membership.in_touch, 2)
 
-    def test_cost(self) -> None:
-        """A node that is alone sends a few datagrams in a period, not a flood."""
+    def test_isolated_node_sends_few_datagrams_per_period(self) -> None:
         world = self.story()
         world.cut(("flip1",), world.others("flip1"))
         world.run(10)

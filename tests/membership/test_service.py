@@ -1,4 +1,4 @@
-"""`flip.membership.service`: whole memberships on one clock, over a network in memory."""
+"""Tests for `flip.membership.service`: several nodes on one clock and an in-memory network."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ class Host:
 
 
 class ServiceTestCase(ClockTestCase):
-    """Memberships that are stopped in the end, and must leave no timer behind."""
+    """Stops all nodes at the end of the test; they must leave no timers."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -120,7 +120,7 @@ class ServiceTestCase(ClockTestCase):
         servers: Iterable[str] = "abc",
         data: Iterable[str] = ("a", "b"),
     ) -> Membership:
-        """A member that listens and probes, as one that may take over."""
+        """Start an active member that listens and probes."""
         member = self.make(config(system(data=data), id=id, servers=servers), birth)
         member.listen()
         member.startService()
@@ -129,7 +129,7 @@ class ServiceTestCase(ClockTestCase):
         return member
 
     def start_all(self, *ids: str, **settings: Any) -> list[Membership]:
-        """Members that know one another."""
+        """Start members and let them converge."""
         members = [self.start(id, **settings) for id in ids]
         self.run_for(3)
         return members
@@ -141,22 +141,21 @@ class ServiceTestCase(ClockTestCase):
     def stop_all(self) -> None:
         for member in list(self.running):
             self.stop(member)
-        self.clock.advance(30)  # what was under way in the network, both ways
+        self.clock.advance(30)  # deliver the packets in flight, and their replies
 
-    def cut(self, *ids: str) -> None:
-        """Nothing gets to or from these any more."""
+    def isolate(self, *ids: str) -> None:
+        """Drop all traffic to and from these members."""
         for id in ids:
             address = self.members[id].config.me.ip
             everywhere = {server.ip for server in self.members[id].config.servers.values()}
-            self.network.cut([address], everywhere - {address})
-            self.network.cut(everywhere - {address}, [address])
+            self.network.isolate([address], everywhere - {address})
+            self.network.isolate(everywhere - {address}, [address])
 
 
-class MeetingTests(ServiceTestCase):
-    """Members find one another, agree and settle."""
+class StartupTests(ServiceTestCase):
+    """Members find each other, converge and become ready."""
 
-    def test_three(self) -> None:
-        """All are in touch within a round trip, and settled soon."""
+    def test_three_nodes_are_ready_and_agree_within_100_ms(self) -> None:
         members = [self.start(id) for id in "abc"]
         self.run_for(0.1)
         for member in members:
@@ -164,14 +163,12 @@ class MeetingTests(ServiceTestCase):
         digests = {member.roster.digest for member in members}
         assert_that(digests, has_length(1))
 
-    def test_alone(self) -> None:
-        """One alone is never in touch, and votes against nobody."""
+    def test_lone_node_has_no_quorum_and_casts_no_votes(self) -> None:
         member = self.start("a")
         self.run_for(20, 0.05)
         assert_that((member.in_touch, member.roster.state("b")), equal_to((False, State.ALIVE)))
 
-    def test_two_of_three(self) -> None:
-        """The first two wait for the third: a probe missed, and its votes or a grace."""
+    def test_two_of_three_are_ready_once_the_third_times_out(self) -> None:
         members = [self.start(id) for id in "ab"]
         self.run_for(TIMEOUT)
         assert_that([member.settled for member in members], equal_to([False, False]))
@@ -179,8 +176,7 @@ class MeetingTests(ServiceTestCase):
         assert_that([member.settled for member in members], equal_to([True, True]))
         assert_that(members[0].roster.state("c"), is_(State.DOWN))
 
-    def test_observers(self) -> None:
-        """Whoever asked to hears of every change of touch."""
+    def test_observers_are_notified_of_quorum_changes(self) -> None:
         member = self.start("a")
         seen: list[tuple[bool, bool]] = []
         member.on_touch(lambda: seen.append((member.in_touch, member.settled)))
@@ -188,20 +184,19 @@ class MeetingTests(ServiceTestCase):
         self.start("c")
         self.run_for(0.2)
         assert_that(seen[-1], equal_to((True, True)))
-        self.cut("a")
+        self.isolate("a")
         self.run_for(6, 0.05)
         assert_that(seen[-1], equal_to((False, False)))
 
-    def test_idle(self) -> None:
-        """Where nothing happens nothing is told: pings and acks, and no exchange."""
+    def test_idle_cluster_sends_only_empty_pings_and_acks(self) -> None:
         self.start_all("a", "b", "c")
-        opener = Seal((KEY,), "c", 1, ("a", "b", "c"))
+        receiver = Seal((KEY,), "c", 1, ("a", "b", "c"))
         messages: list[Datagram] = []
         send = self.network.send_datagram
 
         def listen(source: Address, packet: bytes, target: Address) -> None:
             if source[0] == "10.0.0.1":
-                messages.append(decode_datagram(opener.unseal(packet, Transport.UDP).payload))
+                messages.append(decode_datagram(receiver.unseal(packet, Transport.UDP).payload))
             send(source, packet, target)
 
         self.run_for(60, 0.05)
@@ -212,11 +207,11 @@ class MeetingTests(ServiceTestCase):
         assert_that([message.updates for message in messages], only_contains(()))
 
 
-class DeathTests(ServiceTestCase):
+class FailureTests(ServiceTestCase):
     """A member falls silent."""
 
-    def test_death(self) -> None:
-        """All others agree that it is down, within an interval, a timeout and a helper's third."""
+    def test_all_peers_declare_a_stopped_member_down_in_time(self) -> None:
+        """The limit is an interval and a timeout, plus a third of a timeout for the helper."""
         a, b, c = self.start_all("a", "b", "c")
         self.stop(c)
         self.seconds_until(
@@ -225,8 +220,7 @@ class DeathTests(ServiceTestCase):
         )
         assert_that(a.in_touch and b.in_touch and a.settled, is_(True))
 
-    def test_restart(self) -> None:
-        """Who was down and comes back is alive to all at once."""
+    def test_restarted_member_is_alive_for_all_peers_immediately(self) -> None:
         a, b, c = self.start_all("a", "b", "c")
         self.stop(c)
         self.run_for(4)
@@ -235,8 +229,8 @@ class DeathTests(ServiceTestCase):
         for member in (a, b):
             assert_that(member.roster.state("c"), is_(State.ALIVE))
 
-    def test_clock_set_back(self) -> None:
-        """A restart below the last life's incarnation is told so and rises above (D8)."""
+    def test_restart_with_the_clock_set_back_leaps_above_the_last_run(self) -> None:
+        """Rule D8."""
         a, b, c = self.start_all("a", "b", "c")
         c.amend(status=Status.LEFT)
         c.push_to_all()
@@ -249,12 +243,11 @@ class DeathTests(ServiceTestCase):
         assert_that(again.own.record.incarnation, greater_than(LEAP))
         assert_that(again.settled, is_(True))
 
-    def test_found_down(self) -> None:
-        """Who comes back from a cut learns that it was given up, once, and refutes it."""
+    def test_node_learns_once_after_a_partition_that_it_was_declared_down(self) -> None:
         a, b, c = self.start_all("a", "b", "c")
         found: list[int] = []
         c.on_found_down(lambda: found.append(1))
-        self.cut("c")
+        self.isolate("c")
         self.run_for(10, 0.05)
         assert_that(a.roster.state("c"), is_(State.DOWN))
         self.network.heal()
@@ -263,8 +256,7 @@ class DeathTests(ServiceTestCase):
         assert_that([m.roster.state("c") for m in (a, b)], equal_to([State.ALIVE] * 2))
         assert_that(c.health.score, equal_to(0))
 
-    def test_stall(self) -> None:
-        """After a stall over the timeout this node is in touch only when a quorum answers anew."""
+    def test_long_stall_drops_quorum_until_peers_ack_again(self) -> None:
         a, _, _ = self.start_all("a", "b", "c")
         seen: list[bool] = []
         a.on_touch(lambda: seen.append(a.in_touch))
@@ -275,8 +267,7 @@ class DeathTests(ServiceTestCase):
         self.run_for(0.1)
         assert_that((a.in_touch, a.settled), equal_to((True, True)))
 
-    def test_short_stall(self) -> None:
-        """A shorter one is a matter of health only."""
+    def test_short_stall_only_worsens_local_health(self) -> None:
         a, _, _ = self.start_all("a", "b", "c")
         self.clock.rightNow += TIMEOUT / 2
         a.check_pulse()
@@ -284,10 +275,10 @@ class DeathTests(ServiceTestCase):
 
 
 class PushTests(ServiceTestCase):
-    """Nobody waits for the next interval."""
+    """Changes are sent without waiting for the next interval."""
 
-    def told(self, member: Membership) -> list[str]:
-        """Who gets gossip from a member from now on."""
+    def pushed_to(self, member: Membership) -> list[str]:
+        """Return a list that collects the recipients of a member's gossip."""
         peers: list[str] = []
         gossip = member.protocol.gossip
 
@@ -298,8 +289,7 @@ class PushTests(ServiceTestCase):
         member.push._gossip = spy
         return peers
 
-    def test_small(self) -> None:
-        """In a small cluster everybody hears of a change at once."""
+    def test_change_reaches_a_small_cluster_immediately(self) -> None:
         a, b, c = self.start_all("a", "b", "c")
         self.run_for(0.25)
         a.amend(claims=ONE)
@@ -307,19 +297,17 @@ class PushTests(ServiceTestCase):
         for member in (b, c):
             assert_that(member.roster["a"].claims, equal_to(ONE))
 
-    def test_large(self) -> None:
-        """In a large one those concerned do, and a few more."""
+    def test_large_cluster_pushes_to_affected_and_a_few_other_peers(self) -> None:
         servers = tuple("abcdefghijkl")
         assert_that(len(servers) - 1, greater_than(SMALL))
         a = self.start("a", servers=servers)
-        peers = self.told(a)
+        peers = self.pushed_to(a)
         a.amend(claims=ONE, concerns=frozenset(("k",)))
         self.clock.advance(0)
         assert_that(peers, has_item("k"))
         assert_that(len(set(peers)), less_than(1 + 3 + 1))
 
-    def test_suspect(self) -> None:
-        """Whom a vote accuses hears of it at once, and its voter of the answer."""
+    def test_vote_is_pushed_to_the_suspect_and_refuted_immediately(self) -> None:
         a, b, c = self.start_all("a", "b", "c")
         incarnation = c.own.record.incarnation
         a.roster.accuse("c", incarnation, ("a",))
@@ -327,35 +315,32 @@ class PushTests(ServiceTestCase):
         assert_that(c.own.record.incarnation, equal_to(incarnation + 1))
         assert_that([m.roster.state("c") for m in (a, b)], equal_to([State.ALIVE] * 2))
 
-    def test_suspect_among_many(self) -> None:
-        """Of votes that others cast only the first is relayed to the suspect, and the quorum's."""
+    def test_only_the_first_and_the_deciding_vote_are_relayed_to_the_suspect(self) -> None:
         servers = tuple("abcdefghijkl")
         a = self.start("a", servers=servers)
         a.roster.witness("b", 5)
         self.patch(push, "FANOUT", 0)
-        peers = self.told(a)
-        told = []
+        peers = self.pushed_to(a)
+        pushed_to = []
         for voter in "cdefghij":
             update = Update("b", accused=5, voters=(voter,))
             a.roster.merge((update,), voter)
             self.clock.advance(0.1)
-            told.append("b" in peers)
+            pushed_to.append("b" in peers)
             peers.clear()
-        assert_that(told, equal_to([True, *[False] * 5, True, False]))
+        assert_that(pushed_to, equal_to([True, *[False] * 5, True, False]))
 
-    def test_left(self) -> None:
-        """Nobody tells those who left."""
+    def test_departed_member_gets_no_push(self) -> None:
         a, b, _ = self.start_all("a", "b", "c")
         b.amend(status=Status.LEFT)
         b.push_to_all()
         self.run_for(0.3)
-        peers = self.told(a)
+        peers = self.pushed_to(a)
         a.amend(claims=ONE)
         self.run_for(0.1)
         assert_that(set(peers), equal_to({"c"}))
 
-    def test_after_the_stop(self) -> None:
-        """Nothing is told after the stop, and no timer waits for it."""
+    def test_nothing_is_sent_after_stop(self) -> None:
         a, _, _ = self.start_all("a", "b", "c")
         a.amend(claims=ONE)
         before = a.protocol.traffic["sent"]
@@ -365,11 +350,10 @@ class PushTests(ServiceTestCase):
         assert_that(a.protocol.traffic["sent"], equal_to(before))
 
 
-class ReconciliationTests(ServiceTestCase):
-    """TCP brings what gossip does not."""
+class AntiEntropyTests(ServiceTestCase):
+    """The TCP sync delivers what gossip does not."""
 
-    def test_large_claims(self) -> None:
-        """Claims that fit no datagram are fetched at once."""
+    def test_claims_too_large_for_a_datagram_are_fetched_immediately(self) -> None:
         data = [f"d{n}" for n in range(40_000)]
         a, b, c = self.start_all("a", "b", "c", data=data)
         claims = {"ip": dict.fromkeys(data[::3], Phase.HELD)}
@@ -378,10 +362,9 @@ class ReconciliationTests(ServiceTestCase):
         for member in (b, c):
             assert_that(member.roster["a"].claims, equal_to(claims))
 
-    def test_news_that_was_lost(self) -> None:
-        """A change whose packets were all lost arrives two intervals later at the latest."""
+    def test_lost_change_arrives_after_about_two_intervals(self) -> None:
         a, b, c = self.start_all("a", "b", "c")
-        self.cut("a")
+        self.isolate("a")
         a.amend(claims=ONE)
         self.run_for(0.3)
         a.protocol._dissemination._sent.clear()
@@ -390,15 +373,13 @@ class ReconciliationTests(ServiceTestCase):
         for member in (b, c):
             assert_that(member.roster["a"].claims, equal_to(ONE))
 
-    def test_udp_only(self) -> None:
-        """Where TCP is filtered a small cluster agrees all the same."""
+    def test_small_cluster_becomes_ready_without_tcp(self) -> None:
         self.network.udp_only = True
         members = self.start_all("a", "b", "c")
         for member in members:
             assert_that((member.in_touch, member.settled), equal_to((True, True)))
 
-    def test_unreadable_claims(self) -> None:
-        """Claims that nobody can read cost an exchange per interval, not a storm."""
+    def test_unreadable_claims_cost_one_sync_per_interval(self) -> None:
         a, b, _ = self.start_all("a", "b", "c")
         begun: list[str] = []
         begin = b.sync.begin
@@ -419,10 +400,9 @@ class ReconciliationTests(ServiceTestCase):
 
 
 class ConsultingTests(ServiceTestCase):
-    """Whether another member has heard what this one says of itself."""
+    """`consult` waits until a peer has this node's current record."""
 
-    def test_answered(self) -> None:
-        """It fires after a round trip; by then the other one has the present record."""
+    def test_consult_fires_once_the_peer_has_the_current_record(self) -> None:
         a, b, _ = self.start_all("a", "b", "c")
         a.amend(claims=ONE)
         answer = a.consult("b")
@@ -430,20 +410,18 @@ class ConsultingTests(ServiceTestCase):
         self.successResultOf(answer)
         assert_that(b.roster["a"].claims, equal_to(ONE))
 
-    def test_silent(self) -> None:
-        """Nobody waits for long for who does not answer."""
+    def test_consult_gives_up_on_a_silent_peer_after_a_fifth_of_the_timeout(self) -> None:
         a, _, _ = self.start_all("a", "b", "c")
-        self.cut("b")
+        self.isolate("b")
         answer = a.consult("b")
         self.run_for(TIMEOUT / 5 - 0.05)
         self.assertNoResult(answer)
         self.run_for(0.1)
         self.successResultOf(answer)
 
-    def test_removed_meanwhile(self) -> None:
-        """A member that a change removes is not asked again."""
+    def test_consult_ends_when_the_peer_is_removed(self) -> None:
         a, _, _ = self.start_all("a", "b", "c")
-        self.cut("b")
+        self.isolate("b")
         answer = a.consult("b")
         a.switch(config(system(), id="a", servers="ac"), (KEY,), None)
         a.switched()
@@ -451,26 +429,25 @@ class ConsultingTests(ServiceTestCase):
         self.run_for(TIMEOUT)
 
 
-class DoubleTests(ServiceTestCase):
-    """Two processes with one id."""
+class DuplicateIdTests(ServiceTestCase):
+    """Two processes with the same node ID."""
 
-    def test_younger(self) -> None:
-        """The younger hears that it is, and falls silent; the elder that it has a double."""
+    def test_both_processes_are_notified_and_the_younger_is_muted(self) -> None:
         a = self.start("a", birth=1000)
         self.start("b")
         self.run_for(1)
-        elder: list[bool] = []
-        a.on_doubled(elder.append)
-        elsewhere = config(id="a", servers="abc", bind="10.0.0.9")
-        twin = self.make(elsewhere, birth=5000, host=Host(self, "10.0.0.9"))
+        older: list[bool] = []
+        a.on_doubled(older.append)
+        other_host = config(id="a", servers="abc", bind="10.0.0.9")
+        duplicate = self.make(other_host, birth=5000, host=Host(self, "10.0.0.9"))
         younger: list[bool] = []
-        twin.on_doubled(younger.append)
-        twin.listen()
-        twin.startService()
-        self.running.append(twin)
+        duplicate.on_doubled(younger.append)
+        duplicate.listen()
+        duplicate.startService()
+        self.running.append(duplicate)
         self.run_for(30, 0.05)
-        assert_that((elder, younger), equal_to(([False], [True])))
-        assert_that(twin.protocol.mute, is_(True))
+        assert_that((older, younger), equal_to(([False], [True])))
+        assert_that(duplicate.protocol.mute, is_(True))
         b = self.members["b"]
         assert_that(b.roster["a"].record, equal_to(a.own.record))
 
@@ -478,8 +455,7 @@ class DoubleTests(ServiceTestCase):
 class ListenTests(ServiceTestCase):
     """The sockets."""
 
-    def test_taken(self) -> None:
-        """A port that is taken, or an address that is another host's, is named with a cure."""
+    def test_listen_failure_names_the_address_setting(self) -> None:
         for kind in ("UDP", "TCP"):
             host = Host(self, "10.0.0.1")
             host.refused.add(kind)
@@ -489,14 +465,13 @@ class ListenTests(ServiceTestCase):
             assert_that(str(raised.exception), contains_string("servers.a.ip"))
             self.successResultOf(member.stopService())
 
-    def test_both_closed(self) -> None:
-        """After the stop both are closed."""
+    def test_stop_frees_both_ports(self) -> None:
         a = self.start("a")
         self.stop(a)
         self.stop(self.start("a"))
 
-    def test_birth_at_the_bound(self) -> None:
-        """A journal that followed nonsense up to the bound does not make packets nobody reads."""
+    def test_start_beyond_the_maximum_incarnation_still_reaches_quorum(self) -> None:
+        """A faulty peer may have driven the stored incarnation to the maximum."""
         a = self.start("a", birth=2**62 + 5)
         b = self.start("b")
         self.run_for(1)

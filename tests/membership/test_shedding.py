@@ -15,13 +15,13 @@ class SheddingTests(DetectorTestCase):
             self.health.late(0.2)
             self.run_for(1, 0.05)
 
-    def test_fewer_probes(self):
+    def test_lagging_node_sends_fewer_probes(self):
         self.start(LARGE)
         self.lag_for(10)
         assert_that(len(self.network.pings), less_than(13))
 
-    def test_small_cluster(self):
-        """Every vote may be needed, so a node that lags probes as often as ever."""
+    def test_small_cluster_sheds_no_probes(self):
+        """Every vote may be needed."""
         self.start()
         self.lag_for(10)
         assert_that(len(self.network.pings), equal_to(30))

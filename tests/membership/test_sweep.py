@@ -15,8 +15,8 @@ from tests.matchers import is_not
 from tests.samples import examples
 
 
-class Field:
-    """Members to sweep; probes end when the test says."""
+class SweepFixture:
+    """A sweep over fake members, whose probes end when the test calls `finish`."""
 
     def __init__(self, count: int, seed: int = 1) -> None:
         self.members = [f"n{number}" for number in range(count)]
@@ -33,7 +33,7 @@ class Field:
         return [member for members in self.rounds for member in members]
 
     def finish(self, dead: Iterable[str] = ()) -> None:
-        """All probes end; those of the dead fail, after they have raised a doubt."""
+        """End all probes; those of dead members raise a suspicion and then fail."""
         while self.running:
             member = self.running.pop(0)
             if member in dead:
@@ -44,73 +44,67 @@ class Field:
 class SweepTests(SynchronousTestCase):
     """One member is silent."""
 
-    def test_it_is_that_member(self) -> None:
-        """Five others answer, and that was all; the suspect is not among them."""
-        field = Field(100)
-        field.sweep.doubt("n0")
-        field.finish()
-        assert_that([len(members) for members in field.rounds], equal_to([FIRST]))
-        assert_that(field.probed, is_not(has_item("n0")))
+    def test_sweep_ends_when_five_other_members_respond(self) -> None:
+        fixture = SweepFixture(100)
+        fixture.sweep.doubt("n0")
+        fixture.finish()
+        assert_that([len(members) for members in fixture.rounds], equal_to([FIRST]))
+        assert_that(fixture.probed, is_not(has_item("n0")))
 
-    def test_widening(self) -> None:
-        """Twice as many for as long as one of them fails, and nobody twice."""
-        field = Field(100)
-        field.sweep.doubt("n0")
-        field.finish(dead=field.members)
-        assert_that([len(members) for members in field.rounds], equal_to([5, 10, 20, 40, 24]))
-        assert_that(set(field.probed), has_length(99))
+    def test_sweep_doubles_while_probes_fail_and_repeats_no_member(self) -> None:
+        fixture = SweepFixture(100)
+        fixture.sweep.doubt("n0")
+        fixture.finish(dead=fixture.members)
+        assert_that([len(members) for members in fixture.rounds], equal_to([5, 10, 20, 40, 24]))
+        assert_that(set(fixture.probed), has_length(99))
 
-    def test_own_failures_start_nothing(self) -> None:
-        """What a sweep finds silent widens it and starts no other."""
-        field = Field(50)
-        field.sweep.doubt("n0")
-        first = field.rounds[0][0]
-        field.finish(dead=(first,))
-        assert_that([len(members) for members in field.rounds], equal_to([5, 10]))
+    def test_failure_within_a_sweep_widens_it_but_starts_no_other(self) -> None:
+        fixture = SweepFixture(50)
+        fixture.sweep.doubt("n0")
+        first = fixture.rounds[0][0]
+        fixture.finish(dead=(first,))
+        assert_that([len(members) for members in fixture.rounds], equal_to([5, 10]))
 
-    def test_one_at_a_time(self) -> None:
-        """A second suspect waits for no sweep of its own while one is under way."""
-        field = Field(50)
-        field.sweep.doubt("n0")
-        field.sweep.doubt("n1")
-        assert_that(field.rounds, has_length(1))
+    def test_second_suspect_starts_no_concurrent_sweep(self) -> None:
+        fixture = SweepFixture(50)
+        fixture.sweep.doubt("n0")
+        fixture.sweep.doubt("n1")
+        assert_that(fixture.rounds, has_length(1))
 
-    def test_again(self) -> None:
-        """The next doubt, once it is over, starts with five again."""
-        field = Field(100)
-        field.sweep.doubt("n0")
-        field.finish(dead=field.members)
-        field.rounds.clear()
-        field.sweep.doubt("n1")
-        assert_that([len(members) for members in field.rounds], equal_to([FIRST]))
+    def test_next_sweep_starts_with_five_again(self) -> None:
+        fixture = SweepFixture(100)
+        fixture.sweep.doubt("n0")
+        fixture.finish(dead=fixture.members)
+        fixture.rounds.clear()
+        fixture.sweep.doubt("n1")
+        assert_that([len(members) for members in fixture.rounds], equal_to([FIRST]))
 
-    def test_nobody_to_ask(self) -> None:
-        """Two servers: there is nobody else, and the next doubt finds it the same."""
-        field = Field(1)
-        field.sweep.doubt("n0")
-        field.sweep.doubt("n0")
-        assert_that(field.rounds, empty())
+    def test_sweep_without_other_members_probes_nothing(self) -> None:
+        fixture = SweepFixture(1)
+        fixture.sweep.doubt("n0")
+        fixture.sweep.doubt("n0")
+        assert_that(fixture.rounds, empty())
 
-    def test_others_probes(self) -> None:
-        """The end of a probe that no sweep began means nothing to it."""
-        field = Field(50)
-        field.sweep.ended("n7", missed=True)
-        field.sweep.doubt("n0")
-        field.running.clear()
-        for member in field.members:
-            if member not in field.probed:
-                field.sweep.ended(member, missed=True)
-        assert_that(field.rounds, has_length(1))
+    def test_unrelated_probe_results_are_ignored(self) -> None:
+        fixture = SweepFixture(50)
+        fixture.sweep.ended("n7", missed=True)
+        fixture.sweep.doubt("n0")
+        fixture.running.clear()
+        for member in fixture.members:
+            if member not in fixture.probed:
+                fixture.sweep.ended(member, missed=True)
+        assert_that(fixture.rounds, has_length(1))
 
     @settings(max_examples=examples(100))
     @given(st.integers(0, 300), st.randoms(use_true_random=False), st.floats(0, 1))
-    def test_ends(self, count: int, rng: random.Random, dead_share: float) -> None:
-        """However many are dead, a sweep probes nobody twice, and ends."""
-        field = Field(count, rng.randrange(1000))
-        dead = {member for member in field.members if rng.random() < dead_share}
-        field.sweep.doubt("suspect")
-        field.finish(dead)
-        assert_that(len(field.probed), equal_to(len(set(field.probed))))
-        field.rounds.clear()
-        field.finish(dead)
-        assert_that(field.rounds, empty())
+    def test_sweep_always_ends_and_repeats_no_member(
+        self, count: int, rng: random.Random, dead_share: float
+    ) -> None:
+        fixture = SweepFixture(count, rng.randrange(1000))
+        dead = {member for member in fixture.members if rng.random() < dead_share}
+        fixture.sweep.doubt("suspect")
+        fixture.finish(dead)
+        assert_that(len(fixture.probed), equal_to(len(set(fixture.probed))))
+        fixture.rounds.clear()
+        fixture.finish(dead)
+        assert_that(fixture.rounds, empty())

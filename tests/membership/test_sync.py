@@ -62,7 +62,7 @@ KEY = bytes(32)
 
 
 class Peer:
-    """One end of exchanges: a roster and its sync, on a reactor of its own."""
+    """One end of a sync: a roster and its `Sync`, on a separate reactor."""
 
     def __init__(self, id: str, *, key: bytes = KEY, boot: int = 1) -> None:
         self.reactor = MemoryReactorClock()
@@ -85,7 +85,7 @@ class Peer:
         )
 
     def accept(self, host: str = "10.0.0.2") -> tuple[SyncProtocol | None, Wire]:
-        """Somebody connects to this node."""
+        """Simulate an incoming connection."""
         wire = Wire()
         protocol = self.sync.buildProtocol(IPv4Address("TCP", host, 4711))
         if protocol is not None:
@@ -94,7 +94,7 @@ class Peer:
         return protocol, wire
 
     def connected(self) -> tuple[SyncProtocol, Wire]:
-        """The last connection that this node has asked for comes about."""
+        """Complete this node's latest connection attempt."""
         factory = self.reactor.tcpClients[-1][2]
         protocol = factory.buildProtocol(IPv4Address("TCP", "10.0.0.9", 2200))
         wire = Wire()
@@ -104,7 +104,7 @@ class Peer:
         return protocol, wire
 
     def refused(self) -> None:
-        """The last connection that this node has asked for is refused."""
+        """Refuse this node's latest connection attempt."""
         factory = self.reactor.tcpClients[-1][2]
         connector = self.reactor.connectors[-1]
         factory.clientConnectionFailed(connector, Failure(ConnectionRefusedError()))
@@ -112,7 +112,7 @@ class Peer:
 
 
 def exchange(asking: Peer, answering: Peer) -> None:
-    """Carry one exchange, that has begun, to its end."""
+    """Run a sync that has been started to its end."""
     client, up = asking.connected()
     server, down = answering.accept()
     assert server is not None
@@ -128,14 +128,14 @@ def exchange(asking: Peer, answering: Peer) -> None:
 
 
 class SyncTestCase(SynchronousTestCase):
-    """Two nodes, and what they log."""
+    """Two nodes and the captured log."""
 
     def setUp(self) -> None:
         self.a, self.b = Peer("a", boot=1), Peer("b", boot=2)
         self.events = self.enterContext(capturedLogs())
 
     def warnings(self) -> list[str]:
-        """The warnings so far."""
+        """Return the warnings logged so far."""
         return [
             event["log_format"].format(**event)
             for event in self.events
@@ -146,8 +146,7 @@ class SyncTestCase(SynchronousTestCase):
 class ExchangeTests(SyncTestCase):
     """Anti-entropy between two nodes."""
 
-    def test_both_learn_everything(self) -> None:
-        """Afterwards both know what either knew, and say so."""
+    def test_both_nodes_learn_each_others_state(self) -> None:
         self.a.roster.merge((with_claims("c", {"ip": {"one": Phase.HELD}}),), "c")
         self.a.reactor.advance(7)
         self.a.sync.begin("b")
@@ -158,8 +157,8 @@ class ExchangeTests(SyncTestCase):
         assert_that(self.a.sync.last, equal_to({"b": 7}))
         assert_that([self.a.sync.errors, self.a.dropped, self.b.dropped], equal_to([{}, [], []]))
 
-    def test_in_turns(self) -> None:
-        """Much news is learnt bit by bit, so that probes are answered in between."""
+    def test_many_updates_are_merged_over_several_turns(self) -> None:
+        """Probes are answered in between."""
         self.patch(flip.membership.sync, "SHARE", 1)
         self.a.roster.merge((Update("c", record("c"), b""),), "c")
         self.a.sync.begin("b")
@@ -173,14 +172,12 @@ class ExchangeTests(SyncTestCase):
             self.b.reactor.advance(0)
         assert_that(known, equal_to([(False, False), (True, True)]))
 
-    def test_where_to(self) -> None:
-        """A member is asked at its configured address."""
+    def test_sync_connects_to_the_configured_address(self) -> None:
         self.a.sync.begin("b")
         host, port, *_ = self.a.reactor.tcpClients[0]
         assert_that((host, port), equal_to(("10.0.0.2", 2200)))
 
-    def test_one_at_a_time(self) -> None:
-        """An exchange that is under way is not begun again; afterwards another may be."""
+    def test_only_one_sync_per_peer_runs_at_a_time(self) -> None:
         for _ in range(3):
             self.a.sync.begin("b")
         assert_that(self.a.reactor.tcpClients, has_length(1))
@@ -188,16 +185,14 @@ class ExchangeTests(SyncTestCase):
         self.a.sync.begin("b")
         assert_that(self.a.reactor.tcpClients, has_length(2))
 
-    def test_large(self) -> None:
-        """Claims of many frames."""
+    def test_claims_spanning_many_frames_are_transferred(self) -> None:
         names = {f"{n:064}": Phase.HELD for n in range(3000)}
         self.b.roster.merge((with_claims("b", {"former": names}, version=1),), "b")
         self.a.sync.begin("b")
         exchange(self.a, self.b)
         assert_that(self.a.roster["b"].claims, equal_to({"former": names}))
 
-    def test_lists(self) -> None:
-        """Claims made over other data are read once the other has handed over its list."""
+    def test_missing_data_list_is_fetched_by_the_next_sync(self) -> None:
         data = {"ip": ("other", "data")}
         self.b.roster.merge((with_claims("b", {"ip": {"data": Phase.HELD}}, data, version=1),), "b")
         self.b.roster.lists[self.digest(data["ip"])] = data["ip"]
@@ -209,8 +204,7 @@ class ExchangeTests(SyncTestCase):
         assert_that(self.a.roster["b"].claims, equal_to({"ip": {"data": Phase.HELD}}))
         assert_that(self.a.roster.missing_lists, empty())
 
-    def test_lists_that_nobody_wants(self) -> None:
-        """Lists that were not asked for are not remembered, and no list grows for being asked."""
+    def test_unrequested_lists_are_not_stored_nor_unknown_ones_served(self) -> None:
         before = dict(self.a.roster.lists)
         self.a.sync.begin("b")
         client, up = self.a.connected()
@@ -228,20 +222,19 @@ class ExchangeTests(SyncTestCase):
         assert_that(self.opened(down), has_properties(nonce=1, lists={}))
 
     def opened(self, wire: Wire) -> Any:
-        """The one message that was sent, opened as the third member would."""
+        """Decrypt and return the only message on a transport."""
         seal = Seal((KEY,), "c", 3, IDS)
         return decode_sync(seal.unseal(wire.value()[4:], Transport.TCP).payload[1:])
 
     def digest(self, points: tuple[str, ...]) -> bytes:
-        """The digest of a list."""
+        """Return the digest of a data list."""
         return data_digest(points)
 
 
 class FailureTests(SyncTestCase):
-    """Exchanges that come to nothing: a line in the log per peer and reason, and in status."""
+    """A failed sync is logged once per peer and reason, and shown in the status."""
 
-    def test_refused(self) -> None:
-        """A firewall that passes UDP only."""
+    def test_refused_connection_is_logged_once_with_a_firewall_hint(self) -> None:
         for _ in range(3):
             self.a.sync.begin("b")
             self.a.refused()
@@ -252,35 +245,31 @@ class FailureTests(SyncTestCase):
         exchange(self.a, self.b)
         assert_that(self.a.sync.errors, equal_to({}))
 
-    def test_unknown(self) -> None:
-        """Who has come in may ask before this node has heard of it: it cannot be asked back."""
-        question = ConsensusRequest(0, 0, RequestType.TELL, 1, Ballot(0, 0, ""))
-        self.failureResultOf(Peer("a").sync.ask("d", question), SyncFailed)
+    def test_request_to_an_unknown_node_fails(self) -> None:
+        """A node that has just joined may contact this one before this one knows its address."""
+        request = ConsensusRequest(0, 0, RequestType.TELL, 1, Ballot(0, 0, ""))
+        self.failureResultOf(Peer("a").sync.ask("d", request), SyncFailed)
 
-    def test_dead(self) -> None:
-        """A peer that answers nothing over UDP either has no trouble with TCP."""
+    def test_failure_with_an_unreachable_peer_is_not_reported(self) -> None:
         self.a.silent.add("b")
         self.a.sync.begin("b")
         self.a.refused()
         assert_that([self.a.sync.errors, self.warnings()], equal_to([{}, []]))
 
-    def test_silence(self) -> None:
-        """A peer that accepts and says nothing, a frozen process say, holds up one exchange."""
+    def test_peer_that_accepts_but_never_responds_times_out(self) -> None:
         self.a.sync.begin("b")
         self.a.connected()
         self.a.reactor.advance(TIME_LIMIT)
         assert_that(self.a.sync.errors["b"], contains_string("no complete message within 10 s"))
         assert_that(self.a.learnt, empty())
 
-    def test_hung_up(self) -> None:
-        """A peer that ends the connection before it has answered."""
+    def test_disconnect_before_the_response_is_an_error(self) -> None:
         self.a.sync.begin("b")
         _, wire = self.a.connected()
         wire.lose()
         assert_that(self.a.sync.errors["b"], contains_string("closed cleanly"))
 
-    def test_wrong_key(self) -> None:
-        """A peer with another key: both count it, and nobody blames a firewall."""
+    def test_wrong_key_is_counted_on_both_sides_without_a_firewall_hint(self) -> None:
         other = Peer("b", key=bytes([1]) * 32)
         self.a.sync.begin("b")
         client, up = self.a.connected()
@@ -300,8 +289,7 @@ class FailureTests(SyncTestCase):
         )
         assert_that(self.warnings()[0], not_(contains_string("firewalls allow TCP")))
 
-    def test_answers_to_other_questions(self) -> None:
-        """An answer counts from the peer that was asked, to the question that was asked."""
+    def test_response_from_the_wrong_peer_or_to_another_request_is_refused(self) -> None:
         for boot, answering, message in (
             (7, "c", None),
             (8, "b", SyncResponse(5, 0)),
@@ -321,8 +309,7 @@ class FailureTests(SyncTestCase):
             assert_that(up.disconnecting, equal_to(True))
             assert_that(self.a.learnt, empty())
 
-    def test_answer_without_a_question(self) -> None:
-        """Who opens a connection has to ask."""
+    def test_unsolicited_response_aborts_the_connection(self) -> None:
         server, wire = self.b.accept()
         assert server is not None
         server.dataReceived(
@@ -332,8 +319,7 @@ class FailureTests(SyncTestCase):
         assert_that(wire.aborting, equal_to(True))
         assert_that(self.b.learnt, empty())
 
-    def test_without_end(self) -> None:
-        """A member's message is given up as soon as it is larger than any can be."""
+    def test_endless_message_is_aborted_at_the_size_limit(self) -> None:
         server, wire = self.b.accept()
         assert server is not None
         for _ in range(LARGEST // CHUNK + 1):
@@ -342,18 +328,18 @@ class FailureTests(SyncTestCase):
         assert_that(str(self.b.dropped[0][0]), contains_string(f"over {LARGEST} bytes"))
         assert_that(wire.aborting, equal_to(True))
 
-    def test_twin(self) -> None:
-        """Another process with this node's id is answered, and is no peer that knows more."""
-        twin = Peer("b", boot=9)
+    def test_process_with_the_same_id_is_answered_but_not_counted_as_a_peer(self) -> None:
+        duplicate = Peer("b", boot=9)
         server, wire = self.b.accept()
         assert server is not None
-        request = SyncRequest(5, 1, (twin.roster["b"].update,))
-        server.dataReceived(framed(twin.seal.seal(b"\0" + encode(request), Transport.TCP, "a")))
+        request = SyncRequest(5, 1, (duplicate.roster["b"].update,))
+        server.dataReceived(
+            framed(duplicate.seal.seal(b"\0" + encode(request), Transport.TCP, "a"))
+        )
         assert_that(wire.value(), not_(empty()))
         assert_that(self.b.learnt, empty())
 
-    def test_bug(self) -> None:
-        """An error in learning is logged with its traceback, and the exchange is over."""
+    def test_exception_while_merging_is_logged_and_ends_the_sync(self) -> None:
 
         def merge(updates: Any, source: str) -> None:
             raise ZeroDivisionError
@@ -365,8 +351,7 @@ class FailureTests(SyncTestCase):
         self.a.sync.begin("b")
         assert_that(self.a.reactor.tcpClients, has_length(2))
 
-    def test_bug_of_an_observer(self) -> None:
-        """So is one in whoever is told of an exchange."""
+    def test_observer_exception_is_logged_and_ends_the_sync(self) -> None:
         self.patch(self.a.sync, "_learnt", lambda peer: 1 // 0)
         self.a.sync.begin("b")
         exchange(self.a, self.b)
@@ -376,26 +361,24 @@ class FailureTests(SyncTestCase):
 
 
 class ConnectionsTests(SyncTestCase):
-    """How many connections a node accepts, and from whom."""
+    """The limit on incoming connections."""
 
-    def test_strangers_do_not_starve_members(self) -> None:
-        """Silent strangers hold every place; a member is answered all the same."""
-        strangers = [self.b.accept("192.0.2.1") for _ in range(3 * CONNECTIONS)]
+    def test_unauthenticated_connections_do_not_starve_members(self) -> None:
+        unauthenticated = [self.b.accept("192.0.2.1") for _ in range(3 * CONNECTIONS)]
         self.a.sync.begin("b")
         exchange(self.a, self.b)
         assert_that(self.b.learnt, equal_to(["a"]))
         assert_that(
-            [wire.aborting for _, wire in strangers].count(False), equal_to(CONNECTIONS - 1)
+            [wire.aborting for _, wire in unauthenticated].count(False), equal_to(CONNECTIONS - 1)
         )
-        assert_that(strangers[0][1].aborting, equal_to(True))
-        assert_that(strangers[-1][1].aborting, equal_to(False))
+        assert_that(unauthenticated[0][1].aborting, equal_to(True))
+        assert_that(unauthenticated[-1][1].aborting, equal_to(False))
         assert_that(
             self.b.dropped[0],
             contains_exactly(instance_of(TooManyConnections), equal_to(("192.0.2.1", 4711))),
         )
 
-    def test_members_are_not_thrown_out(self) -> None:
-        """A member that has proved to be one keeps its place while it speaks."""
+    def test_authenticated_connection_is_not_evicted(self) -> None:
         member, wire = self.b.accept()
         assert member is not None
         member.dataReceived(framed(self.a.seal.seal(MORE + b"x", Transport.TCP, "a")))
@@ -403,19 +386,17 @@ class ConnectionsTests(SyncTestCase):
             self.b.accept("192.0.2.1")
         assert_that(wire.aborting, equal_to(False))
 
-    def test_bounded(self) -> None:
-        """When all places are members', the next has to come again."""
+    def test_connection_is_refused_when_members_hold_all_slots(self) -> None:
         for boot in range(CONNECTIONS):
             member, _ = self.b.accept()
             assert member is not None
-            life = Seal((KEY,), "a", 100 + boot, IDS)
-            member.dataReceived(framed(life.seal(MORE + b"x", Transport.TCP, "a")))
+            run = Seal((KEY,), "a", 100 + boot, IDS)
+            member.dataReceived(framed(run.seal(MORE + b"x", Transport.TCP, "a")))
         refused, _ = self.b.accept()
         assert_that(refused, equal_to(None))
         assert_that(len(self.b.sync._accepted), less_than_or_equal_to(CONNECTIONS))
 
-    def test_places_are_given_back(self) -> None:
-        """Every connection that ends, however it ends, makes room."""
+    def test_closed_and_timed_out_connections_free_their_slots(self) -> None:
         for _ in range(CONNECTIONS):
             _, wire = self.b.accept()
             wire.lose()
@@ -425,8 +406,7 @@ class ConnectionsTests(SyncTestCase):
         assert_that(self.b.sync._accepted, empty())
         assert_that(self.b.dropped, empty())
 
-    def test_stop(self) -> None:
-        """A node that stops gives up every exchange, quietly, and begins and takes none."""
+    def test_stop_aborts_all_syncs_quietly_and_allows_no_new_ones(self) -> None:
         self.a.sync.begin("b")
         _, asking = self.a.connected()
         self.a.sync.begin("c")

@@ -1,4 +1,4 @@
-"""`flip.membership.witness`: when a witness counts as reached."""
+"""Tests for `flip.membership.witness`: when a witness counts as reachable."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ ONE, TWO = "10.0.0.253", "10.0.0.254"
 
 
 class FakeEcho:
-    """Notes what is asked."""
+    """Records the pings."""
 
     def __init__(self) -> None:
         self.answered: Answered | None = None
@@ -57,26 +57,23 @@ class WitnessTests(ClockTestCase):
         self.addCleanup(self.witness.stop)
 
     def answer(self, address: str = ONE) -> None:
-        """Answer the newest question."""
+        """Answer the latest ping to an address."""
         found = [asked for asked in self.echo.asked if asked[0] == address]
         self.echo.answer(*found[-1])
 
-    def test_asks(self) -> None:
-        """All are asked at once, and every interval, each time with other nonces."""
+    def test_all_witnesses_are_pinged_every_interval_with_fresh_nonces(self) -> None:
         assert_that([address for address, _ in self.echo.asked], equal_to([ONE, TWO]))
         self.run_for(3 * INTERVAL + 0.1)
         assert_that(self.echo.asked, has_length(8))
         assert_that({nonce for _, nonce in self.echo.asked}, has_length(8))
         assert_that(max(nonce for _, nonce in self.echo.asked), greater_than(2**60))
 
-    def test_any(self) -> None:
-        """One that answers will do."""
+    def test_reply_from_any_witness_is_enough(self) -> None:
         assert_that(self.witness.reached(), equal_to(False))
         self.answer(TWO)
         assert_that([self.witness.reached(), self.changes], equal_to([True, [True]]))
 
-    def test_lost_packets(self) -> None:
-        """It is reached until `timeout` after the newest question that was answered."""
+    def test_witness_is_reachable_until_the_timeout_after_its_last_reply(self) -> None:
         self.answer()
         self.run_for(TIMEOUT - 0.1)
         assert_that(self.witness.reached(), equal_to(True))
@@ -84,23 +81,21 @@ class WitnessTests(ClockTestCase):
         assert_that(self.witness.reached(), equal_to(False))
         assert_that(self.changes, equal_to([True, False]))
 
-    def test_age(self) -> None:
-        """An answer is as old as its question: what waited in the socket proves nothing new."""
+    def test_reply_is_dated_by_its_request(self) -> None:
+        """A reply that waited in the socket proves nothing about the present."""
         asked = self.echo.asked[0]
-        self.clock.advance(2 * TIMEOUT)  # this process stood still
+        self.clock.advance(2 * TIMEOUT)  # this process stalled
         self.echo.answer(*asked)
         assert_that(self.witness.reached(), equal_to(False))
         self.answer()
         assert_that(self.witness.reached(), equal_to(True))
 
-    def test_since(self) -> None:
-        """Whether what was asked since a time was answered."""
+    def test_reached_since_counts_only_later_pings(self) -> None:
         self.answer()
         assert_that(self.witness.reached(since=1000.0), equal_to(True))
         assert_that(self.witness.reached(since=1000.1), equal_to(False))
 
-    def test_forged(self) -> None:
-        """An answer from elsewhere, with another nonce, or once more, is none."""
+    def test_reply_with_the_wrong_source_or_a_wrong_or_used_nonce_is_ignored(self) -> None:
         nonce = self.echo.asked[0][1]
         self.echo.answer(TWO, nonce)
         self.echo.answer(ONE, nonce ^ 1)
@@ -111,8 +106,7 @@ class WitnessTests(ClockTestCase):
         self.echo.answer(ONE, nonce)
         assert_that(self.witness.reached(), equal_to(False))
 
-    def test_ask(self) -> None:
-        """Who needs an answer asks out of turn, at a pace that a gateway bears."""
+    def test_extra_pings_are_rate_limited(self) -> None:
         asked = len(self.echo.asked)
         self.run_for(0.1)
         for _ in range(50):
@@ -122,16 +116,14 @@ class WitnessTests(ClockTestCase):
         self.witness.ask()
         assert_that(self.echo.asked, has_length(asked + 4))
 
-    def test_memory(self) -> None:
-        """Questions that nobody answers are forgotten."""
+    def test_unanswered_pings_are_forgotten(self) -> None:
         self.run_for(20 * TIMEOUT)
         asked = self.echo.asked[: -2 * round(TIMEOUT / INTERVAL) - 4]
         for address, nonce in asked:
             self.echo.answer(address, nonce)
         assert_that(self.witness.last, empty())
 
-    def test_told(self) -> None:
-        """A line says that none answers, and why as far as is known; another that one does."""
+    def test_outage_with_its_cause_and_recovery_are_each_logged_once(self) -> None:
         self.echo.trouble = f"{ONE}: Network is unreachable"
         with capturedLogs() as logs:
             self.run_for(TIMEOUT - 0.1)
@@ -144,8 +136,7 @@ class WitnessTests(ClockTestCase):
         assert_that(lines[0], contains_string("Network is unreachable"))
         assert_that(lines[1], equal_to(f"witness {ONE} is reachable"))
 
-    def test_stop(self) -> None:
-        """Then nothing more is asked, by nobody."""
+    def test_no_pings_are_sent_after_stop(self) -> None:
         self.witness.stop()
         asked = len(self.echo.asked)
         self.run_for(5)

@@ -1,4 +1,4 @@
-"""Messages of every shape, for laws."""
+"""Hypothesis strategies for all message types."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ sync_messages = st.one_of(
     ),
 )
 
-# Whatever msgpack can say, and some of what it cannot.
+# Arbitrary msgpack values.
 scalars = (
     st.none()
     | st.booleans()

@@ -53,17 +53,18 @@ claimed = st.dictionaries(
 
 
 def body(*, digest: bytes = data_digest(DATA["ip"]), bits: Any = None, names: Any = None) -> bytes:
-    """A handmade body about the system ip."""
+    """Return a handcrafted claims body for the system ip."""
     return pack({"ip": [digest, bits or {}, names or {}]})
 
 
-class StepTests(SynchronousTestCase):
-    """Claims that follow one another are what they would be by themselves."""
+class IncrementalTests(SynchronousTestCase):
+    """Incremental encoding and decoding give the same result as starting from scratch."""
 
     @settings(max_examples=examples(100))
     @given(claimed, claimed)
-    def test_read(self, first: Claims, second: Claims) -> None:
-        """Whatever was read before; and what differs is found, each once."""
+    def test_incremental_decoding_is_exact_and_finds_each_difference_once(
+        self, first: Claims, second: Claims
+    ) -> None:
         before = decode_claims(encode_claims(first, DATA), LISTS)
         after = decode_claims(encode_claims(second, DATA), LISTS, before)
         assert_that(after, equal_to({system: of for system, of in second.items() if of}))
@@ -74,8 +75,9 @@ class StepTests(SynchronousTestCase):
 
     @settings(max_examples=examples(100))
     @given(st.lists(st.dictionaries(st.sampled_from([*DATA["ip"], "x"]), phases | st.none())))
-    def test_amended(self, steps: list[dict[str, Phase | None]]) -> None:
-        """Written and read step by step, as nodes do."""
+    def test_amended_claims_encode_and_decode_like_plain_ones(
+        self, steps: list[dict[str, Phase | None]]
+    ) -> None:
         amended, plain, read = Phases(DATA["ip"]), {}, {}
         for step in steps:
             amended = amended.amended(step)
@@ -85,33 +87,29 @@ class StepTests(SynchronousTestCase):
             read = decode_claims(sent, LISTS, read)
             assert_that([amended, read.get("ip", {})], equal_to([plain, plain]))
 
-    def test_deflated(self) -> None:
-        """Every third of 30,000 fits a datagram."""
+    def test_every_third_of_30000_points_compresses_below_100_bytes(self) -> None:
         data = tuple(map(str, range(30_000)))
         sent = encode_claims({"ip": dict.fromkeys(data[::3], Phase.HELD)}, {"ip": data})
         assert_that(len(deflated(sent)), less_than(100))
         assert_that([inflated(deflated(sent)), inflated(sent)], equal_to([sent, sent]))
 
-    def test_not_deflated(self) -> None:
-        """Junk is nothing, and nothing grows without bounds."""
+    def test_inflating_rejects_junk_and_limits_the_size(self) -> None:
         assert_that(inflated(b"xjunk"), equal_to(None))
         assert_that(inflated(zlib.compress(bytes(5 * LARGEST))), has_length(LARGEST))
 
 
 class ClaimsTests(SynchronousTestCase):
-    """Claims to bytes and back."""
+    """Encoding and decoding."""
 
     @settings(max_examples=examples(100))
     @given(claimed)
-    def test_round_trip(self, claims: Claims) -> None:
-        """What a member claims is what the others read, of data configured or not."""
+    def test_claims_round_trip_for_configured_and_unknown_data_points(self, claims: Claims) -> None:
         read = decode_claims(encode_claims(claims, DATA), LISTS)
         assert_that(read, equal_to({system: of for system, of in claims.items() if of}))
 
     @settings(max_examples=examples(100))
     @given(claimed, st.integers(0))
-    def test_equal_claims_are_equal_bytes(self, claims: Claims, seed: int) -> None:
-        """However they came about."""
+    def test_encoding_is_independent_of_insertion_order(self, claims: Claims, seed: int) -> None:
         rng = random.Random(seed)
 
         def shuffled(mapping: dict[str, Any]) -> dict[str, Any]:
@@ -124,29 +122,26 @@ class ClaimsTests(SynchronousTestCase):
 
     @settings(max_examples=examples(100))
     @given(claimed, claimed)
-    def test_other_claims_are_other_bytes(self, one: Claims, other: Claims) -> None:
-        """And equal bytes are equal claims."""
+    def test_encodings_are_equal_exactly_when_claims_are(self, one: Claims, other: Claims) -> None:
         known = [{system: of for system, of in claims.items() if of} for claims in (one, other)]
         same = encode_claims(one, DATA) == encode_claims(other, DATA)
         assert_that(same, equal_to(known[0] == known[1]))
 
-    def test_small_part(self) -> None:
-        """A few of many data points are read as a large part is."""
+    def test_sparse_and_dense_claims_round_trip(self) -> None:
         data = tuple(f"d{n}" for n in range(1000))
         for step in (1, 10, 100, 999):
             claims = {"ip": dict.fromkeys(data[::step], Phase.HELD)}
             body = encode_claims(claims, {"ip": data})
             assert_that(decode_claims(body, {data_digest(data): data}), equal_to(claims))
 
-    def test_nothing(self) -> None:
-        """No claims are no bytes, and no bytes have no hash."""
+    def test_no_claims_encode_to_an_empty_body_and_hash(self) -> None:
         none: tuple[Claims, ...] = ({}, {"ip": {}})
         for claims in none:
             assert_that(encode_claims(claims, DATA), equal_to(b""))
         assert_that(decode_claims(b"", {}), equal_to({}))
         assert_that([claims_hash(b""), list_digests(b"")], equal_to([b"", frozenset()]))
 
-    def test_as_written_down(self) -> None:
+    def test_encoding_matches_the_documented_format(self) -> None:
         """The bytes are those of docs/internals/protocol.md."""
         claims = {
             "ip": {"10.0.0.0": Phase.HELD, "10.0.0.9": Phase.HELD, "10.0.0.1": Phase.TAKING},
@@ -161,14 +156,12 @@ class ClaimsTests(SynchronousTestCase):
         assert_that(data_digest(["a", "b"]).hex(), equal_to("4241de65c695735d"))
         assert_that(claims_hash(b"body").hex(), equal_to("230d8358dc8e8890"))
 
-    def test_size(self) -> None:
-        """A hundred of ten thousand data points fit into a datagram."""
+    def test_hundred_of_ten_thousand_points_fit_a_datagram(self) -> None:
         points = tuple(f"192.168.{n >> 8}.{n & 255}" for n in range(10_000))
         claims = {"ip": {points[n * 64]: Phase.HELD for n in range(100)}}
         assert_that(encode_claims(claims, {"ip": points}), has_length(less_than(1000)))
 
-    def test_unknown_list(self) -> None:
-        """Claims over a list that is not known cannot be read, and say which it takes."""
+    def test_unknown_data_list_raises_with_its_digest(self) -> None:
         encoded = encode_claims({"ip": {"10.0.0.1": Phase.HELD}}, DATA)
         with self.assertRaises(UnreadableClaims) as caught:
             decode_claims(encoded, {})
@@ -176,52 +169,45 @@ class ClaimsTests(SynchronousTestCase):
         assert_that(caught.exception.missing, equal_to((digest,)))
         assert_that(list_digests(encoded), equal_to({digest}))
 
-    def test_names_need_no_list(self) -> None:
-        """Data points of an older configuration are named, and read without any list."""
+    def test_unconfigured_data_points_decode_without_a_list(self) -> None:
         encoded = encode_claims({"former": {"x": Phase.RELEASING}}, DATA)
         assert_that(list_digests(encoded), empty())
         assert_that(decode_claims(encoded, {}), equal_to({"former": {"x": Phase.RELEASING}}))
 
 
-class NonsenseTests(SynchronousTestCase):
-    """A body that no `encode_claims` made is a `MalformedPacket` and nothing else."""
+class MalformedClaimsTests(SynchronousTestCase):
+    """An invalid body raises `MalformedPacket` and no other exception."""
 
-    def refused(self, encoded: bytes) -> None:
-        """The body cannot be decoded."""
+    def assert_refused(self, encoded: bytes) -> None:
+        """Assert that decoding the body raises `MalformedPacket`."""
         assert_that(calling(decode_claims).with_args(encoded, LISTS), raises(MalformedPacket))
 
     @settings(max_examples=examples(200))
     @given(st.binary(max_size=40) | nonsense.map(pack))
-    def test_random(self, encoded: bytes) -> None:
-        """Random bytes and random values."""
+    def test_random_input_raises_only_expected_printable_errors(self, encoded: bytes) -> None:
         for decode in (lambda: decode_claims(encoded, LISTS), lambda: list_digests(encoded)):
             try:
                 decode()
             except (MalformedPacket, UnreadableClaims) as error:
                 assert_that(str(error).isprintable())
 
-    def test_bits_beyond_the_list(self) -> None:
-        """A bit for a data point that there is not, in however large a bitmap."""
-        self.refused(body(bits={2: b"\0\0\x10"}))
-        self.refused(body(bits={2: bytes(1_000_000) + b"\x01"}))
-        self.refused(body(bits={2: b"\xff" * 1_000_000}))
+    def test_bit_beyond_the_data_list_is_refused(self) -> None:
+        self.assert_refused(body(bits={2: b"\0\0\x10"}))
+        self.assert_refused(body(bits={2: bytes(1_000_000) + b"\x01"}))
+        self.assert_refused(body(bits={2: b"\xff" * 1_000_000}))
 
-    def test_claimed_twice(self) -> None:
-        """One data point in two phases, or named twice."""
-        self.refused(body(bits={1: b"\x01", 2: b"\x01"}))
-        self.refused(body(bits={2: b"\x01"}, names={2: ["10.0.0.0"]}))
-        self.refused(body(names={2: ["x", "x"]}))
+    def test_data_point_claimed_twice_is_refused(self) -> None:
+        self.assert_refused(body(bits={1: b"\x01", 2: b"\x01"}))
+        self.assert_refused(body(bits={2: b"\x01"}, names={2: ["10.0.0.0"]}))
+        self.assert_refused(body(names={2: ["x", "x"]}))
 
-    def test_unknown_phase(self) -> None:
-        """A phase that there is not."""
-        self.refused(body(bits={5: b"\x01"}))
+    def test_unknown_phase_is_refused(self) -> None:
+        self.assert_refused(body(bits={5: b"\x01"}))
 
-    def test_broken_text(self) -> None:
-        """A name that is not UTF-8."""
-        self.refused(body(names={2: ["@"]}).replace(b"@", b"\xff"))
+    def test_name_with_invalid_utf8_is_refused(self) -> None:
+        self.assert_refused(body(names={2: ["@"]}).replace(b"@", b"\xff"))
 
-    def test_reports_are_short_and_plain(self) -> None:
-        """What a member wrote is not printed as it is."""
+    def test_error_messages_are_short_and_printable(self) -> None:
         for encoded in (
             body(names={2: ["\x1b\n" * 5000] * 2}),
             pack({"\x1b\n" * 5000: [data_digest(DATA["ip"]), {2: b"\xff" * 9}, {}]}),

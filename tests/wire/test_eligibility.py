@@ -34,44 +34,46 @@ def record(ineligible: tuple[str, ...] = (), standings: bytes = b"") -> Record:
     )
 
 
-class StandingTests(SynchronousTestCase):
-    """What a member says of itself, and what others read in it."""
+class EligibilityTests(SynchronousTestCase):
+    """The eligibility states in a member's record."""
 
     @given(st.dictionaries(st.sampled_from(SYSTEMS), st.sampled_from(list(EligibilityState)[1:])))
-    def test_round_trip(self, said: dict[str, EligibilityState]) -> None:
-        """Whatever is said of each system is read of it; of all others it is fit."""
-        one = record(tuple(sorted(said)), encode_standings(said[name] for name in sorted(said)))
+    def test_states_round_trip_and_unlisted_systems_are_eligible(
+        self, states: dict[str, EligibilityState]
+    ) -> None:
+        one = record(
+            tuple(sorted(states)), encode_standings(states[name] for name in sorted(states))
+        )
         found = {name: standing(one, name) for name in SYSTEMS}
-        assert_that(found, equal_to(dict.fromkeys(SYSTEMS, EligibilityState.FIT) | said))
+        assert_that(found, equal_to(dict.fromkeys(SYSTEMS, EligibilityState.FIT) | states))
 
-    def test_unheard_of(self) -> None:
-        """Nothing moves without agreement: a member not yet heard of counts as fit."""
+    def test_member_without_a_record_counts_as_eligible(self) -> None:
+        """Resources must not move without agreement."""
         assert_that(standing(None, "ip"), equal_to(EligibilityState.FIT))
 
-    def test_older(self) -> None:
-        """An older node names its systems only: it fails, as far as anybody can tell."""
+    def test_system_listed_without_a_state_counts_as_failing(self) -> None:
+        """Older versions send only the names of the systems."""
         assert_that(standing(record(("db", "ip")), "ip"), equal_to(EligibilityState.FAILING))
 
     @given(st.integers(0, 255))
-    def test_newer(self, word: int) -> None:
-        """No byte makes a system that is named eligible, or raises."""
-        known = EligibilityState.FIT < word <= EligibilityState.UNKNOWN
-        read = standing(record(("ip",), bytes((word,))), "ip")
-        assert_that(read, equal_to(EligibilityState(word) if known else EligibilityState.FAILING))
+    def test_unknown_state_code_counts_as_failing(self, code: int) -> None:
+        known = EligibilityState.FIT < code <= EligibilityState.UNKNOWN
+        read = standing(record(("ip",), bytes((code,))), "ip")
+        assert_that(read, equal_to(EligibilityState(code) if known else EligibilityState.FAILING))
 
-    def test_ailments(self) -> None:
-        """What makes it unfit comes behind all standings, where older nodes do not look."""
+    def test_exclusion_causes_round_trip_and_are_optional(self) -> None:
+        """They follow all states, where older versions do not read."""
         unfit = (EligibilityState.DRAINED, EligibilityState.UNFIT)
         ailments = (ExclusionCause.UNTOLD, ExclusionCause.LINK)
         one = record(("db", "ip"), encode_standings(unfit, ailments))
         assert_that([standing(one, name) for name in ("db", "ip")], equal_to([*unfit]))
         assert_that([ailment(one, name) for name in ("db", "ip")], equal_to([*ailments]))
-        for untold in (
+        for without_cause in (
             record(("db", "ip"), encode_standings(unfit)),
             record(("ip",), bytes((4, 99))),
             record((), b""),
         ):
-            assert_that(ailment(untold, "ip"), equal_to(ExclusionCause.UNTOLD))
+            assert_that(ailment(without_cause, "ip"), equal_to(ExclusionCause.UNTOLD))
 
 
 class PenaltyTests(SynchronousTestCase):
@@ -81,8 +83,10 @@ class PenaltyTests(SynchronousTestCase):
         st.lists(st.sampled_from([*EligibilityState][1:]), max_size=len(SYSTEMS)),
         st.dictionaries(st.sampled_from(SYSTEMS), st.integers(1, 32 * 255)),
     )
-    def test_round_trip(self, states: list[EligibilityState], sums: dict[str, int]) -> None:
-        """Penalties do not disturb the bytes that older nodes read, and need no new field."""
+    def test_penalties_round_trip_without_affecting_states_or_causes(
+        self, states: list[EligibilityState], sums: dict[str, int]
+    ) -> None:
+        """They need no new field, and leave the bytes that older versions read unchanged."""
         listed = SYSTEMS[: len(states)]
         one = record(listed, encode_standings(states, (), sums))
         assert_that(dict(penalties(one)), equal_to(sums))
@@ -90,6 +94,5 @@ class PenaltyTests(SynchronousTestCase):
         assert_that(any(ailment(one, name) for name in SYSTEMS), equal_to(False))
 
     @given(st.binary())
-    def test_any_bytes(self, standings: bytes) -> None:
-        """Malformed penalties count as none."""
+    def test_arbitrary_bytes_yield_no_negative_penalty(self, standings: bytes) -> None:
         assert_that(all(one >= 0 for one in penalties(record((), standings)).values()))

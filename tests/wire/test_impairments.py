@@ -29,12 +29,11 @@ class ImpairmentTests(SynchronousTestCase):
             st.builds(Defects, *[st.frozensets(st.sampled_from(POINTS), max_size=NAMED)] * 6),
         )
     )
-    def test_round_trip(self, given):
-        """The order in which a node lists its servers and data points does not matter."""
+    def test_round_trip_is_independent_of_server_and_data_point_order(self, given):
         decoded = reported(record(given.encode(SERVERS)), SERVERS[::-1], POINTS[::-1])
         assert_that(decoded, equal_to(given))
 
-    def test_as_documented(self):
+    def test_encoding_matches_the_documented_format(self):
         assert_that(Impairments().encode(SERVERS), equal_to(b""))
         given = Impairments(False, True, frozenset("b"), defects=Defects(stray={("ip", "x")}))
         tag = zlib.crc32(b"ip\0x").to_bytes(4, "little")[:3]
@@ -51,5 +50,5 @@ class ImpairmentTests(SynchronousTestCase):
         )
 
     @given(st.binary(max_size=20))
-    def test_any_bytes_are_read(self, encoded):
+    def test_arbitrary_bytes_decode_without_error(self, encoded):
         assert_that(reported(record(encoded), "abc", POINTS).indirect <= set("abc"))

@@ -49,21 +49,19 @@ BARE_RECORD = ["a", 5, 6, 1, 4, 3, b"config"]
 
 
 class CodecTests(SynchronousTestCase):
-    """Messages to bytes and back."""
+    """Encoding and decoding."""
 
     @settings(max_examples=examples(100))
     @given(datagrams)
-    def test_datagrams(self, message: Datagram) -> None:
-        """Every message of UDP comes back as it was."""
+    def test_udp_messages_round_trip(self, message: Datagram) -> None:
         assert_that(decode_datagram(encode(message)), equal_to(message))
 
     @settings(max_examples=examples(100))
     @given(sync_messages)
-    def test_sync_messages(self, message: SyncMessage) -> None:
-        """So does every message of TCP."""
+    def test_tcp_messages_round_trip(self, message: SyncMessage) -> None:
         assert_that(decode_sync(encode(message)), equal_to(message))
 
-    def test_as_written_down(self) -> None:
+    def test_encoding_matches_the_documented_format(self) -> None:
         """The arrays are those of docs/internals/protocol.md."""
         record = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", 2, b"hash", ("ip",), 1, b"\4")
         update = Update("a", record, b"claims", 5, ("b",))
@@ -96,8 +94,7 @@ class CodecTests(SynchronousTestCase):
         ):
             assert_that(unpack(encode(message)), equal_to(expected))
 
-    def test_channels(self) -> None:
-        """A message of TCP is none of UDP, and the other way round."""
+    def test_message_on_the_wrong_transport_is_refused(self) -> None:
         assert_that(
             calling(decode_datagram).with_args(encode(SyncRequest(1, 1))), raises(MalformedPacket)
         )
@@ -105,30 +102,30 @@ class CodecTests(SynchronousTestCase):
 
 
 class RollingUpgradeTests(SynchronousTestCase):
-    """Nodes of the version before and of the version after."""
+    """Compatibility with older and newer versions."""
 
     @settings(max_examples=examples(100))
     @given(datagrams, st.lists(nonsense, min_size=1, max_size=3))
-    def test_newer_datagrams(self, message: Datagram, more: list[Any]) -> None:
-        """Fields that a newer node adds at the end of a message are ignored."""
+    def test_extra_fields_in_udp_messages_are_ignored(
+        self, message: Datagram, more: list[Any]
+    ) -> None:
         assert_that(decode_datagram(pack([*unpack(encode(message)), *more])), equal_to(message))
 
     @settings(max_examples=examples(100))
     @given(sync_messages, st.lists(nonsense, min_size=1, max_size=3))
-    def test_newer_sync_messages(self, message: SyncMessage, more: list[Any]) -> None:
-        """On TCP too."""
+    def test_extra_fields_in_tcp_messages_are_ignored(
+        self, message: SyncMessage, more: list[Any]
+    ) -> None:
         assert_that(decode_sync(pack([*unpack(encode(message)), *more])), equal_to(message))
 
-    def test_newer_records(self) -> None:
-        """So are those at the end of an update and of a record."""
+    def test_extra_fields_in_updates_and_records_are_ignored(self) -> None:
         record = [*BARE_RECORD, 0, b"", [], 2, b"", 0, 0, b"", 0, {"new": "field"}]
         update = ["a", record, None, 0, [], b"new", ["field"]]
         message = decode_datagram(pack([5, 5, 9, [update], "new field"]))
         expected = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", protocol=2)
         assert_that(message, equal_to(Gossip(5, 9, (Update("a", expected),))))
 
-    def test_passed_on(self) -> None:
-        """What an older node leaves out of a record makes it lesser, whatever the record says."""
+    def test_complete_record_supersedes_one_truncated_by_an_older_node(self) -> None:
         record = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", ineligible=("ip",))
         for changes in (
             {"standings": b"\0"},
@@ -140,8 +137,7 @@ class RollingUpgradeTests(SynchronousTestCase):
             assert_that(supersedes(whole, record), equal_to(True))
             assert_that(supersedes(record, whole), equal_to(False))
 
-    def test_older_messages(self) -> None:
-        """Fields that an older node does not send yet have their defaults."""
+    def test_missing_message_fields_get_defaults(self) -> None:
         for raw, expected in (
             ([1, 5, 9, 8], Ping(5, 9, 8, ())),
             ([2, 5, 9, 8, "b", 7], Ack(5, 9, 8, "b", 7, ())),
@@ -153,8 +149,8 @@ class RollingUpgradeTests(SynchronousTestCase):
         assert_that(decode_sync(pack([6, 5, 8])), equal_to(SyncRequest(5, 8, (), ())))
         assert_that(decode_sync(pack([7, 5, 8])), equal_to(SyncResponse(5, 8, (), {})))
 
-    def test_older_records(self) -> None:
-        """So have those of an update and of a record; who names no protocol speaks the first."""
+    def test_missing_update_and_record_fields_get_defaults(self) -> None:
+        """A record without a protocol version implies version 1."""
         message = decode_datagram(pack([5, 5, 9, [["a", BARE_RECORD], ["b"]]]))
         record = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", 0, b"", (), 1)
         assert_that(
@@ -164,17 +160,16 @@ class RollingUpgradeTests(SynchronousTestCase):
 
 
 class DigestTests(SynchronousTestCase):
-    """What the digests of two versions have in common."""
+    """Digests must match between versions."""
 
-    def test_first_fields(self) -> None:
-        """A digest covers the eleven fields of version 1, and none that is added later."""
+    def test_digest_covers_only_the_eleven_fields_of_version_1(self) -> None:
         record = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", 2, b"hash", ("ip",), 1)
         raw = ["a", 5, 6, 1, 4, 3, b"config", 2, b"hash", ["ip"], 1]
         assert_that(unpack(encode(record.first_fields)), equal_to(raw))
 
 
-class NonsenseTests(SynchronousTestCase):
-    """What is authentic may still be nonsense: it raises `MalformedPacket` and nothing else."""
+class MalformedMessageTests(SynchronousTestCase):
+    """An authentic but invalid payload raises `MalformedPacket` and no other exception."""
 
     def decode(self, payload: bytes) -> None:
         """Decode as either kind of message."""
@@ -185,64 +180,59 @@ class NonsenseTests(SynchronousTestCase):
                 continue
             assert_that(message, instance_of(msgspec.Struct))
 
-    def refused(self, payload: bytes) -> None:
-        """Both decoders refuse a payload."""
+    def assert_refused(self, payload: bytes) -> None:
+        """Assert that both decoders refuse a payload."""
         for decode in (decode_datagram, decode_sync):
             assert_that(calling(decode).with_args(payload), raises(MalformedPacket))
 
     @settings(max_examples=200)
     @given(st.binary(max_size=60))
-    def test_bytes(self, payload: bytes) -> None:
-        """Random bytes."""
+    def test_random_bytes_decode_or_are_refused(self, payload: bytes) -> None:
         self.decode(payload)
 
     @settings(max_examples=examples(200))
     @given(st.integers(0, 12), st.lists(nonsense, max_size=9))
-    def test_values(self, tag: int, fields: list[Any]) -> None:
-        """Random values under every tag."""
+    def test_random_values_decode_or_are_refused(self, tag: int, fields: list[Any]) -> None:
         self.decode(pack([tag, *fields]))
 
     @settings(max_examples=examples(200))
     @given(datagrams | sync_messages, st.data())
-    def test_mutations(self, message: Any, data: st.DataObject) -> None:
-        """True messages with any byte changed, or cut off anywhere."""
+    def test_corrupted_or_truncated_messages_decode_or_are_refused(
+        self, message: Any, data: st.DataObject
+    ) -> None:
         payload = bytearray(encode(message))
         at = data.draw(st.integers(0, len(payload) - 1))
         payload[at] = data.draw(st.integers(0, 255))
         self.decode(bytes(payload))
         self.decode(bytes(payload[:at]))
 
-    def test_broken_text(self) -> None:
-        """A name that is not UTF-8."""
-        self.refused(pack([3, 1, 1, 1, "@", []]).replace(b"@", b"\xff"))
-        self.refused(pack([6, 1, 1, [["@"]], []]).replace(b"@", b"\xff"))
+    def test_name_with_invalid_utf8_is_refused(self) -> None:
+        self.assert_refused(pack([3, 1, 1, 1, "@", []]).replace(b"@", b"\xff"))
+        self.assert_refused(pack([6, 1, 1, [["@"]], []]).replace(b"@", b"\xff"))
 
-    def test_nesting(self) -> None:
-        """A field nested too deep to walk, where fields are ignored."""
+    def test_deep_nesting_in_an_ignored_field_is_refused(self) -> None:
         for opening in (b"\x91", b"\x81\xa1a"):
-            self.refused(b"\x96\x01\x01\x01\x01\x90" + opening * 100_000)
+            self.assert_refused(b"\x96\x01\x01\x01\x01\x90" + opening * 100_000)
 
-    def test_lengths(self) -> None:
-        """Lengths that promise more than there is cost no memory."""
-        self.refused(b"\x95\x01\x01\x01\x01\xdd\xff\xff\xff\xff")
-        self.refused(b"\x95\x07\x01\x01\x90\xdf\xff\xff\xff\xff")
-        self.refused(b"\x96\x03\x01\x01\x01\xdb\xff\xff\xff\xff\x90")
+    def test_huge_declared_lengths_are_refused(self) -> None:
+        """They must not cause an allocation of that size."""
+        self.assert_refused(b"\x95\x01\x01\x01\x01\xdd\xff\xff\xff\xff")
+        self.assert_refused(b"\x95\x07\x01\x01\x90\xdf\xff\xff\xff\xff")
+        self.assert_refused(b"\x96\x03\x01\x01\x01\xdb\xff\xff\xff\xff\x90")
 
-    def test_bounds(self) -> None:
-        """Incarnations are counted from 0 to a bound, names and digests are short."""
+    def test_out_of_range_incarnations_names_and_digests_are_refused(self) -> None:
         decode_datagram(pack([5, INCARNATIONS - 1, 0, [["a", None, None, INCARNATIONS - 1]]]))
         for incarnation in (-1, INCARNATIONS, 2**64 - 1):
-            self.refused(pack([5, incarnation, 0]))
-            self.refused(pack([5, 0, 0, [["a", None, None, incarnation]]]))
-            self.refused(pack([5, 0, 0, [["a", ["a", incarnation, *BARE_RECORD[2:]]]]]))
+            self.assert_refused(pack([5, incarnation, 0]))
+            self.assert_refused(pack([5, 0, 0, [["a", None, None, incarnation]]]))
+            self.assert_refused(pack([5, 0, 0, [["a", ["a", incarnation, *BARE_RECORD[2:]]]]]))
         for name in ("x" * 256, "ü" * 256):
-            self.refused(pack([5, 0, 0, [[name]]]))
-            self.refused(pack([5, 0, 0, [["a", None, None, 0, [name]]]]))
-        self.refused(pack([5, 0, 0, [["a", [*BARE_RECORD[:6], bytes(65)]]]]))
-        self.refused(pack([5, 0, 0, [["a", [*BARE_RECORD, 0, bytes(65)]]]]))
+            self.assert_refused(pack([5, 0, 0, [[name]]]))
+            self.assert_refused(pack([5, 0, 0, [["a", None, None, 0, [name]]]]))
+        self.assert_refused(pack([5, 0, 0, [["a", [*BARE_RECORD[:6], bytes(65)]]]]))
+        self.assert_refused(pack([5, 0, 0, [["a", [*BARE_RECORD, 0, bytes(65)]]]]))
 
-    def test_grants(self) -> None:
-        """Numbers, leases, data and hashes of messages about grants have bounds, too."""
+    def test_out_of_range_fields_in_grant_messages_are_refused(self) -> None:
         request = [8, 0, 0, 0, "ip", b"hash", 5000, [["x", [7, 2]]]]
         decode_datagram(pack(request))
         decode_datagram(pack([*request[:6], LONGEST_LEASE, [["x" * 256, [0, 0]]]]))
@@ -265,13 +255,12 @@ class NonsenseTests(SynchronousTestCase):
         for place, values in wrong_values.items():
             for value in values:
                 wrong = [*request[:place], value, *request[place + 1 :]]
-                self.refused(pack(wrong))
+                self.assert_refused(pack(wrong))
                 if place == 7:
-                    self.refused(pack([9, 0, 0, 0, "ip", value]))
-                    self.refused(pack([9, 0, 0, 0, "ip", [], value]))
-                    self.refused(pack([10, 0, 0, "ip", value]))
-                    self.refused(pack([11, 0, 0, "ip", value]))
+                    self.assert_refused(pack([9, 0, 0, 0, "ip", value]))
+                    self.assert_refused(pack([9, 0, 0, 0, "ip", [], value]))
+                    self.assert_refused(pack([10, 0, 0, "ip", value]))
+                    self.assert_refused(pack([11, 0, 0, "ip", value]))
 
-    def test_status(self) -> None:
-        """A status that there is not."""
-        self.refused(pack([5, 0, 0, [["a", [*BARE_RECORD[:3], 4, *BARE_RECORD[4:]]]]]))
+    def test_unknown_status_is_refused(self) -> None:
+        self.assert_refused(pack([5, 0, 0, [["a", [*BARE_RECORD[:3], 4, *BARE_RECORD[4:]]]]]))

@@ -1,4 +1,4 @@
-"""Tests for `flip.wire.seal`."""
+"""Tests for `ReplayWindow` in `flip.wire.seal`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.wire.seal import WIDTH, ReplayWindow
 
-BIGGEST = 2**64 - 1  # what eight bytes of a header can say
+BIGGEST = 2**64 - 1  # the counter has eight bytes in the header
 
 near = st.integers(0, 3 * WIDTH)
 counters = st.lists(near | st.integers(BIGGEST - 2 * WIDTH, BIGGEST), max_size=60)
@@ -21,7 +21,7 @@ steps = st.lists(
 
 
 class NaiveWindow:
-    """The same promise, kept by remembering everything."""
+    """A reference implementation that stores every counter."""
 
     def __init__(self) -> None:
         self.seen: set[int] = set()
@@ -38,29 +38,25 @@ class ReplayWindowTests(SynchronousTestCase):
     """Each counter passes once."""
 
     @given(counters)
-    def test_as_a_set_would(self, counters: list[int]) -> None:
-        """The window says what a set of all counters would say."""
+    def test_window_matches_the_reference_implementation(self, counters: list[int]) -> None:
         window, naive = ReplayWindow(), NaiveWindow()
         for counter in counters:
             assert_that(window.admit(counter), equal_to(naive.admit(counter)), str(counter))
 
     @given(steps)
-    def test_edges(self, steps: list[int]) -> None:
-        """So it does at its own edges."""
+    def test_window_matches_the_reference_at_its_edges(self, steps: list[int]) -> None:
         window, naive = ReplayWindow(), NaiveWindow()
         for step in steps:
             counter = max(0, max(naive.seen, default=5 * WIDTH) + step)
             assert_that(window.admit(counter), equal_to(naive.admit(counter)), str(counter))
 
-    def test_late_ones(self) -> None:
-        """As many as `WIDTH` counters may come in any order; older ones are refused."""
+    def test_reordering_is_accepted_only_within_the_width(self) -> None:
         window = ReplayWindow()
         late_first = [WIDTH, *range(1, WIDTH)]
         assert_that([window.admit(counter) for counter in late_first], equal_to([True] * WIDTH))
         assert_that(window.admit(0), equal_to(False))
 
-    def test_bounded(self) -> None:
-        """What the window remembers never takes more than one bit per counter of its width."""
+    def test_window_stores_at_most_one_bit_per_counter_of_its_width(self) -> None:
         window = ReplayWindow()
         for counter in (0, 1, WIDTH, BIGGEST - 1, BIGGEST):
             window.admit(counter)

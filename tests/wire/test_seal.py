@@ -43,12 +43,12 @@ MEMBERS = ("a", "b", "ü")
 
 
 def seal(sender: str = "a", boot: int = 1, *keys: bytes) -> Seal:
-    """The seal of one life of one member."""
+    """Return the `Seal` of one run of a member."""
     return Seal(keys or (OLD,), sender, boot, MEMBERS)
 
 
 def xor(one: bytes, other: bytes) -> bytes:
-    """Where two texts differ."""
+    """Return the bitwise XOR of two byte strings."""
     return bytes(a ^ b for a, b in zip(one, other, strict=True))
 
 
@@ -59,8 +59,10 @@ class SealTests(SynchronousTestCase):
         self.a = seal("a", 1)
         self.b = seal("b", 2)
 
-    def refused(self, packet: bytes, error: type[WireError], *, by: Seal | None = None) -> None:
-        """`packet` is refused with exactly this error."""
+    def assert_refused(
+        self, packet: bytes, error: type[WireError], *, by: Seal | None = None
+    ) -> None:
+        """Assert that `packet` is refused with exactly this error."""
         try:
             (by or self.b).unseal(packet, Transport.UDP)
         except WireError as refusal:
@@ -74,8 +76,9 @@ class SealTests(SynchronousTestCase):
         st.integers(0, 2**64 - 1),
         st.sampled_from(VERSIONS),
     )
-    def test_round_trip(self, payload: bytes, channel: Transport, boot: int, version: int) -> None:
-        """What one seals another opens, and learns from whom and of which life it is."""
+    def test_round_trip_yields_the_payload_sender_and_boot_id(
+        self, payload: bytes, channel: Transport, boot: int, version: int
+    ) -> None:
         sender = seal("ü", boot)
         sender.speak("b", version)
         packet = sender.seal(payload, channel, "b")
@@ -83,14 +86,12 @@ class SealTests(SynchronousTestCase):
         opened = seal("b", 2).unseal(packet, channel)
         assert_that(opened, equal_to(Opened("ü", boot, payload, OLD)))
 
-    def test_overhead(self) -> None:
-        """`overhead` is what a seal adds to a payload."""
+    def test_overhead_is_the_size_added_to_a_payload(self) -> None:
         sealed = seal("ü", 3)
         assert_that(sealed.seal(b"four", Transport.UDP, "b"), has_length(4 + sealed.overhead))
 
     @given(st.data())
-    def test_tampered(self, data: st.DataObject) -> None:
-        """A packet with any one byte changed is refused."""
+    def test_packet_with_any_changed_byte_is_refused(self, data: st.DataObject) -> None:
         packet = bytearray(self.a.seal(b"the payload", Transport.UDP, "b"))
         at = data.draw(st.integers(0, len(packet) - 1))
         packet[at] ^= data.draw(st.integers(1, 255))
@@ -98,31 +99,27 @@ class SealTests(SynchronousTestCase):
             calling(self.b.unseal).with_args(bytes(packet), Transport.UDP), raises(WireError)
         )
 
-    def test_truncated(self) -> None:
-        """A packet cut off after any byte is refused, and so is one with a byte too many."""
+    def test_truncated_or_extended_packet_is_refused(self) -> None:
         packet = self.a.seal(b"the payload", Transport.UDP, "b")
         for end in range(len(packet)):
             assert_that(
                 calling(self.b.unseal).with_args(packet[:end], Transport.UDP), raises(WireError)
             )
-        self.refused(packet + b"\0", UnauthenticPacket)
+        self.assert_refused(packet + b"\0", UnauthenticPacket)
         self.b.unseal(packet, Transport.UDP)
 
     @given(st.binary(max_size=80))
-    def test_random_bytes(self, packet: bytes) -> None:
-        """Nothing but a packet is one."""
+    def test_random_bytes_are_refused(self, packet: bytes) -> None:
         assert_that(calling(self.b.unseal).with_args(packet, Transport.UDP), raises(WireError))
 
-    def test_other_channel(self) -> None:
-        """A packet for UDP is refused on TCP, and its counter is still good on UDP."""
+    def test_wrong_transport_is_refused_without_using_up_the_counter(self) -> None:
         packet = self.a.seal(b"", Transport.UDP, "b")
         assert_that(
             calling(self.b.unseal).with_args(packet, Transport.TCP), raises(MalformedPacket)
         )
         self.b.unseal(packet, Transport.UDP)
 
-    def test_channel_is_authentic(self) -> None:
-        """Nobody can relabel a packet for the other channel."""
+    def test_transport_label_is_authenticated(self) -> None:
         packet = bytearray(self.a.seal(b"", Transport.UDP, "b"))
         packet[1] = Transport.TCP
         assert_that(
@@ -130,40 +127,39 @@ class SealTests(SynchronousTestCase):
             raises(UnauthenticPacket),
         )
 
-    def test_twice(self) -> None:
-        """A packet is opened once."""
+    def test_replayed_packet_is_refused(self) -> None:
         packet = self.a.seal(b"", Transport.UDP, "b")
         self.b.unseal(packet, Transport.UDP)
-        self.refused(packet, ReplayedPacket)
+        self.assert_refused(packet, ReplayedPacket)
 
-    def test_forgery_spends_no_counter(self) -> None:
-        """A forged packet with a high counter does not shut out the true ones."""
+    def test_forged_high_counter_does_not_block_genuine_packets(self) -> None:
         packet = self.a.seal(b"", Transport.UDP, "b")
         forged = bytearray(packet)
         forged[12:20] = b"\xff" * 8
-        self.refused(bytes(forged), UnauthenticPacket)
+        self.assert_refused(bytes(forged), UnauthenticPacket)
         self.b.unseal(packet, Transport.UDP)
 
-    def test_wrong_key(self) -> None:
-        """A packet under another key is refused."""
-        self.refused(seal("a", 1, OTHER).seal(b"", Transport.UDP, "b"), UnauthenticPacket)
+    def test_packet_with_the_wrong_key_is_refused(self) -> None:
+        self.assert_refused(seal("a", 1, OTHER).seal(b"", Transport.UDP, "b"), UnauthenticPacket)
 
-    def test_rotation(self) -> None:
-        """The first key seals and all open, so that a key is changed node by node."""
+    def test_first_key_encrypts_and_all_keys_decrypt(self) -> None:
+        """This allows rotating a key one node at a time."""
         before, between, after = seal("a", 1, OLD), seal("a", 2, OLD, NEW), seal("a", 3, NEW, OLD)
         for sender in (before, between, after):
             for keys in ((OLD, NEW), (NEW, OLD)):
                 seal("b", 9, *keys).unseal(sender.seal(b"", Transport.UDP, "b"), Transport.UDP)
-        self.refused(after.seal(b"", Transport.UDP, "b"), UnauthenticPacket, by=seal("b", 9, OLD))
-        self.refused(between.seal(b"", Transport.UDP, "b"), UnauthenticPacket, by=seal("b", 9, NEW))
+        self.assert_refused(
+            after.seal(b"", Transport.UDP, "b"), UnauthenticPacket, by=seal("b", 9, OLD)
+        )
+        self.assert_refused(
+            between.seal(b"", Transport.UDP, "b"), UnauthenticPacket, by=seal("b", 9, NEW)
+        )
 
-    def test_nonces(self) -> None:
-        """No two packets of a life carry the same counter, on whatever channel."""
+    def test_counters_are_unique_across_transports(self) -> None:
         packets = [self.a.seal(b"", channel, "b") for channel in [*Transport] * 50]
         assert_that({packet[12:20] for packet in packets}, has_length(100))
 
-    def test_lives_have_their_own_keys(self) -> None:
-        """The same counter in another life, or of another member, is another nonce and key."""
+    def test_each_member_and_run_has_its_own_key(self) -> None:
         sealed = {
             seal(sender, boot).seal(b"the payload", Transport.UDP, "b")[20:]
             for sender in ("a", "b")
@@ -171,9 +167,8 @@ class SealTests(SynchronousTestCase):
         }
         assert_that(sealed, has_length(4))
 
-    def test_unknown_sender_costs_nothing(self) -> None:
-        """Who is no member is refused before any key is derived."""
-        packet = Seal((OLD,), "stranger", 1, ["stranger"]).seal(b"", Transport.UDP, "b")
+    def test_unknown_sender_is_refused_before_key_derivation(self) -> None:
+        packet = Seal((OLD,), "unknown", 1, ["unknown"]).seal(b"", Transport.UDP, "b")
         derived: list[str] = []
 
         def ciphers(key: bytes, sender: str, boot: int) -> Cipher:
@@ -181,11 +176,10 @@ class SealTests(SynchronousTestCase):
             return Cipher(key, sender, boot)
 
         receiver = Seal((OLD,), "b", 2, MEMBERS, ciphers=ciphers)
-        self.refused(packet, UnknownSender, by=receiver)
+        self.assert_refused(packet, UnknownSender, by=receiver)
         assert_that(derived, equal_to(["b"]))
 
-    def test_stranger_is_shown_harmlessly(self) -> None:
-        """The name in a report is bounded and has no control characters."""
+    def test_unknown_sender_error_is_bounded_and_printable(self) -> None:
         name = b"\x1b[2J\n\xff" * 42
         packet = bytes((PROTOCOL_VERSION, Transport.UDP, len(name))) + name + bytes(40)
         with self.assertRaises(UnknownSender) as caught:
@@ -193,40 +187,35 @@ class SealTests(SynchronousTestCase):
         assert_that(str(caught.exception).isprintable())
         assert_that(len(str(caught.exception)), less_than_or_equal_to(1200))
 
-    def test_version(self) -> None:
-        """A packet of a version that this node does not speak is refused with both versions."""
+    def test_unsupported_version_error_names_both_versions(self) -> None:
         for version in (0, PROTOCOL_VERSION + 1, 255):
             packet = bytes((version,)) + self.a.seal(b"", Transport.UDP, "b")[1:]
-            self.refused(packet, UnknownProtocolVersion)
+            self.assert_refused(packet, UnknownProtocolVersion)
             with self.assertRaises(UnknownProtocolVersion) as caught:
                 self.b.unseal(packet, Transport.UDP)
             assert_that(str(caught.exception), contains_string(f"version {version};"))
             assert_that(str(caught.exception), contains_string(f"supports 1 to {PROTOCOL_VERSION}"))
 
-    def test_echo(self) -> None:
-        """A node does not hear itself, but it does hear another process with its id."""
-        self.refused(self.a.seal(b"", Transport.UDP, "b"), ReplayedPacket, by=self.a)
-        twin = seal("a", 3).seal(b"twin", Transport.UDP, "b")
-        assert_that(self.a.unseal(twin, Transport.UDP), equal_to(Opened("a", 3, b"twin", OLD)))
+    def test_own_packet_is_refused_but_another_run_with_the_same_id_is_not(self) -> None:
+        self.assert_refused(self.a.seal(b"", Transport.UDP, "b"), ReplayedPacket, by=self.a)
+        duplicate = seal("a", 3).seal(b"twin", Transport.UDP, "b")
+        assert_that(self.a.unseal(duplicate, Transport.UDP), equal_to(Opened("a", 3, b"twin", OLD)))
 
-    def test_renumbered(self) -> None:
-        """A life that forgot its last packets is heard again when it goes by the clock."""
+    def test_reverted_run_is_accepted_again_after_renumbering_by_the_clock(self) -> None:
         wall = [1_700_000_000.0]
         reverted = Seal((OLD,), "a", 1, MEMBERS, wall=lambda: wall[0])
         for _ in range(9):
             self.b.unseal(self.a.seal(b"", Transport.UDP, "b"), Transport.UDP)
-        self.refused(reverted.seal(b"", Transport.UDP, "b"), ReplayedPacket)
+        self.assert_refused(reverted.seal(b"", Transport.UDP, "b"), ReplayedPacket)
         reverted.renumber()
         self.b.unseal(reverted.seal(b"", Transport.UDP, "b"), Transport.UDP)
         wall[0] -= 3600
         reverted.renumber()
         self.b.unseal(reverted.seal(b"", Transport.UDP, "b"), Transport.UDP)
 
-    def test_reverted_to_a_snapshot(self) -> None:
-        """Two packets with one number give nothing away but whether they are equal.
-
-        Under GCM their ciphertexts differ in just the bits in which the payloads do, and the tags
-        give away the key that makes them.
+    def test_reused_counter_does_not_leak_the_xor_of_the_payloads(self) -> None:
+        """Reverting to a snapshot reuses counters. Under GCM the ciphertexts would differ in the
+        same bits as the payloads, and the tags would reveal the authentication key.
         """
         payloads, sealed = (b"before the revert", b"after that, again"), []
         for payload in payloads:
@@ -236,56 +225,52 @@ class SealTests(SynchronousTestCase):
         assert_that(sealed[0][:20], equal_to(sealed[1][:20]))
         assert_that(xor(*payloads) in xor(*sealed), equal_to(False))
 
-    def test_newer_peer(self) -> None:
-        """To a member of a later flip the newest version is spoken that this one knows."""
+    def test_newer_peer_gets_the_highest_locally_supported_version(self) -> None:
         self.a.speak("b", PROTOCOL_VERSION + 5)
         assert_that(self.a.seal(b"x", Transport.UDP, "b")[0], equal_to(PROTOCOL_VERSION))
 
-    def test_forged_lives_are_not_remembered(self) -> None:
-        """Packets of lives that never were leave nothing behind."""
+    def test_forged_runs_are_not_stored(self) -> None:
         for boot in range(100):
-            self.refused(seal("a", boot, OTHER).seal(b"", Transport.UDP, "b"), UnauthenticPacket)
+            self.assert_refused(
+                seal("a", boot, OTHER).seal(b"", Transport.UDP, "b"), UnauthenticPacket
+            )
         assert_that(self.b._runs.get("a", {}), has_length(0))
 
-    def test_few_lives_are_remembered(self) -> None:
-        """However many lives a member has had, the last `LIVES` are remembered."""
+    def test_only_the_latest_runs_are_stored(self) -> None:
         for boot in range(100):
             self.b.unseal(seal("a", boot).seal(b"", Transport.UDP, "b"), Transport.UDP)
             assert_that(len(self.b._runs["a"]), less_than_or_equal_to(LIVES))
         assert_that(list(self.b._runs["a"]), equal_to(list(range(100 - LIVES, 100))))
 
-    def test_present_life_is_never_forgotten(self) -> None:
-        """Recordings of many former lives cannot make the present one's packets good again."""
+    def test_replaying_old_runs_does_not_evict_the_current_run(self) -> None:
         present = self.a.seal(b"", Transport.UDP, "b")
         self.b.unseal(present, Transport.UDP)
         self.b.keep("a", 1)
         for boot in range(10, 30):
             self.b.unseal(seal("a", boot).seal(b"", Transport.UDP, "b"), Transport.UDP)
-        self.refused(present, ReplayedPacket)
+        self.assert_refused(present, ReplayedPacket)
         assert_that(self.b._runs["a"], has_length(LIVES))
 
 
 class StretchTests(SynchronousTestCase):
-    """The key of the configuration."""
+    """Derivation of the cluster key from the configured string."""
 
-    def test_random_key(self) -> None:
-        """32 bytes in base64 are the key."""
+    def test_32_bytes_in_base64_are_used_directly(self) -> None:
         key = bytes(range(32))
         assert_that(stretch(base64.b64encode(key).decode()), equal_to(key))
 
-    def test_passphrase(self) -> None:
-        """Anything else is stretched: always to the same 32 bytes, others for another."""
+    def test_passphrase_is_stretched_deterministically_to_32_bytes(self) -> None:
         for passphrase in ("secret", "", "schlüssel", base64.b64encode(bytes(31)).decode()):
             assert_that(stretch(passphrase), has_length(32))
             assert_that(stretch(passphrase), equal_to(stretch(passphrase)))
         assert_that(stretch("secret"), not_(equal_to(stretch("Secret"))))
 
-    def test_once(self) -> None:
-        """That costs what a whole reload does without it, so no passphrase is stretched twice."""
+    def test_stretched_passphrase_is_cached(self) -> None:
+        """Stretching takes as long as all the rest of a reload."""
         assert_that(stretch("secret"), same_instance(stretch("secret")))
 
-    def test_as_written_down(self) -> None:
-        """The derivation never changes, or a rolling upgrade would be a partition."""
+    def test_key_derivation_matches_the_test_vectors(self) -> None:
+        """A change would partition the cluster during a rolling upgrade."""
         assert_that(
             stretch("secret").hex(),
             equal_to("4f8eae86a6efba4491b2235108ebfff71552809a3229933b1bce63822a4ea140"),

@@ -1,4 +1,4 @@
-"""`flip.membership.health` and `repeat`: what runs on, and notices where it did not."""
+"""Tests for `LagMonitor` and `repeating`."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from tests.membership.samples import ClockTestCase
 PERIOD = 0.25
 
 
-class PulseTests(ClockTestCase):
-    """A beat each quarter of a second."""
+class LagMonitorTests(ClockTestCase):
+    """A monitor that ticks every 0.25 s."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -22,47 +22,40 @@ class PulseTests(ClockTestCase):
         self.lag_monitor.start()
         self.addCleanup(self.lag_monitor.stop)
 
-    def test_well(self) -> None:
-        """Nothing is late where nothing is late."""
+    def test_punctual_ticks_report_no_lag(self) -> None:
         self.run_for(10, 0.05)
         assert_that(self.late, empty())
 
-    def test_a_little_late(self) -> None:
-        """A hundred milliseconds are no illness."""
+    def test_lag_under_100_ms_is_tolerated(self) -> None:
         for _ in range(8):
             self.clock.advance(PERIOD + 0.09)
         assert_that(self.late, empty())
 
-    def test_just_late(self) -> None:
-        """A little more than that is."""
+    def test_lag_over_100_ms_is_reported(self) -> None:
         self.clock.advance(PERIOD + 0.11)
         assert_that(self.late, contains_exactly(close_to(PERIOD + 0.11, 0.001)))
 
-    def test_late(self) -> None:
-        """A stall is reported once, with the longest that it can have taken."""
+    def test_stall_is_reported_once(self) -> None:
         self.run_for(1)
         self.clock.advance(2.0)
         self.run_for(3, 0.05)
         assert_that(self.late, contains_exactly(close_to(2.0, PERIOD)))
 
-    def test_no_shorter_than_it_was(self) -> None:
-        """A stall that begins right after a beat is not taken for a shorter one."""
+    def test_stall_right_after_a_tick_is_reported_in_full(self) -> None:
         self.clock.advance(PERIOD)
         self.clock.advance(1.5)
         assert_that(self.late, equal_to([1.5]))
 
-    def test_checked_in_time(self) -> None:
-        """Who acts on old knowledge can ask before the next beat; it is still reported once."""
+    def test_check_reports_a_stall_before_the_next_tick_and_only_once(self) -> None:
         self.run_for(1)
-        self.clock.rightNow += 5.0  # nothing ran meanwhile, and the timers come second
+        self.clock.rightNow += 5.0  # a stall, after which the timers have not run yet
         self.lag_monitor.check()
         assert_that(self.late, has_length(1))
         self.clock.advance(0)
         self.run_for(1, 0.05)
         assert_that(self.late, has_length(1))
 
-    def test_switched_first(self) -> None:
-        """Another configuration may be what a node does first when it goes on after a stall."""
+    def test_period_change_right_after_a_stall_still_reports_it(self) -> None:
         self.run_for(1)
         self.clock.rightNow += 5.0
         self.lag_monitor.switch(2 * PERIOD)
@@ -70,15 +63,13 @@ class PulseTests(ClockTestCase):
         self.run_for(1, 0.05)
         assert_that(self.late, has_length(1))
 
-    def test_stopped(self) -> None:
-        """After the stop nobody is late."""
+    def test_stopped_monitor_reports_nothing(self) -> None:
         self.lag_monitor.stop()
         self.clock.advance(10)
         self.lag_monitor.check()
         assert_that(self.late, empty())
 
-    def test_error_while_late(self) -> None:
-        """An error of whoever is told does not end the pulse."""
+    def test_observer_exception_does_not_stop_the_monitor(self) -> None:
 
         def late(silence: float) -> None:
             self.late.append(silence)
@@ -94,10 +85,9 @@ class PulseTests(ClockTestCase):
 
 
 class RepeatingTests(ClockTestCase):
-    """A loop that nothing but its stop ends."""
+    """A loop that ends only when it is stopped."""
 
-    def test_error(self) -> None:
-        """An error in one round is logged, and the next round comes."""
+    def test_exception_is_logged_and_the_loop_continues(self) -> None:
         rounds: list[float] = []
 
         def call() -> None:
