@@ -30,7 +30,12 @@ class SuiteTests(SynchronousTestCase):
         assert_that(len(quick) + len(slow) - len(both), equal_to(len(tests)))
         assert_that(set(quick) & set(slow), equal_to(both))
         assert_that(both, has_item("tests.cluster.test_story.StoryTests.test_killed"))
-        assert_that(both, has_item("tests.wire.test_messages.NonsenseTests.test_values"))
+        assert_that(
+            both,
+            has_item(
+                "tests.wire.test_messages.MalformedMessageTests.test_random_values_do_not_crash"
+            ),
+        )
         assert_that(set(REAL_FAILOVERS) - set(quick), empty())
         assert_that(slow, has_item(self.id()))
 

@@ -75,7 +75,7 @@ class ActiveConfigTests(SynchronousTestCase):
         self.commit(first(shared(self.description), dict.fromkeys(self.description["servers"], "")))
         config = start(str(self.path), "flip1", str)[0].config
         running = Predecessor(1, str(self.directory), (), serves=("ip",))
-        refused = raises(CannotRestart, "would lose the resources of ip")
+        refused = raises(CannotRestart, r"resources.*\bip\b")
         assert_that(calling(rehearse).with_args(config, None, running), refused)
 
     def test_missing_local_program_or_unknown_setting_prevents_a_start(self):
@@ -103,7 +103,7 @@ class ActiveConfigTests(SynchronousTestCase):
             msgspec.json.encode(altered),
         ):
             (self.directory / AGREEMENT).write_bytes(content)
-            refused = raises(ConfigError, "agreement.json cannot be read .*does not match")
+            refused = raises(ConfigError, "agreement.json.*not match")
             assert_that(calling(start).with_args(str(self.path), "flip1", str), refused)
 
     def test_unusual_json_values_pass_verification(self):

@@ -48,7 +48,7 @@ class TermsTests(SynchronousTestCase):
     """The lease terms that derive from a system's settings."""
 
     def test_terms_derive_from_the_lease_and_hook_timeout(self) -> None:
-        """The margin covers the hook and the watchdog; renewal is due after a quarter of the rest."""
+        """The margin covers the hook and the watchdog; a quarter of the rest is the renewal."""
         terms = LeaseTerms.of(
             system(exclusive=True, lease=5.0, hook_timeout=1.0, voters=("a", "b"))
         )

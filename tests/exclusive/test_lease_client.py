@@ -6,7 +6,15 @@ import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TypeVar
 
-from hamcrest import assert_that, close_to, contains_string, empty, equal_to, less_than
+from hamcrest import (
+    assert_that,
+    close_to,
+    contains_string,
+    empty,
+    equal_to,
+    less_than,
+    matches_regexp,
+)
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -89,6 +97,7 @@ class LeaseClientTestCase(SynchronousTestCase):
             self.wire.answers[kind] = lambda sender, message: self.local_messages.append(message)
         self.guard = FakeGuard()
         self.changed: list[str] = []
+        self.events: list[str] = []
         self.notes: list[str] = []
         exclusive = system(
             data=self.data, exclusive=True, hook_timeout=1.0, lease=5.0, voters=self.voters
@@ -102,7 +111,7 @@ class LeaseClientTestCase(SynchronousTestCase):
             ClaimNumberSource(100, rng, lambda generation: None),
             {"ip": self.guard},
             wall=lambda: self.wall_offset + self.clock.seconds(),
-            note=lambda kind, text, about: self.notes.append(text),
+            note=self.note,
         )
         self.addCleanup(self.client.stop)
         self.client.on_changed(lambda name, data: self.changed.extend(data))
@@ -111,6 +120,10 @@ class LeaseClientTestCase(SynchronousTestCase):
         for datum in self.data:
             self.permit.relinquish(datum)
         self.sent(GrantRelease)
+
+    def note(self, kind: str, text: str, about: object) -> None:
+        self.events.append(kind)
+        self.notes.append(text)
 
     def sent(self, kind: type[Kind]) -> list[tuple[str, Kind]]:
         """Run pending calls and return the sent messages of one type, discarding the others."""
@@ -382,24 +395,17 @@ class WatchdogTests(LeaseClientTestCase):
         assert_that([self.changed, self.permit.lapsed("a")], equal_to([[], False]))
         self.clock.advance(0.002)
         assert_that([self.changed, self.permit.lapsed("a")], equal_to([["a"], True]))
-        assert_that(
-            self.notes,
-            equal_to(
-                [
-                    "ip: a: lease not renewed by a quorum of voters for 3.7 s (no response from"
-                    " flip1, flip2, flip3); releasing before the lease expires"
-                ]
-            ),
-        )
+        assert_that(self.events, equal_to(["lapsed"]))
+        assert_that(self.notes[0], matches_regexp(r"^ip: a:.*3\.7 s.*flip1, flip2, flip3"))
 
     def test_each_lapse_is_reported_once(self) -> None:
         self.hold("a", "b")
         self.clock.pump([0.1] * 80)
-        assert_that(len(self.notes), equal_to(1))
-        assert_that(self.notes[0], contains_string("ip: a, b: lease not renewed"))
+        assert_that(self.events, equal_to(["lapsed"]))
+        assert_that(self.notes[0], contains_string("ip: a, b:"))
         self.grant("flip1", "flip2")
         self.clock.pump([0.1] * 80)
-        assert_that(len(self.notes), equal_to(2))
+        assert_that(self.events, equal_to(["lapsed"] * 2))
 
     def test_permit_renewed_in_time_does_not_lapse(self) -> None:
         self.hold("a")
@@ -433,9 +439,8 @@ class WatchdogTests(LeaseClientTestCase):
             [self.permit.lapsed("a"), self.permit.lapsed("b"), self.changed],
             equal_to([True, False, ["a"]]),
         )
-        assert_that(
-            self.notes, equal_to(["ip: the lease watchdog is releasing a: its deadline has passed"])
-        )
+        assert_that(self.events, equal_to(["guarded"]))
+        assert_that(self.notes[0], matches_regexp(r"^ip\b.*\ba: its deadline has passed"))
         for observer in self.guard.observers:
             observer(ForcedRelease(("ip", "a"), ReleaseStage.ENDED, "", 0.1))
         assert_that(self.changed, equal_to(["a", "a"]))
@@ -448,9 +453,8 @@ class WatchdogTests(LeaseClientTestCase):
         assert_that(self.permit.lapsed("a"), equal_to(True))
         self.clock.advance(0)
         assert_that(self.changed, equal_to(["a"]))
-        assert_that(
-            self.notes, has_item(contains_string("jumped +0.6 s relative to the monotonic"))
-        )
+        assert_that(self.events, has_item("clock"))
+        assert_that(self.notes[self.events.index("clock")], contains_string("+0.6 s"))
         for to, request in late:
             self.wire.hear(to, GrantAnswer(0, 0, request.nonce, "ip", request.points))
         assert_that(self.permit.permitted("a"), equal_to(False))

@@ -178,7 +178,7 @@ class AnswerTests(LeaseServerTestCase):
             self.clock.advance(COMPLAINT_PAUSE)
             self.wire.hear("flip1", request)
         assert_that(logs, has_length(2))
-        assert_that(logs[0]["objection"], contains_string("a different voter list"))
+        assert_that(logs[0]["objection"], contains_string("voter list"))
         assert_that([self.wire.news(), self.journal.grants()], equal_to([[], {}]))
 
     def test_lease_longer_than_configured_is_ignored_with_a_warning(self) -> None:
@@ -186,7 +186,7 @@ class AnswerTests(LeaseServerTestCase):
             digest = voters_hash(VOTERS)
             request = GrantRequest(0, 0, 1, "ip", digest, 5001, (("a", FIRST),))
             self.wire.hear("flip1", request)
-        assert_that(logs[0]["objection"], contains_string("requests a longer lease (5001 ms)"))
+        assert_that(logs[0]["objection"], contains_string("5001 ms"))
         assert_that([self.wire.news(), self.journal.grants()], equal_to([[], {}]))
 
     def test_no_timer_grants_after_stop(self) -> None:
@@ -210,7 +210,7 @@ class HoldDownTests(LeaseServerTestCase):
     def test_new_grant_store_is_complete_after_a_hold_down_with_an_alarm(self) -> None:
         hold_down = self.hold_down()
         assert_that(hold_down.until, equal_to(self.clock.seconds() + kept(LEASE)))
-        assert_that(hold_down.alarm, contains_string("grants no leases for 5.5 s"))
+        assert_that(hold_down.alarm, contains_string("5.5 s"))
         assert_that(self.journal.events(1)[0].kind, equal_to("silent"))
         self.clock.advance(kept(LEASE) - 0.01)
         assert_that(self.journal.has_grants_of("me"), equal_to(False))

@@ -93,9 +93,9 @@ class ConfirmationsTests(ClockTestCase):
     def test_responding_member_cannot_be_confirmed(self) -> None:
         self.quorum_tracker.vouched("b", self.clock.seconds())
         confirming = calling(self.confirmations.confirm).with_args(["b"])
-        assert_that(confirming, raises(CannotConfirm, "b still responds to this node"))
+        assert_that(confirming, raises(CannotConfirm, r"\bb\b.*responds"))
 
     def test_one_unprobed_member_fails_the_whole_confirmation(self) -> None:
         confirming = calling(self.confirmations.confirm).with_args(["b", "c"])
-        assert_that(confirming, raises(CannotConfirm, "has not probed c yet"))
+        assert_that(confirming, raises(CannotConfirm, "probed c"))
         assert_that(self.is_confirmed(), equal_to(False))

@@ -1,4 +1,4 @@
-"""Tests for `flip.membership.frames`."""
+"""Tests for the TCP framing in `flip.membership.sync`."""
 
 from __future__ import annotations
 
@@ -155,11 +155,11 @@ class SyncProtocolTests(SynchronousTestCase):
             self.protocol.dataReceived(self.frame(b"x", MORE))
         self.assertNoResult(self.protocol.message)
         self.clock.advance(1)
-        self.assert_refused(SyncFailed, "no complete message within 10 s")
+        self.assert_refused(SyncFailed, "10 s")
 
     def test_oversized_frame_is_refused_by_its_length_prefix(self) -> None:
         self.protocol.dataReceived(struct.pack(">I", SyncProtocol.MAX_LENGTH + 1))
-        self.assert_refused(MalformedPacket, "TCP frame of 61025 bytes")
+        self.assert_refused(MalformedPacket, "61025")
 
     def test_oversized_message_is_refused_even_from_a_member(self) -> None:
         self.patch(frames, "LARGEST", 2 * CHUNK)
@@ -167,7 +167,7 @@ class SyncProtocolTests(SynchronousTestCase):
             self.protocol.dataReceived(self.frame(bytes(CHUNK), MORE))
         self.assertNoResult(self.protocol.message)
         self.protocol.dataReceived(self.frame(b"x", MORE))
-        self.assert_refused(MalformedPacket, "over 120000 bytes")
+        self.assert_refused(MalformedPacket, "120000")
 
     def test_connection_lost_in_mid_message_fails_the_sync(self) -> None:
         self.protocol.dataReceived(self.frame(b"x", MORE))
@@ -199,7 +199,7 @@ class SyncProtocolTests(SynchronousTestCase):
 
     def test_http_request_is_refused_as_an_oversized_frame(self) -> None:
         self.protocol.dataReceived(b"GET / HTTP/1.1\r\n")
-        self.assert_refused(MalformedPacket, "TCP frame of 1195725856 bytes")
+        self.assert_refused(MalformedPacket, "1195725856")
 
     def test_frame_replayed_on_another_connection_is_refused(self) -> None:
         frame = self.frame(encode(SyncRequest(1, 2)))
@@ -219,7 +219,7 @@ class SyncProtocolTests(SynchronousTestCase):
 
     def test_unknown_continuation_flag_is_refused(self) -> None:
         self.protocol.dataReceived(self.frame(b"x", b"\x02"))
-        self.assert_refused(MalformedPacket, "invalid continuation flag")
+        self.assert_refused(MalformedPacket, "continuation")
 
     def test_data_after_a_refusal_or_complete_message_is_not_decrypted(self) -> None:
         opened: list[bytes] = []

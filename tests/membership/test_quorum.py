@@ -279,7 +279,7 @@ class WitnessTests(QuorumTestCase):
     """A witness counts as one more reachable node."""
 
     def two_nodes(self, quorum: int | None = None) -> QuorumTracker:
-        """Return a tracker for one of two nodes; `answered` dates the last answered witness ping."""
+        """Return a tracker for one of two nodes; `answered` dates the last witness reply."""
         self.answered = -1.0
         self.roster = roster("a", ("a", "b"), quorum)
         quorum_tracker = QuorumTracker(

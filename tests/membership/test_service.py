@@ -148,8 +148,8 @@ class ServiceTestCase(ClockTestCase):
         for id in ids:
             address = self.members[id].config.me.ip
             everywhere = {server.ip for server in self.members[id].config.servers.values()}
-            self.network.isolate([address], everywhere - {address})
-            self.network.isolate(everywhere - {address}, [address])
+            self.network.cut([address], everywhere - {address})
+            self.network.cut(everywhere - {address}, [address])
 
 
 class StartupTests(ServiceTestCase):

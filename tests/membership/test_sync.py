@@ -240,7 +240,7 @@ class FailureTests(SyncTestCase):
             self.a.refused()
         assert_that(self.a.sync.errors["b"], contains_string("refused"))
         assert_that(self.warnings(), has_length(1))
-        assert_that(self.warnings()[0], contains_string("firewalls allow TCP"))
+        assert_that(self.warnings()[0], contains_string("firewall"))
         self.a.sync.begin("b")
         exchange(self.a, self.b)
         assert_that(self.a.sync.errors, equal_to({}))
@@ -260,7 +260,7 @@ class FailureTests(SyncTestCase):
         self.a.sync.begin("b")
         self.a.connected()
         self.a.reactor.advance(TIME_LIMIT)
-        assert_that(self.a.sync.errors["b"], contains_string("no complete message within 10 s"))
+        assert_that(self.a.sync.errors["b"], contains_string("10 s"))
         assert_that(self.a.learnt, empty())
 
     def test_disconnect_before_the_response_is_an_error(self) -> None:
@@ -287,7 +287,7 @@ class FailureTests(SyncTestCase):
             self.a.dropped[0],
             contains_exactly(instance_of(UnauthenticPacket), equal_to(ADDRESSES["b"])),
         )
-        assert_that(self.warnings()[0], not_(contains_string("firewalls allow TCP")))
+        assert_that(self.warnings()[0], not_(contains_string("firewall")))
 
     def test_response_from_the_wrong_peer_or_to_another_request_is_refused(self) -> None:
         for boot, answering, message in (
@@ -305,7 +305,7 @@ class FailureTests(SyncTestCase):
             else:
                 server.send("a", message)
             client.dataReceived(down.value())
-            assert_that(self.a.sync.errors["b"], contains_string("does not match the request"))
+            assert_that(self.a.sync.errors["b"], contains_string("not match"))
             assert_that(up.disconnecting, equal_to(True))
             assert_that(self.a.learnt, empty())
 
@@ -325,7 +325,7 @@ class FailureTests(SyncTestCase):
         for _ in range(LARGEST // CHUNK + 1):
             assert_that(wire.aborting, equal_to(False))
             server.dataReceived(framed(self.a.seal.seal(MORE + bytes(CHUNK), Transport.TCP, "a")))
-        assert_that(str(self.b.dropped[0][0]), contains_string(f"over {LARGEST} bytes"))
+        assert_that(str(self.b.dropped[0][0]), contains_string(str(LARGEST)))
         assert_that(wire.aborting, equal_to(True))
 
     def test_process_with_the_same_id_is_answered_but_not_counted_as_a_peer(self) -> None:

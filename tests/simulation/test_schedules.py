@@ -47,7 +47,9 @@ FILES = sorted((Path(__file__).parent.parent / "schedules").glob("*.json"))
 DIRECTED = {
     "D10": "tests.cluster.test_evidence.LateNewsTests.test_hearsay",
     "D3": "tests.cluster.test_evidence.OldVotesTests.test_isolated_voter",
-    "D4": "tests.membership.test_detector.VoteTests.test_accuses_what_was_probed",
+    "D4": (
+        "tests.membership.test_detector.VoteTests.test_vote_targets_the_incarnation_that_was_probed"
+    ),
     "D5": "tests.cluster.test_lives.StallTests.test_thaw",
     "R7": "tests.cluster.test_changes.DisagreementTests.test_newer_one_plans",
     "R7-heir": "tests.reconciler.test_cluster_view.EligibilityTests.test_heir_that_is_behind",
@@ -57,28 +59,63 @@ DIRECTED = {
     "K8": "tests.reconciler.test_reconciler.ForsakingTests.test_releasing",
     "K5": "tests.cluster.test_changes.RollingChangeTests.test_less_data",
     "M5": "tests.cluster.test_lives.DoubleTests.test_double",
-    "E9-list": "tests.exclusive.test_voter.ScopeTests.test_other_voters",
+    "E9-list": (
+        "tests.exclusive.test_voter.ScopeTests.test_request_with_a_different_voter_list_is_ignored"
+    ),
     "R3-out": "tests.cluster.test_quarantine.HookTests.test_for_good",
     "R8": "tests.cluster.test_lives.FlappingTests.test_flapping",
     "S1": "tests.cluster.test_lives.ManyTests.test_sweep_ends",
     "S2": "tests.cluster.test_network.LossTests.test_loss",
-    "M1": "tests.membership.test_roster.VoteTests.test_ahead_of_the_record",
-    "M2": "tests.membership.test_roster.TieTests.test_order",
-    "M3": "tests.membership.test_roster.WitnessTests.test_back_from_leaving",
-    "M4": "tests.membership.test_datagram.PingTests.test_clock_set_back",
+    "M1": (
+        "tests.membership.test_roster.VoteTests"
+        ".test_votes_count_before_the_record_of_their_incarnation_arrives"
+    ),
+    "M2": "tests.membership.test_roster.TieTests.test_same_record_wins_in_either_order",
+    "M3": (
+        "tests.membership.test_roster.PacketIncarnationTests"
+        ".test_higher_incarnation_ends_the_left_state"
+    ),
+    "M4": (
+        "tests.membership.test_datagram.PingTests"
+        ".test_sender_with_a_lower_incarnation_gets_its_record_once_a_second"
+    ),
     "M6": "tests.reconciler.test_cluster_view.EligibilityTests.test_unreachable_heir",
-    "R1+": "tests.membership.test_quorum.SettledTests.test_doubt_from_before",
+    "R1+": (
+        "tests.membership.test_quorum.ReadyTests"
+        ".test_miss_begun_before_gaining_quorum_does_not_count"
+    ),
     "R2-first": "tests.reconciler.test_system.CrossingTests.test_goes_second",
     "R2-unheard": "tests.reconciler.test_cluster_view.ClaimTests.test_never_heard_of",
-    "anti-entropy": "tests.membership.test_anti_entropy.ReconciliationTests.test_cut_off",
-    "nonce": "tests.membership.test_exchange.AckTests.test_direct",
-    "suspect": "tests.membership.test_dissemination.NewsTests.test_suspect_first",
-    "votes": "tests.membership.test_roster.WitnessTests.test_revives",
-    "E2-quorum": "tests.exclusive.test_claimant.QuorumTests.test_newest_quorum",
-    "E3-number": "tests.exclusive.test_voter.ReleaseTests.test_overtaken",
+    "anti-entropy": (
+        "tests.membership.test_anti_entropy.AntiEntropyTests"
+        ".test_isolated_node_tries_one_peer_per_interval"
+    ),
+    "nonce": (
+        "tests.membership.test_exchange.AckTests"
+        ".test_ack_proves_liveness_as_of_when_the_ping_was_sent"
+    ),
+    "suspect": (
+        "tests.membership.test_dissemination.PendingUpdateTests"
+        ".test_packet_to_a_suspect_begins_with_the_votes_against_it"
+    ),
+    "votes": (
+        "tests.membership.test_roster.PacketIncarnationTests"
+        ".test_higher_incarnation_revives_a_down_member"
+    ),
+    "E2-quorum": (
+        "tests.exclusive.test_claimant.QuorumTests.test_deadline_follows_the_newest_quorum"
+    ),
+    "E3-number": (
+        "tests.exclusive.test_voter.ReleaseTests.test_late_release_does_not_end_a_later_claim"
+    ),
     "E3-record": "tests.cluster.test_exclusive.VoterTests.test_record_of_nothing",
-    "E5-age": "tests.exclusive.test_claimant.QuorumTests.test_too_late",
-    "E6": "tests.exclusive.test_claimant.WithdrawalTests.test_pauses",
+    "E5-age": (
+        "tests.exclusive.test_claimant.QuorumTests"
+        ".test_grants_read_after_a_long_stall_permit_nothing"
+    ),
+    "E6": (
+        "tests.exclusive.test_claimant.WithdrawalTests.test_backoff_is_growing_bounded_and_random"
+    ),
     "A-back": "tests.addresses.test_repair.LinkTests.test_vanishes_and_returns",
     "H-stay": "tests.cluster.test_checks.NobodyFitTests.test_one_after_the_other",
     "AE-late": "tests.simulation.test_address_invariants.ExclusiveTests.test_margin",
@@ -87,7 +124,10 @@ DIRECTED = {
     "G-all": "tests.programs.test_group_call.AliveTests.test_failure",
     "E11-turn": "tests.simulation.test_guard.GuardTests.test_deadline_of_a_slow_guard",
     "E11-left": "tests.guard.test_core.TurnTests.test_left_running",
-    "E7": "tests.exclusive.test_lease_server.AnswerTests.test_refused",
+    "E7": (
+        "tests.exclusive.test_lease_server.AnswerTests"
+        ".test_conflicting_request_is_refused_and_the_owner_queried"
+    ),
 }
 
 

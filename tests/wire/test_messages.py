@@ -192,7 +192,7 @@ class MalformedMessageTests(SynchronousTestCase):
 
     @settings(max_examples=examples(200))
     @given(st.integers(0, 12), st.lists(nonsense, max_size=9))
-    def test_random_values_decode_or_are_refused(self, tag: int, fields: list[Any]) -> None:
+    def test_random_values_do_not_crash(self, tag: int, fields: list[Any]) -> None:
         self.decode(pack([tag, *fields]))
 
     @settings(max_examples=examples(200))
