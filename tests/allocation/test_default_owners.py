@@ -17,22 +17,20 @@ NAMES = [f"s{n}" for n in range(6)]
 DATA = [f"d{n}" for n in range(30)]
 
 
-def shares(homes: dict[str, str], servers: list[str]) -> list[int]:
-    found = Counter(homes.values())
+def shares(owners: dict[str, str], servers: list[str]) -> list[int]:
+    found = Counter(owners.values())
     return [found[server] for server in servers]
 
 
-class HomesTests(SynchronousTestCase):
-    """What moves when a file changes."""
+class DefaultOwnerTests(SynchronousTestCase):
+    """Reassignment of default owners when the configuration changes."""
 
-    def test_first(self) -> None:
-        """Without a map it is the deal."""
-        dealt = divide(DATA, NAMES, NAMES, PlacementPreferences())
-        expected = {datum: server for server, share in dealt.items() for datum in share}
+    def test_first_assignment_equals_the_computed_placement(self) -> None:
+        placement = divide(DATA, NAMES, NAMES, PlacementPreferences())
+        expected = {datum: server for server, share in placement.items() for datum in share}
         assert_that(rehome(DATA, NAMES, PlacementPreferences(), {}), equal_to(expected))
 
-    def test_sixth_server(self) -> None:
-        """It takes its fair share, and nothing else moves."""
+    def test_added_server_takes_its_share_and_nothing_else_moves(self) -> None:
         before = rehome(DATA, NAMES[:5], PlacementPreferences(), {})
         after = rehome(DATA, NAMES, PlacementPreferences(), before)
         moved = [datum for datum in DATA if before[datum] != after[datum]]
@@ -48,7 +46,7 @@ class HomesTests(SynchronousTestCase):
         weights=st.lists(st.integers(1, 3), min_size=6, max_size=6),
         prefer=st.dictionaries(st.sampled_from(DATA), st.sampled_from(NAMES), max_size=3),
     )
-    def test_laws(
+    def test_reassignment_keeps_shares_and_preferences_with_minimal_moves(
         self,
         servers: list[str],
         others: list[str],
@@ -57,12 +55,11 @@ class HomesTests(SynchronousTestCase):
         weights: list[int],
         prefer: dict[str, str],
     ) -> None:
-        """Shares are those of the deal, wishes are kept, and no more moves than that takes."""
-        wishes = PlacementPreferences(dict(zip(NAMES, weights, strict=True)), prefer)
-        before = rehome(data, servers, wishes, {})
-        after = rehome(rest, others, wishes, before)
-        dealt = divide(rest, others, others, wishes)
-        assert_that(shares(after, others), equal_to([len(dealt[one]) for one in others]))
+        preferences = PlacementPreferences(dict(zip(NAMES, weights, strict=True)), prefer)
+        before = rehome(data, servers, preferences, {})
+        after = rehome(rest, others, preferences, before)
+        placement = divide(rest, others, others, preferences)
+        assert_that(shares(after, others), equal_to([len(placement[one]) for one in others]))
         for datum, server in prefer.items():
             if datum in after and server in others:
                 assert_that(after[datum], equal_to(server))

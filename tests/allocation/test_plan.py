@@ -14,7 +14,7 @@ from flip.config import Config, load
 
 
 class ClusterTestCase(SynchronousTestCase):
-    """Three servers, of which flip2 votes only, and two systems."""
+    """Three servers, of which flip2 is an arbiter, and two systems."""
 
     def cluster(self, **systems: dict[str, Any]) -> Config:
         hooks = {"alive": "ip_up", "down": "ip_down"}
@@ -39,10 +39,9 @@ class ClusterTestCase(SynchronousTestCase):
 
 
 class PlanTests(ClusterTestCase):
-    """`plan` divides every system."""
+    """`plan` computes the placement of every system."""
 
-    def test_all_active(self) -> None:
-        """Every server of the configuration is named in every system, in the order of priority."""
+    def test_every_system_lists_all_servers_in_priority_order(self) -> None:
         answer = plan(self.config)
         expected = {
             "ip": {"flip1": ["2"], "flip": ["1"], "flip2": []},
@@ -51,51 +50,44 @@ class PlanTests(ClusterTestCase):
         assert_that(answer, equal_to(expected))
         assert_that([*answer["job"]], equal_to(["flip1", "flip", "flip2"]))
 
-    def test_unavailable(self) -> None:
-        """A server that is down gets nothing of any system."""
+    def test_unavailable_server_gets_nothing(self) -> None:
         answer = plan(self.config, {"flip"})
         assert_that(answer["ip"], equal_to({"flip1": ["2", "1"], "flip": [], "flip2": []}))
         assert_that(answer["job"], equal_to({"flip1": [], "flip": [], "flip2": []}))
 
-    def test_unavailable_by_system(self) -> None:
-        """A server may be out of one system only."""
+    def test_server_can_be_unavailable_for_one_system_only(self) -> None:
         answer = plan(self.config, {"ip": ["flip"]})
         assert_that(answer["ip"]["flip"], empty())
         assert_that(answer["job"]["flip"], equal_to(["a"]))
 
-    def test_nobody(self) -> None:
-        """With nobody left nobody holds anything, and an arbiter never does."""
-        for division in plan(self.config, ["flip", "flip1"]).values():
-            assert_that([*division.values()], equal_to([[], [], []]))
+    def test_nothing_is_placed_if_only_the_arbiter_remains(self) -> None:
+        for placement in plan(self.config, ["flip", "flip1"]).values():
+            assert_that([*placement.values()], equal_to([[], [], []]))
 
 
 class MovesTests(ClusterTestCase):
     """`moves` is the difference between two plans."""
 
-    def test_none(self) -> None:
-        """Equal plans differ in nothing."""
+    def test_equal_plans_have_no_moves(self) -> None:
         assert_that(moves(plan(self.config), plan(self.config)), empty())
-        # Who has no systems takes nothing along.
+        # Losing an arbiter moves nothing.
         assert_that(moves(plan(self.config), plan(self.config, ["flip2"])), empty())
 
-    def test_single_owner(self) -> None:
-        """What a dead server had goes from it to the others; and back."""
+    def test_failover_and_failback_are_opposite_moves(self) -> None:
         before, after = plan(self.config), plan(self.config, ["flip1"])
         there = Move("ip", "2", "flip1", "flip")
         back = Move("ip", "2", "flip", "flip1")
         assert_that(moves(before, after), contains_exactly(there))
         assert_that(moves(after, before), contains_exactly(back))
 
-    def test_nobody_left(self) -> None:
-        """What nobody can take has no target, and later no source."""
+    def test_move_has_no_target_or_source_without_an_available_server(self) -> None:
         before, after = plan(self.config), plan(self.config, ["flip", "flip1"])
         lost = [Move("ip", "2", "flip1", None), Move("ip", "1", "flip", None)]
         assert_that(moves(before, after)[:2], equal_to(lost))
         found = [Move(system, datum, None, source) for system, datum, source, _ in lost]
         assert_that(moves(after, before)[:2], contains_inanyorder(*found))
 
-    def test_replicated(self) -> None:
-        """Where all have everything each server stands alone."""
+    def test_replicated_data_is_gained_and_lost_per_server(self) -> None:
         config = self.cluster(ip={"type": "replicate", "data": ["a", "b"]})
         before, after = plan(config, ["flip1"]), plan(config)
         gained = [Move("ip", "a", None, "flip1"), Move("ip", "b", None, "flip1")]
@@ -103,8 +95,7 @@ class MovesTests(ClusterTestCase):
         lost = [Move("ip", "a", "flip1", None), Move("ip", "b", "flip1", None)]
         assert_that(moves(after, before), equal_to(lost))
 
-    def test_other_configuration(self) -> None:
-        """Plans of different configurations compare: gone data is lost, new data is found."""
+    def test_removed_data_has_no_target_and_added_data_no_source(self) -> None:
         other = self.cluster(ip={"type": "shard", "data": ["2", "3"]})
         expected = [
             Move("ip", "1", "flip", None),

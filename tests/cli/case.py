@@ -1,4 +1,4 @@
-"""Commands as somebody types them, with what they print."""
+"""A base class that runs commands and captures their output."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from tests.config.case import GOOD
 
 
 class CommandCase(SynchronousTestCase):
-    """`flip` runs a command, on files that are no terminals."""
+    """`flip` runs a command with streams that are not terminals."""
 
     def setUp(self) -> None:
-        # What runs on this machine is nothing to tests.
+        # Isolate the tests from nodes that run on this host.
         environ = {"COLUMNS": "80", "HOME": "/home/op", "FLIP_RUNTIME_DIR": ""}
         self.patch(os, "environ", {**os.environ, **environ})
         os.environ.pop("FLIP_ID", None)
@@ -33,11 +33,11 @@ class CommandCase(SynchronousTestCase):
         self.path = Path(self.mktemp())
 
     def write(self) -> str:
-        """The description as a file."""
+        """Write the description to a file, and return its path."""
         self.path.write_text(json.dumps(self.description))
         self.path.chmod(0o600)
         return str(self.path)
 
     def flip(self, *words: str) -> int:
-        """The exit code of a command; what it prints is in `out` and `err`."""
+        """Run a command and return its exit status; the output is in `out` and `err`."""
         return main(words)

@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.inspection.addresses`, and for the privilege test of ``flip check``."""
+"""Tests for `flip.cli.inspection.addresses`, and for the address warnings of ``flip check``."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from flip.kernel import capabilities
 from tests.cli.case import CommandCase
 
 
-def kept(**settings: Any) -> dict[str, Any]:
-    """A data point that is kept and well, but for what is given."""
+def held(**settings: Any) -> dict[str, Any]:
+    """Return the status of a healthy held data point, with overrides."""
     return {"interface": "eth0", "left": None, "missing": [], "conflict": None} | settings
 
 
 class ShowTests(SynchronousTestCase):
-    """What ``flip status`` prints."""
+    """The address lines of ``flip status``."""
 
     def shown(self, **addresses: dict[str, Any] | None) -> list[str]:
         file = io.StringIO()
@@ -28,35 +28,31 @@ class ShowTests(SynchronousTestCase):
         show({"systems": systems}, Page(file))
         return file.getvalue().splitlines()
 
-    def test_none(self) -> None:
-        """Of systems with hooks, and of those of which nothing is here, nothing."""
+    def test_systems_without_local_addresses_print_nothing(self) -> None:
         assert_that(self.shown(www=None, ip={}), empty())
 
-    def test_muted(self) -> None:
-        """Muted VIPs are listed, also those of hooks."""
+    def test_muted_vips_are_listed_even_without_the_provider(self) -> None:
         file = io.StringIO()
         show({"systems": {}, "muted": ["192.0.2.10"]}, Page(file))
         assert_that(file.getvalue(), contains_string("muted: 192.0.2.10; another host"))
 
-    def test_well(self) -> None:
-        """How many data points, where, and the lease that ends first."""
-        points = {"a": kept(left=2.4), "b": kept(left=1.6), "c": kept(interface="eth1", left=3.0)}
+    def test_summary_has_the_count_interfaces_and_earliest_expiry(self) -> None:
+        points = {"a": held(left=2.4), "b": held(left=1.6), "c": held(interface="eth1", left=3.0)}
         expected = [
             "ip: addresses of 3 data points are on eth0, eth1; if flip dies, the kernel",
             "    removes them in 1.6 s",
         ]
         assert_that(self.shown(ip=points), equal_to(expected))
 
-    def test_for_ever(self) -> None:
-        """Without a lease nothing is said of one."""
+    def test_expiry_is_omitted_without_a_lease(self) -> None:
         expected = "ip: addresses of 1 data point are on eth0"
-        assert_that(self.shown(ip={"a": kept()}), equal_to([expected]))
+        assert_that(self.shown(ip={"a": held()}), equal_to([expected]))
 
-    def test_peer_probes(self) -> None:
-        """The verified VIPs with the oldest answer's age, and those without an answer."""
+    def test_verified_and_unanswered_vips_are_listed(self) -> None:
+        """The age is that of the oldest answer."""
         points = {
-            "a": kept(verified={"10.0.0.1": 3.2, "10.0.0.2": 11.5}, unanswered=[]),
-            "b": kept(verified={}, unanswered=["10.0.0.3"]),
+            "a": held(verified={"10.0.0.1": 3.2, "10.0.0.2": 11.5}, unanswered=[]),
+            "b": held(verified={}, unanswered=["10.0.0.3"]),
         }
         expected = [
             "ip: a peer has verified 10.0.0.1, 10.0.0.2 in the last 12 s",
@@ -64,29 +60,26 @@ class ShowTests(SynchronousTestCase):
         ]
         assert_that(self.shown(ip=points)[1:], equal_to(expected))
 
-    def test_troubles(self) -> None:
-        """Who else answers, also for what is not here, and what is missing."""
+    def test_conflicts_and_missing_addresses_are_listed(self) -> None:
         points = {
-            "10.0.0.1": kept(interface=None, conflict="02:00:00:00:00:99"),
-            "web": kept(missing=["10.0.0.2", "10.0.0.3"]),
+            "10.0.0.1": held(interface=None, conflict="02:00:00:00:00:99"),
+            "web": held(missing=["10.0.0.2", "10.0.0.3"]),
         }
         lines = self.shown(ip=points)
         assert_that(lines[1], equal_to("ip 10.0.0.1: address conflict with 02:00:00:00:00:99"))
         assert_that(lines[2], equal_to("ip web: missing: 10.0.0.2, 10.0.0.3"))
 
-    def test_many_troubles(self) -> None:
-        """A thousand of them are not a thousand lines."""
-        points = {f"10.0.0.{n}": kept(conflict="02:00:00:00:00:99") for n in range(MOST_LINES + 5)}
+    def test_long_problem_list_is_truncated(self) -> None:
+        points = {f"10.0.0.{n}": held(conflict="02:00:00:00:00:99") for n in range(MOST_LINES + 5)}
         lines = self.shown(ip=points)
         assert_that(lines, has_length(1 + MOST_LINES + 1))
         assert_that(lines[-1], contains_string("5 more"))
 
 
 class CheckTests(CommandCase):
-    """``flip check`` where this user may not keep addresses."""
+    """``flip check`` on a host where addresses cannot be added."""
 
-    def test_missing_capability(self) -> None:
-        """It is a warning that names the capability, and only where a system needs it."""
+    def test_missing_capability_warns_only_if_a_system_needs_it(self) -> None:
         self.patch(capabilities, "missing", lambda: ("CAP_NET_RAW",))
         self.flip("check", "-c", self.write())
         assert_that("CAP_NET_RAW" in self.out.getvalue(), equal_to(False))
@@ -99,8 +92,7 @@ class CheckTests(CommandCase):
             text, contains_string("cluster.system.ip.provider: not permitted here: CAP_NET")
         )
 
-    def test_missing_interface(self) -> None:
-        """An interface that does not exist is a warning that says what follows."""
+    def test_missing_interface_warning_states_the_consequence(self) -> None:
         system = self.description["cluster"]["system"]["ip"]
         del system["alive"], system["down"]
         system |= {"provider": "address", "config": {"interface": "nosuch0"}}

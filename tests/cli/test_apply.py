@@ -1,4 +1,4 @@
-"""Tests for `flip apply`: what it says before it asks a node."""
+"""Tests for the checks that `flip apply` makes before it contacts a node."""
 
 from __future__ import annotations
 
@@ -8,10 +8,9 @@ from tests.cli.case import CommandCase
 
 
 class SizeTests(CommandCase):
-    """A file of which no revision can be made."""
+    """A file that is too large for a revision."""
 
-    def test_too_large(self) -> None:
-        """It is refused with its size, and nothing else is asked of it."""
+    def test_oversized_file_is_refused_before_validation(self) -> None:
         self.description["no such setting"] = "x" * 16 * 1024 * 1024
         assert_that(self.flip("apply", self.write()), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("16.0 MiB"))

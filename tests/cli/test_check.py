@@ -18,7 +18,7 @@ from tests.matchers import contains_exactly, has_entries, has_items, is_not
 
 
 class CheckTests(CommandCase):
-    """The command finds what keeps a node from starting."""
+    """The command finds problems that would prevent a node from starting."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -32,8 +32,7 @@ class CheckTests(CommandCase):
         assert_that(self.err.getvalue(), equal_to(""))
         return json.loads(self.out.getvalue())
 
-    def test_good(self) -> None:
-        """A good configuration: for whom, and how many systems."""
+    def test_valid_file_prints_a_one_line_summary(self) -> None:
         assert_that(self.check(), equal_to(0))
         line = self.out.getvalue()
         assert_that(
@@ -43,13 +42,11 @@ class CheckTests(CommandCase):
         assert_that(line.count("\n"), equal_to(1))
         assert_that(self.err.getvalue(), equal_to(""))
 
-    def test_other_node(self) -> None:
-        """Each node has its own systems."""
+    def test_id_option_selects_the_node(self) -> None:
         assert_that(self.check("--id", "flip2"), equal_to(0))
         assert_that(self.out.getvalue(), contains_string("for node flip2: 0 of 1 system,"))
 
-    def test_warnings(self) -> None:
-        """What is doubtful is told first, one line each, and keeps nobody from starting."""
+    def test_warnings_come_first_and_do_not_fail_the_check(self) -> None:
         self.description |= {"key": "secret", "quorum": 1}
         assert_that(self.check(), equal_to(0))
         lines = self.out.getvalue().splitlines()
@@ -59,8 +56,7 @@ class CheckTests(CommandCase):
         )
         assert_that(lines[2], contains_string("is valid"))
 
-    def test_not_permitted(self) -> None:
-        """What this user may not do here: ping, and be real-time."""
+    def test_missing_ping_and_realtime_privileges_warn(self) -> None:
         self.patch(ping_socket, "complaint", lambda families: f"no sockets of {[*families]}")
         self.patch(
             realtime, "complaint", lambda priority: f"no priority {priority}" * (priority > 0)
@@ -74,15 +70,13 @@ class CheckTests(CommandCase):
             "warning: realtime: not permitted here: no priority 5",
         ))  # fmt: skip
 
-    def test_unusable_places(self) -> None:
-        """A node that could not make its socket is told so before it has to."""
+    def test_unusable_control_socket_path_warns(self) -> None:
         self.description["control"] = "/dev/null/control"
         assert_that(self.check(), equal_to(0))
-        told = "warning: control: cannot be used: /dev/null is not a directory"
-        assert_that(self.out.getvalue(), contains_string(told))
+        expected = "warning: control: cannot be used: /dev/null is not a directory"
+        assert_that(self.out.getvalue(), contains_string(expected))
 
-    def test_problems(self) -> None:
-        """Errors go where errors go, with exit code 2 and no traceback."""
+    def test_errors_go_to_stderr_with_exit_status_2(self) -> None:
         self.description["quorum"] = 4
         assert_that(self.check(), equal_to(2))
         expected = (
@@ -90,13 +84,11 @@ class CheckTests(CommandCase):
         )
         assert_that((self.out.getvalue(), self.err.getvalue()), equal_to(("", expected)))
 
-    def test_missing_file(self) -> None:
-        """A file that is not there is an error like any other."""
+    def test_missing_file_exits_with_status_2(self) -> None:
         assert_that(self.flip("check", "-c", "nosuch.json"), equal_to(2))
         assert_that(self.err.getvalue(), starts_with("nosuch.json: no such file"))
 
-    def test_joining(self) -> None:
-        """What `flip join` writes is enough, and says whom the node asks."""
+    def test_join_file_is_valid_and_its_peers_are_named(self) -> None:
         del self.description["cluster"]
         for server in self.description["servers"].values():
             server.pop("systems", None)
@@ -105,8 +97,7 @@ class CheckTests(CommandCase):
         expected += " from flip1, flip2\n"
         assert_that(" ".join(self.out.getvalue().split()) + "\n", contains_string(expected))
 
-    def test_hooks(self) -> None:
-        """Every hook that cannot be found, with the places looked in."""
+    def test_missing_hooks_are_reported_with_the_searched_paths(self) -> None:
         self.description["cluster"]["system"]["ip"] |= {"alive": "nosuch", "down": "x/nosuch"}
         assert_that(self.check(), equal_to(2))
         text = self.err.getvalue()
@@ -115,8 +106,7 @@ class CheckTests(CommandCase):
         assert_that(text, contains_string(str(self.path.absolute().parent / "x/nosuch")))
         assert_that(self.out.getvalue(), equal_to(""))
 
-    def test_hooks_that_look(self) -> None:
-        """Those of checks are found at start like the others."""
+    def test_missing_check_and_verify_programs_are_reported(self) -> None:
         self.description["cluster"]["system"]["ip"] |= {
             "check": {"run": "no-such-check"},
             "verify": "no-such-look",
@@ -125,8 +115,7 @@ class CheckTests(CommandCase):
         for place in ("check.run", "verify"):
             assert_that(self.err.getvalue(), contains_string(f"cluster.system.ip.{place}: "))
 
-    def test_https(self) -> None:
-        """A library that only https needs is missed before it is needed."""
+    def test_https_check_requires_pyopenssl(self) -> None:
         self.description["cluster"]["system"]["ip"]["check"] = {"http": "https://localhost/"}
         found = {True: 0, False: 2}
         for there, status in found.items():
@@ -134,13 +123,11 @@ class CheckTests(CommandCase):
             assert_that(self.flip("check", "-c", self.write()), equal_to(status))
         assert_that(self.err.getvalue(), contains_string("pip install pyOpenSSL"))
 
-    def test_hooks_of_others(self) -> None:
-        """What this server does not run is not looked for."""
+    def test_hooks_of_unlisted_systems_are_not_searched(self) -> None:
         self.description["cluster"]["system"]["ip"] |= {"alive": "nosuch", "down": "nosuch"}
         assert_that(self.check("--id", "flip2"), equal_to(0))
 
-    def test_no_interface(self) -> None:
-        """flip's own hook would fail each time; where every data point has one, it works."""
+    def test_built_in_hook_warns_unless_every_data_point_has_an_interface(self) -> None:
         self.description["cluster"]["config"] = {}
         assert_that(self.check(), equal_to(0))
         expected = (
@@ -155,18 +142,16 @@ class CheckTests(CommandCase):
         assert_that(self.check(), equal_to(0))
         assert_that(self.out.getvalue(), is_not(contains_string("ip_up")))
 
-    def test_host_setting(self) -> None:
-        """A setting that would keep the VIPs dead is named."""
+    def test_sysctl_that_disables_vips_is_named(self) -> None:
         self.description["cluster"]["system"]["ip"]["data"] = ["2001:db8::1"]
         self.patch(obstacles, "sysctl", lambda version, interface, name: 1)
         assert_that(self.check(), equal_to(0))
         expected = "cannot serve 2001:db8::1: IPv6 is disabled by the sysctl net.ipv6.conf.lo."
         assert_that(self.out.getvalue(), contains_string(expected))
 
-    def test_foreign_address(self) -> None:
-        """An address that is not this host's can only be right elsewhere."""
+    def test_non_local_server_address_warns_unless_bind_is_set(self) -> None:
         for server in self.description["servers"].values():
-            server["ip"] = "192.0.2.1"  # for documentation: nobody's
+            server["ip"] = "192.0.2.1"  # a documentation address
         assert_that(self.check(), equal_to(0))
         expected = "warning: servers.flip.ip: cannot bind 192.0.2.1 here ("
         assert_that(self.out.getvalue(), starts_with(expected))
@@ -175,8 +160,7 @@ class CheckTests(CommandCase):
         assert_that(self.check(), equal_to(0))
         assert_that(self.out.getvalue(), is_not(contains_string("warning")))
 
-    def test_json(self) -> None:
-        """For scripts: also what the defaults come to, and the hooks that were found."""
+    def test_json_includes_resolved_paths_hooks_and_warnings(self) -> None:
         hook = Path(self.mktemp())
         hook.write_text("#!/bin/sh\n")
         hook.chmod(0o755)
@@ -200,8 +184,7 @@ class CheckTests(CommandCase):
             ),
         )
 
-    def test_json_problems(self) -> None:
-        """Errors are data too, and the exit code is the same."""
+    def test_json_lists_errors_with_exit_status_2(self) -> None:
         self.description["quorum"] = 4
         expected = {
             "ok": False,
@@ -212,8 +195,7 @@ class CheckTests(CommandCase):
         }
         assert_that(self.json(2), equal_to(expected))
 
-    def test_json_hooks(self) -> None:
-        """As are hooks that cannot be found."""
+    def test_json_lists_missing_hooks_as_errors(self) -> None:
         self.description["cluster"]["system"]["ip"]["down"] = "nosuch"
         answer = self.json(2)
         assert_that((answer["ok"], answer["hooks"], answer["id"]), equal_to((False, {}, "flip")))

@@ -1,4 +1,4 @@
-"""What `flip check` finds out about routes and rules on this host."""
+"""The host checks of `flip check` for routes and rules."""
 
 from hamcrest import assert_that, contains_string, equal_to
 
@@ -12,12 +12,12 @@ class RouteCheckTests(CommandCase):
         self.description["servers"]["flip"]["system_config"] = {"ip": overrides}
         return self.flip("check", "-c", self.write())
 
-    def test_table_name(self):
+    def test_unknown_routing_table_name_is_an_error(self):
         assert_that(self.check(rules=["fwmark 1 table local", "iif lo table nil"]), equal_to(2))
         error = 'system_config.ip.rules[1]: this host has no routing table named "nil"'
         assert_that(self.err.getvalue(), contains_string(error))
 
-    def test_source_and_interface(self):
+    def test_foreign_source_and_missing_interface_warn(self):
         routes = ["default src 127.0.0.1", "default src 198.51.100.10", "default src 198.51.100.9"]
         assert_that(self.check(routes=routes, rules=["oif nil0 table 1"]), equal_to(0))
         output = self.out.getvalue()

@@ -39,29 +39,25 @@ class CommittedTests(CommandCase):
         shares = json.loads(self.output("plan", "--json", *words))["ip"]
         return {datum: id for id, data in shares.items() for datum in data}
 
-    def test_plan(self):
-        """An outdated file and an updated one both give the committed owners."""
+    def test_outdated_and_updated_files_both_give_the_committed_owners(self):
         for data in (data_of(self.description), data_of(self.revision.file)):
             self.description = with_data(self.description, *data)
             assert_that(self.owners(), equal_to(self.revision.homes["ip"]))
             assert_that(self.output("plan"), contains_string("Placement: revision 2"))
         assert_that(self.owners("--file-only"), not_(equal_to(self.revision.homes["ip"])))
 
-    def test_changed_file(self):
-        """A different file is placed as applying it would."""
+    def test_added_data_point_leaves_the_committed_owners_unchanged(self):
         self.description = with_data(self.description, "new", *data_of(self.revision.file))
         owners = self.owners()
         del owners["new"]
         assert_that(owners, equal_to(self.revision.homes["ip"]))
 
-    def test_other_cluster(self):
-        """A revision with the same IDs at different addresses is ignored."""
+    def test_revision_with_the_same_ids_at_other_addresses_is_ignored(self):
         for server in self.description["servers"].values():
             server["ip"] = server["ip"].replace("10.", "11.")
         assert_that(self.output("plan"), contains_string("from the file alone"))
 
-    def test_simulate(self):
-        """The simulated nodes start with the committed placement."""
+    def test_simulation_starts_with_the_committed_placement(self):
         answer = json.loads(self.output("simulate", "--duration", "5", "--json"))
         assert_that(answer["placement"], contains_string("revision 2"))
         owners = {one["datum"]: one["owners"][0] for one in answer["data"]}

@@ -23,28 +23,28 @@ from tests.waiting import LIMIT
 
 
 class Terminal(StringIO):
-    """A person who types."""
+    """Standard input that claims to be a terminal."""
 
     def isatty(self) -> bool:
         return True
 
 
 class ConfirmDownTests(SynchronousTestCase):
-    """What is asked of the operator and of the node, and what is printed."""
+    """The prompt, the request to the node, and the output."""
 
     def setUp(self) -> None:
-        directory = Path(mkdtemp())  # short, as a socket's path must be
+        directory = Path(mkdtemp())  # socket paths are limited in length
         self.addCleanup(rmtree, directory)
         self.path = directory / "control"
-        self.asked: list[dict[str, Any]] = []
+        self.requests: list[dict[str, Any]] = []
         self.patch(confirm_down, "_operator_name", lambda: "alice")
 
     def confirm(
         self, *words: str, answer: dict[str, Any] | None = None, typed: StringIO | None = None
     ) -> tuple[int, str, str]:
-        """The exit code, output and errors when the node answers this."""
+        """Run the command against a fake node; return the exit status, stdout and stderr."""
         self.patch(sys, "stdin", typed or StringIO())
-        said = answer or {"ok": True, "result": None}
+        response = answer or {"ok": True, "result": None}
         with socket.socket(socket.AF_UNIX) as listening:
             listening.bind(str(self.path))
             listening.listen()
@@ -55,14 +55,14 @@ class ConfirmDownTests(SynchronousTestCase):
                 with connection, connection.makefile("rwb") as stream:
                     line = stream.readline()
                     if line:
-                        self.asked.append(json.loads(line))
-                        stream.write(json.dumps(said).encode() + b"\n")
+                        self.requests.append(json.loads(line))
+                        stream.write(json.dumps(response).encode() + b"\n")
 
             server = Thread(target=serve, daemon=True)
             server.start()
             with redirect_stdout(StringIO()) as out, redirect_stderr(StringIO()) as errors:
                 code = main(["confirm-down", "--socket", str(self.path), *words])
-            if not self.asked:
+            if not self.requests:
                 with socket.socket(socket.AF_UNIX) as end:
                     end.connect(str(self.path))
             server.join(LIMIT)
@@ -71,59 +71,52 @@ class ConfirmDownTests(SynchronousTestCase):
     def request(self, *ids: str, force: bool = True) -> dict[str, Any]:
         return {"command": "confirm-down", "ids": [*ids], "force": force, "by": "alice"}
 
-    def test_forced(self) -> None:
-        """A script says --force, and nobody is asked; what was done is said."""
+    def test_force_confirms_without_a_prompt(self) -> None:
         code, out, _ = self.confirm("--force", "flip1", "flip2")
         assert_that(code, equal_to(0))
         assert_that(out, contains_string("flip1, flip2: confirmed down until they return"))
-        assert_that(self.asked, equal_to([self.request("flip1", "flip2")]))
+        assert_that(self.requests, equal_to([self.request("flip1", "flip2")]))
 
-    def test_script(self) -> None:
-        """Without it the node refuses, and says what to make sure of."""
+    def test_without_force_or_a_terminal_the_nodes_refusal_is_printed(self) -> None:
         refusal = {"ok": False, "error": "Make sure, then --force."}
         code, _, errors = self.confirm("flip1", answer=refusal)
         assert_that(code, equal_to(1))
         assert_that(errors, contains_string("Make sure, then --force."))
-        assert_that(self.asked, equal_to([self.request("flip1", force=False)]))
+        assert_that(self.requests, equal_to([self.request("flip1", force=False)]))
 
-    def test_typed_twice(self) -> None:
-        """A person types the ids again."""
+    def test_retyping_the_ids_confirms(self) -> None:
         for typed in ("flip1 flip2\n", " flip1, flip2 \n"):
-            self.asked.clear()
+            self.requests.clear()
             self.path.unlink(missing_ok=True)
             code, out, _ = self.confirm("flip1", "flip2", typed=Terminal(typed))
             assert_that(code, equal_to(0))
             assert_that(out, contains_string("retype the IDs: "))
-            assert_that(self.asked, equal_to([self.request("flip1", "flip2")]))
+            assert_that(self.requests, equal_to([self.request("flip1", "flip2")]))
 
-    def test_typed_otherwise(self) -> None:
-        """Whoever types something else, or nothing, has done nothing."""
+    def test_typing_anything_else_sends_no_request(self) -> None:
         for typed in ("flip1\n", "yes\n", "flip2 flip1\n", "\n", ""):
             self.path.unlink(missing_ok=True)
             code, _, errors = self.confirm("flip1", "flip2", typed=Terminal(typed))
             assert_that(code, equal_to(1))
             assert_that(errors, contains_string("nothing was changed"))
-        assert_that(self.asked, empty())
+        assert_that(self.requests, empty())
 
-    def test_named_twice(self) -> None:
-        """An id that is named twice is one."""
+    def test_duplicate_ids_are_sent_once(self) -> None:
         self.confirm("--force", "flip1", "flip1")
-        assert_that(self.asked, equal_to([self.request("flip1")]))
+        assert_that(self.requests, equal_to([self.request("flip1")]))
 
 
-class WhoTests(SynchronousTestCase):
-    """Whom the log names."""
+class OperatorNameTests(SynchronousTestCase):
+    """The operator's name for the log."""
 
-    def test_sudo(self) -> None:
-        """The user, and who that was before sudo."""
+    def test_name_includes_the_user_who_ran_sudo(self) -> None:
         self.patch(os, "getuid", lambda: 0)
         self.patch(os, "environ", {})
         assert_that(confirm_down._operator_name(), equal_to("root"))
         self.patch(os, "environ", {"SUDO_USER": "alice"})
         assert_that(confirm_down._operator_name(), equal_to("alice (as root)"))
 
-    def test_nobody(self) -> None:
-        """A user without a name has a number."""
+    def test_user_without_a_name_is_identified_by_uid(self) -> None:
         self.patch(os, "getuid", lambda: 123456)
         self.patch(os, "environ", {})
         assert_that(confirm_down._operator_name(), equal_to("user 123456"))

@@ -1,4 +1,4 @@
-"""What `flip cutover` refuses before it changes anything."""
+"""The preflight checks of `flip cutover`."""
 
 import os
 import socket
@@ -49,29 +49,28 @@ class RefusalTests(CommandCase):
     def accepted(self, *words):
         assert_that(self.check(*words), equal_to(0), self.err.getvalue())
 
-    def test_ready(self):
+    def test_ready_host_is_accepted_and_its_vips_are_counted(self):
         self.accepted()
         assert_that(self.out.getvalue(), contains_string("a has 1 of 1 VIPs"))
 
-    def test_wrong_daemon(self):
+    def test_keepalived_must_be_running_and_flip_must_not(self):
         self.running.clear()
         self.refused("keepalived does not run on this host")
         self.running.add("flip")
         self.refused("flip already runs on this host")
 
-    def test_bad_commands(self):
+    def test_missing_or_malformed_service_command_is_refused(self):
         self.refused("/nowhere is not an executable program", "--stop-other=/nowhere now")
         assert_that(self.check("--stop-other='"), equal_to(2))
 
-    def test_would_move(self):
+    def test_cutover_that_would_move_a_vip_is_refused(self):
         """Only manual failback keeps a VIP on a host that is not its default owner."""
         self.system["order"] = ["b"]
         self.refused(f"{VIP} is on a, but flip would move it to b")
         self.system["failback"] = "manual"
         self.accepted()
 
-    def test_quorum(self):
-        """Without its peer, a node needs the running arbiter."""
+    def test_cutover_without_the_peer_needs_a_running_arbiter(self):
         del self.description["witness"]
         self.description["servers"]["arbiter"] = {"ip": "10.0.0.3"}
         self.refused("1 of the 2 votes", "--without=b")
@@ -79,13 +78,13 @@ class RefusalTests(CommandCase):
         self.accepted("--without=b")
         self.refused("arbiter serves no VIPs", "--id=arbiter")
 
-    def test_without(self):
+    def test_without_must_name_a_peer_that_does_not_run_flip(self):
         self.refused("--without c does not name another server", "--without=c")
         self.nodes.add("b")
         self.refused("flip runs on b", "--without=b")
 
-    def test_scripts(self):
-        """A script that could stop the service needs the guard, also on a standby."""
+    def test_script_that_could_stop_the_service_needs_the_guard_line(self):
+        """This also applies on a standby."""
         script = Path(self.mktemp()).absolute()
         script.write_text("#!/bin/sh\nsystemctl stop haproxy\n")
         script.chmod(0o755)

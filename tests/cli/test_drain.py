@@ -16,17 +16,17 @@ from tests.cli.case import CommandCase
 
 
 class DrainTests(CommandCase):
-    """The command asks the running node."""
+    """The command sends a request to the running node."""
 
     def setUp(self) -> None:
         super().setUp()
-        directory = Path(mkdtemp())  # short, as a socket's path must be
+        directory = Path(mkdtemp())  # socket paths are limited in length
         self.addCleanup(rmtree, directory)
         self.socket = directory / "control"
         self.requests: list[Any] = []
 
     def answer(self, answer: dict[str, Any]) -> None:
-        """Be the node, for one request."""
+        """Serve one request with this answer."""
         listening = socket.socket(socket.AF_UNIX)
         self.addCleanup(listening.close)
         listening.bind(str(self.socket))
@@ -42,8 +42,7 @@ class DrainTests(CommandCase):
         thread.start()
         self.addCleanup(thread.join)
 
-    def test_all(self) -> None:
-        """Without a name it means everything."""
+    def test_request_without_a_system_covers_all_systems(self) -> None:
         for command in ("drain", "undrain"):
             self.requests.clear()
             self.answer({"ok": True, "result": True})
@@ -52,14 +51,12 @@ class DrainTests(CommandCase):
             assert_that(self.out.getvalue(), contains_string("flip status"))
             self.socket.unlink()
 
-    def test_not_durable(self) -> None:
-        """What a restart of the node may undo is said to whoever gave the command, and fails."""
+    def test_change_that_was_not_persisted_fails_with_a_warning(self) -> None:
         self.answer({"ok": True, "result": False})
         assert_that(self.flip("drain", "--socket", str(self.socket)), equal_to(1))
         assert_that(self.err.getvalue(), contains_string("a restart may undo this change"))
 
-    def test_one(self) -> None:
-        """Or one system, of the node that the configuration names."""
+    def test_named_system_is_sent_to_the_configured_node(self) -> None:
         self.description["control"] = str(self.socket)
         for command in ("drain", "undrain"):
             self.requests.clear()
@@ -68,8 +65,7 @@ class DrainTests(CommandCase):
             assert_that(self.requests, equal_to([{"command": command, "system": "ip"}]))
             self.socket.unlink()
 
-    def test_refused(self) -> None:
-        """What the node refuses is told in its words."""
+    def test_refusal_by_the_node_is_printed(self) -> None:
         self.answer({"ok": False, "error": "This node has no system 'x', only: ip."})
         assert_that(self.flip("drain", "--socket", str(self.socket), "x"), equal_to(1))
         expected = "flip drain: This node has no system 'x',"

@@ -1,4 +1,4 @@
-"""Tests for `flip data`, `flip server` and `flip revert`: what they ask a node for."""
+"""Tests for the requests of `flip data`, `flip server` and `flip revert`."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ FILE = {
 }
 
 
-class AmendTests(SynchronousTestCase):
-    """A node that says yes to everything."""
+class EditTests(SynchronousTestCase):
+    """The commands, against a fake node that accepts every change."""
 
     def setUp(self) -> None:
         self.former: Any = None
         self.file: Any = copy.deepcopy(FILE)
-        self.overtaking = 0  # how many changes of others come between a look and a change
-        self.asked: list[Any] = []
+        self.concurrent = 0  # changes committed between the dry run and the request
+        self.requests: list[Any] = []
         self.dies = False
         self.outcome: dict[str, Any] = {"outcome": "decided", "missing": []}
         self.patch(flip.control.client, "request", self.answer)
@@ -48,149 +48,138 @@ class AmendTests(SynchronousTestCase):
         if request["seen"] != self.seen:
             return known | {"outcome": "overtaken"}
         if request.get("dry"):
-            if self.overtaking:
-                self.overtaking -= 1
-                self.file["cluster"]["system"]["ip"]["data"].append(f"o{self.overtaking}")
+            if self.concurrent:
+                self.concurrent -= 1
+                self.file["cluster"]["system"]["ip"]["data"].append(f"o{self.concurrent}")
             return known | {"outcome": "not asked"}
-        self.asked.append(request["file"])
+        self.requests.append(request["file"])
         if self.dies:
             raise ControlUnavailable("(it ended just now)")
         return known | self.outcome
 
     @property
     def seen(self) -> str:
-        """Names the file in force."""
+        """Return a token that identifies the committed file."""
         return str(self.file)
 
     def run_flip(self, *words: str, yes: tuple[str, ...] = ("--yes",)) -> tuple[int, str]:
-        """The exit status, and all that is printed."""
+        """Run a command; return its exit status and combined output."""
         output = StringIO()
         with redirect_stdout(output), redirect_stderr(output):
             status = main([*words, "--socket", "/nowhere", *yes])
         return status, output.getvalue()
 
     def data(self, *words: str) -> Any:
-        """The data after a change."""
+        """Run `flip data` and return the data that it requests."""
         assert_that(self.run_flip("data", *words)[0], equal_to(0))
-        return self.asked[-1]["cluster"]["system"]["ip"]["data"]
+        return self.requests[-1]["cluster"]["system"]["ip"]["data"]
 
-    def test_data(self) -> None:
-        """What is there already stays as it is; a group goes by its first member."""
+    def test_add_skips_existing_data_and_remove_finds_a_group_by_id(self) -> None:
         assert_that(self.data("add", "ip", "v", "x", "v"), equal_to(["x", ["y", "z"], "v"]))
         assert_that(self.data("remove", "ip", "y", "w"), equal_to(["x"]))
 
-    def test_unknown_system(self) -> None:
-        """Nothing is asked for."""
-        status, said = self.run_flip("data", "add", "pi", "v")
+    def test_unknown_system_is_refused_without_a_request(self) -> None:
+        status, printed = self.run_flip("data", "add", "pi", "v")
         assert_that(status, equal_to(2))
-        assert_that(said, contains_string('there is no system "pi"; available: ip'))
-        assert_that(self.asked, has_length(0))
+        assert_that(printed, contains_string('there is no system "pi"; available: ip'))
+        assert_that(self.requests, has_length(0))
 
-    def test_server(self) -> None:
-        """One more, and one less; another one of the same name is refused."""
+    def test_servers_are_added_and_removed_but_not_redefined(self) -> None:
         new = ("server", "add", "b", "10.0.0.2", "--systems", "ip")
         assert_that(self.run_flip(*new)[0], equal_to(0))
         expected = {"ip": "10.0.0.2", "port": 2200, "systems": ["ip"]}
-        assert_that(self.asked[-1]["servers"]["b"], equal_to(expected))
+        assert_that(self.requests[-1]["servers"]["b"], equal_to(expected))
         assert_that(self.run_flip("server", "add", "a", "10.0.0.2")[0], equal_to(2))
         assert_that(self.run_flip("server", "remove", "a")[0], equal_to(0))
-        assert_that(self.asked[-1]["servers"], equal_to({}))
+        assert_that(self.requests[-1]["servers"], equal_to({}))
 
-    def test_order(self) -> None:
-        """A removed server leaves every order."""
+    def test_removed_server_is_dropped_from_order(self) -> None:
         system = self.file["cluster"]["system"]["ip"]
         self.file["servers"]["b"] = {"ip": "10.0.0.2", "systems": ["ip"]}
         for order, left in ((["b", "a"], ["a"]), (["b"], None)):
             system["order"] = order
             self.run_flip("server", "remove", "b")
-            assert_that(self.asked[-1]["cluster"]["system"]["ip"].get("order"), equal_to(left))
+            assert_that(self.requests[-1]["cluster"]["system"]["ip"].get("order"), equal_to(left))
 
-    def test_slip(self) -> None:
-        """To take away what is not there is no error, but it is said."""
-        status, said = self.run_flip("server", "remove", "b")
+    def test_removing_an_unknown_name_is_reported_but_succeeds(self) -> None:
+        status, printed = self.run_flip("server", "remove", "b")
         assert_that(status, equal_to(0))
-        assert_that(said, contains_string('there is no server "b"; available: a'))
-        status, said = self.run_flip("data", "remove", "ip", "z")
-        assert_that(said, contains_string('there is no data point of ip "z"'))
+        assert_that(printed, contains_string('there is no server "b"; available: a'))
+        status, printed = self.run_flip("data", "remove", "ip", "z")
+        assert_that(printed, contains_string('there is no data point of ip "z"'))
 
-    def test_overtaken(self) -> None:
-        """What somebody else changes meanwhile stays: the change is made of that again."""
-        self.overtaking = 2
+    def test_edit_is_retried_after_a_concurrent_change_but_revert_is_not(self) -> None:
+        self.concurrent = 2
         assert_that(self.data("add", "ip", "v"), equal_to(["x", ["y", "z"], "o1", "o0", "v"]))
-        assert_that(self.asked, has_length(1))
-        self.overtaking, self.former = 1, {"key": "new", "servers": {}}
-        status, said = self.run_flip("revert")  # that would undo what the other one did
+        assert_that(self.requests, has_length(1))
+        self.concurrent, self.former = 1, {"key": "new", "servers": {}}
+        status, printed = self.run_flip("revert")  # a retry would undo the concurrent change
         assert_that(status, equal_to(4))
-        assert_that(said, contains_string("conflict with a concurrent change"))
+        assert_that(printed, contains_string("conflict with a concurrent change"))
 
-    def test_one_answer(self) -> None:
-        """Of a try that is made again nobody reads that nothing was done."""
-        self.overtaking = 1
-        status, said = self.run_flip("data", "add", "ip", "v", yes=("--yes", "--json"))
-        assert_that((status, json.loads(said)["outcome"]), equal_to((0, "decided")))
+    def test_retried_edit_prints_only_the_final_json_result(self) -> None:
+        self.concurrent = 1
+        status, printed = self.run_flip("data", "add", "ip", "v", yes=("--yes", "--json"))
+        assert_that((status, json.loads(printed)["outcome"]), equal_to((0, "decided")))
 
-    def test_missing(self) -> None:
-        """Only who says nothing may be off for good."""
+    def test_confirm_down_is_suggested_only_for_silent_nodes(self) -> None:
         self.outcome = {
             "outcome": "unchanged",
             "missing": ["b", "c", "d"],
             "complaints": {"b": "its disk is full"},
             "without_vote": ["c"],
         }
-        status, said = self.run_flip("data", "add", "ip", "v")
+        status, printed = self.run_flip("data", "add", "ip", "v")
         assert_that(status, equal_to(1))
         for text in ("b: its disk is full", "c: its state directory is new", "-down d'"):
-            assert_that(said, contains_string(text))
+            assert_that(printed, contains_string(text))
 
-    def test_dead(self) -> None:
-        """A node that ends in the middle may have had it decided: that can be asked elsewhere."""
+    def test_node_that_dies_mid_request_gives_status_3_and_advice(self) -> None:
+        """The change may have been committed."""
         self.dies, self.former = True, {"key": "new", "servers": {}}
-        status, said = self.run_flip("data", "add", "ip", "v")
+        status, printed = self.run_flip("data", "add", "ip", "v")
         assert_that(status, equal_to(3))
-        assert_that(said, contains_string("same command again, on this node or another"))
-        status, said = self.run_flip("revert")  # the same again would undo it
-        assert_that(said, contains_string("Check 'flip config --history'"))
+        assert_that(printed, contains_string("same command again, on this node or another"))
+        status, printed = self.run_flip("revert")  # a repeated revert would undo itself
+        assert_that(printed, contains_string("Check 'flip config --history'"))
 
-    def test_revert(self) -> None:
-        """The file before is asked for; without one that is said."""
+    def test_revert_requests_the_previous_file_if_there_is_one(self) -> None:
         assert_that(self.run_flip("revert")[0], equal_to(2))
         self.former = {"key": "new", "servers": {}}
         assert_that(self.run_flip("revert")[0], equal_to(0))
-        assert_that(self.asked, equal_to([self.former]))
+        assert_that(self.requests, equal_to([self.former]))
 
-    def test_revert_to(self) -> None:
-        """An earlier one comes back without its key, which may have leaked."""
-        status, said = self.run_flip("revert", "2")
+    def test_revert_to_a_revision_keeps_the_current_key(self) -> None:
+        """The earlier key may have leaked."""
+        status, printed = self.run_flip("revert", "2")
         assert_that(status, equal_to(0))
-        assert_that(said, contains_string("The cluster key is not reverted"))
-        assert_that(self.asked, equal_to([{"key": "new", "servers": {"b": {}}}]))
+        assert_that(printed, contains_string("The cluster key is not reverted"))
+        assert_that(self.requests, equal_to([{"key": "new", "servers": {"b": {}}}]))
 
-    def test_history(self) -> None:
-        """Revisions are listed, and each can be seen."""
-        status, said = self.run_flip("config", "--history", yes=())
+    def test_revisions_can_be_listed_and_printed(self) -> None:
+        status, printed = self.run_flip("config", "--history", yes=())
         assert_that(status, equal_to(0))
         assert_that(
-            said, matches_regexp(r"^   2  \d{4}-\d\d-\d\d \d\d:\d\d:\d\d  b came in, c left\n$")
+            printed, matches_regexp(r"^   2  \d{4}-\d\d-\d\d \d\d:\d\d:\d\d  b came in, c left\n$")
         )
-        status, said = self.run_flip("config", "--revision", "2", yes=())
-        assert_that(json.loads(said), equal_to(EARLIER))
+        status, printed = self.run_flip("config", "--revision", "2", yes=())
+        assert_that(json.loads(printed), equal_to(EARLIER))
 
 
 class ApplyTests(CommandCase):
-    """A node, and a changed file in which it is called "flip"."""
+    """A fake node, and a changed file in which its ID is "flip"."""
 
     def setUp(self) -> None:
         super().setUp()
-        self.asked: list[tuple[str, Any]] = []
+        self.requests: list[tuple[str, Any]] = []
         self.patch(flip.control.client, "request", self.answer)
         self.description["control"] = "/nowhere/{id}"
 
     def answer(self, path: Path, command: str, **request: Any) -> Any:
-        self.asked.append((str(path), request))
+        self.requests.append((str(path), request))
         return {"changes": ["quorum: changed"], "moves": [], "revision": 4, "outcome": "not asked"}
 
-    def test_file(self) -> None:
-        """It is named with or without -c, which else says where the node is."""
+    def test_diff_sends_the_file_as_a_dry_run_to_the_selected_node(self) -> None:
         file = self.write()
         for words, node in (
             ((file,), "/nowhere/flip"),
@@ -198,18 +187,17 @@ class ApplyTests(CommandCase):
             ((file, "--id", "flip1"), "/nowhere/flip1"),
             ((file, "--socket", "/here"), "/here"),
         ):
-            self.asked.clear()
+            self.requests.clear()
             assert_that(self.flip("diff", *words), equal_to(0))
-            ((path, request),) = self.asked
+            ((path, request),) = self.requests
             assert_that((path, request["dry"]), equal_to((node, True)))
             assert_that(request["file"], equal_to(self.description))
         assert_that(self.out.getvalue(), contains_string("quorum: changed\n"))
 
-    def test_bad(self) -> None:
-        """What cannot be used is not asked for; nor is nothing."""
+    def test_missing_or_invalid_file_is_refused_without_a_request(self) -> None:
         assert_that(self.flip("apply"), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("flip apply changed.json"))
         self.description["quorum"] = 9
         assert_that(self.flip("apply", self.write()), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("quorum: expected at most 3"))
-        assert_that(self.asked, equal_to([]))
+        assert_that(self.requests, equal_to([]))

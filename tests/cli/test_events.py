@@ -22,7 +22,7 @@ MOVED = EventDetails("ip", ("10.0.0.1", "10.0.0.2"), source="web1", target="web2
 
 
 class EventsTests(CommandCase):
-    """The command asks a node, whose events are real ones."""
+    """The command, against a fake node with a real event log."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -33,7 +33,7 @@ class EventsTests(CommandCase):
         self.patch(client, "request", self.request)
         self.patch(time, "time", lambda: NOON + self.clock.seconds())
         self.patch(time, "sleep", lambda seconds: None)
-        self.happens: list[Any] = []  # while the command waits
+        self.happens: list[Any] = []  # events and errors that occur while the command waits
 
     def request(self, path: Path, command: str, timeout: float = 5, **request: Any) -> Any:
         assert_that(command, equal_to("events"))
@@ -48,49 +48,44 @@ class EventsTests(CommandCase):
             self.clock.advance(0)
         return json.loads(json.dumps(self.successResultOf(answer)))
 
-    def told(self, *words: str, code: int = 0) -> list[str]:
-        """The texts that are printed."""
+    def printed(self, *words: str, code: int = 0) -> list[str]:
+        """Run the command and return the event texts that it prints."""
         self.out.truncate(0)
         self.out.seek(0)
         assert_that(self.flip("events", "--socket", "s", *words), equal_to(code))
         return [line.partition("  ")[2] for line in self.out.getvalue().splitlines()]
 
-    def test_since(self) -> None:
-        """All of the time that was asked for, however much; without one the last."""
+    def test_since_prints_the_whole_period_and_the_default_is_50_events(self) -> None:
         with self.journal.batch():
             for number in range(PAGE + 2):
                 self.journal.note_event("kind", str(number))
                 self.clock.advance(1)
-        assert_that(self.told("--since", "2s"), equal_to([str(PAGE), str(PAGE + 1)]))
-        assert_that(len(self.told("--since", "1h")), equal_to(PAGE + 2))
-        assert_that(len(self.told()), equal_to(50))
+        assert_that(self.printed("--since", "2s"), equal_to([str(PAGE), str(PAGE + 1)]))
+        assert_that(len(self.printed("--since", "1h")), equal_to(PAGE + 2))
+        assert_that(len(self.printed()), equal_to(50))
 
-    def test_what(self) -> None:
-        """What concerns a data point, a system or a server, and nothing that only looks like it."""
+    def test_filter_matches_whole_data_point_system_or_server_names(self) -> None:
         self.journal.note_event("taken", "moved", MOVED)
         self.journal.note_event("drift", "ip: 10.0.0.10 was not here")
         self.journal.note_event("down", "quorum reached, web1 is down")
-        assert_that(self.told("10.0.0.1"), equal_to(["moved"]))
-        assert_that(self.told("10.0.0.10"), equal_to(["ip: 10.0.0.10 was not here"]))
-        assert_that(self.told("ip"), equal_to(["moved", "ip: 10.0.0.10 was not here"]))
-        assert_that(self.told("web1"), equal_to(["moved", "quorum reached, web1 is down"]))
+        assert_that(self.printed("10.0.0.1"), equal_to(["moved"]))
+        assert_that(self.printed("10.0.0.10"), equal_to(["ip: 10.0.0.10 was not here"]))
+        assert_that(self.printed("ip"), equal_to(["moved", "ip: 10.0.0.10 was not here"]))
+        assert_that(self.printed("web1"), equal_to(["moved", "quorum reached, web1 is down"]))
 
-    def test_json(self) -> None:
-        """An object a line."""
+    def test_json_prints_one_object_per_event(self) -> None:
         self.journal.note_event("taken", "moved", MOVED)
         self.flip("events", "--socket", "s", "--json")
         event = json.loads(self.out.getvalue())
         assert_that([event["kind"], event["data"]], equal_to(["taken", [*MOVED.data]]))
 
-    def test_follow(self) -> None:
-        """It goes on, also after the node was away for a while."""
+    def test_follow_continues_after_the_node_was_unavailable(self) -> None:
         self.journal.note_event("kind", "a")
-        self.happens = ["b", ControlUnavailable("Nobody listens."), "c"]
-        assert_that(self.told("--follow", code=130), equal_to(["a", "b", "c"]))
+        self.happens = ["b", ControlUnavailable("Connection refused."), "c"]
+        assert_that(self.printed("--follow", code=130), equal_to(["a", "b", "c"]))
         assert_that(self.err.getvalue(), contains_string("the node is not responding"))
 
-    def test_bad_age(self) -> None:
-        """An age that is none is refused, with an example."""
+    def test_invalid_duration_is_refused_with_an_example(self) -> None:
         assert_that(self.flip("events", "--socket", "s", "--since", "yesterday"), equal_to(2))
         assert_that(
             self.err.getvalue(), contains_string("'yesterday' is not a duration such as 90s")

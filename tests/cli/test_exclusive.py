@@ -23,7 +23,7 @@ POINT = {
 
 
 class ShowTests(SynchronousTestCase):
-    """What is printed on 80 columns."""
+    """The output, 80 columns wide."""
 
     def setUp(self) -> None:
         self.patch(os, "environ", {**os.environ, "COLUMNS": "80"})
@@ -34,7 +34,7 @@ class ShowTests(SynchronousTestCase):
         granted: dict[str, Any] | None = None,
         guard: dict[str, Any] | None = None,
     ) -> list[str]:
-        """The lines about a system with these rights, on a node that granted this."""
+        """Return the lines for a system with these leases, on a voter with these grants."""
         grants = {
             "voters": ["flip", "flip1", "flip2"],
             "quorum": 2,
@@ -52,8 +52,7 @@ class ShowTests(SynchronousTestCase):
         assert_that([line for line in lines if len(line) > 100], empty())
         return [" ".join(line.split()) for line in lines]
 
-    def test_ordinary(self) -> None:
-        """Without an exclusive system there is nothing to say."""
+    def test_nothing_is_printed_without_an_exclusive_system(self) -> None:
         file = io.StringIO()
         status = {
             "systems": {"www": {"grants": None}},
@@ -63,8 +62,7 @@ class ShowTests(SynchronousTestCase):
         show(status, Page(file))
         assert_that(file.getvalue(), equal_to(""))
 
-    def test_granted(self) -> None:
-        """By whom, and how long that is good for."""
+    def test_lease_shows_its_voters_and_remaining_time(self) -> None:
         shown = self.shown({"192.168.0.1": POINT})
         assert_that(
             shown[0],
@@ -75,8 +73,7 @@ class ShowTests(SynchronousTestCase):
         )
         assert_that(shown, has_item("192.168.0.1 flip, flip2 4.6 s in 3.3 s, unless renewed"))
 
-    def test_not_granted(self) -> None:
-        """What is asked for, and what a quorum no longer grants."""
+    def test_pending_overdue_and_expired_leases_are_marked(self) -> None:
         shown = self.shown(
             {
                 "asked": POINT | {"granted": {}, "permitted": False, "left": None, "lets_go": None},
@@ -88,8 +85,7 @@ class ShowTests(SynchronousTestCase):
         assert_that(shown, has_item("late flip, flip2 1.2 s NOW"))
         assert_that(shown, has_item("over flip, flip2 EXPIRED NOW"))
 
-    def test_voter(self) -> None:
-        """What this node has granted, to whom, and for how long it keeps that."""
+    def test_voter_shows_its_grants_with_holder_and_remaining_time(self) -> None:
         grant = {"to": "flip1", "number": [5, 1], "answered": 0.4, "kept": 5.1}
         shown = self.shown({}, {"192.168.0.2": grant})
         assert_that(shown, has_item("192.168.0.2 flip1 5.1 s"))
@@ -97,15 +93,13 @@ class ShowTests(SynchronousTestCase):
             self.shown({}, {}), has_item("ip: this node is a lease voter and has no active grants")
         )
 
-    def test_many(self) -> None:
-        """A long list is cut, and says so."""
+    def test_long_lease_list_is_truncated_with_a_note(self) -> None:
         points = {f"p{n}": POINT for n in range(MOST_POINTS + 5)}
         shown = self.shown(points)
         assert_that(shown, has_item("5 more; --json shows all"))
         assert_that(len(shown), less_than(MOST_POINTS + 6))
 
-    def test_guard(self) -> None:
-        """The guard, and whether it is there."""
+    def test_lease_watchdog_state_is_shown(self) -> None:
         guard = {"pid": 77, "ready": True, "armed": 3, "restarts": 0, "trouble": None}
         shown = self.shown({}, guard=guard)
         assert_that(shown[0], equal_to("The lease watchdog (process 77) protects 3 data points."))

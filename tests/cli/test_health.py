@@ -27,7 +27,7 @@ class HealthTests(CommandCase):
         self.status["members"]["flip2"] = dict(MEMBER)
         self.status["data"] = {"ip": {"points": 2, "unserved": [], "twice": []}}
 
-    def told(self, *words: str, code: int) -> str:
+    def printed(self, *words: str, code: int) -> str:
         self.out.truncate(self.out.seek(0))
         assert_that(self.flip("health", *words), equal_to(code), self.out.getvalue())
         assert_that(self.err.getvalue(), equal_to(""))
@@ -36,56 +36,52 @@ class HealthTests(CommandCase):
 
     def answered(self, code: int) -> str:
         self.patch(flip.control.client, "request", lambda path, command: self.status)
-        return self.told("--socket", "x", code=code)
+        return self.printed("--socket", "x", code=code)
 
-    def test_well(self) -> None:
-        """0, with figures."""
+    def test_healthy_cluster_exits_0_with_performance_data(self) -> None:
         line = (
             "FLIP OK - healthy: 3 of 3 nodes online, all 2 data points served"
             " | servers=3;;;0;3 unserved=0;;;0;2\n"
         )
         assert_that(self.answered(0), equal_to(line))
 
-    def test_warning(self) -> None:
-        """1, as long as all data is served; what is quoted neither ends the line nor the text."""
+    def test_alarm_with_all_data_served_exits_1(self) -> None:
+        """Newlines and "|" in the alarm cannot end the line or the text field."""
         self.status["alarms"] = ["a hook said: a|b\nc", "something else"]
         line = self.answered(1)
         text = "FLIP WARNING - a hook said: a/b c (and 1 more: flip status) | servers=3"
         assert_that(line, starts_with(text))
 
-    def test_critical(self) -> None:
-        """2, when some is not."""
+    def test_unserved_data_point_exits_2(self) -> None:
         self.status["data"]["ip"]["unserved"] = ["192.168.0.1"]
         line = self.answered(2)
         assert_that(line, starts_with("FLIP CRITICAL - ip: no node serves 192.168.0.1. "))
         assert_that(line, contains_string("unserved=1;;;0;2"))
 
-    def test_killed(self) -> None:
-        """2, when nobody answers."""
-        directory = Path(mkdtemp())  # short, as a socket's path must be
+    def test_missing_or_dead_socket_exits_2(self) -> None:
+        directory = Path(mkdtemp())  # socket paths are limited in length
         self.addCleanup(rmtree, directory)
         path = directory / "control"
         for reason in ("does not exist", "the node was killed"):
-            line = self.told("--socket", str(path), code=2)
+            line = self.printed("--socket", str(path), code=2)
             assert_that(line, all_of(starts_with("FLIP CRITICAL - "), contains_string(reason)))
             with socket.socket(socket.AF_UNIX) as dead:
                 if not path.exists():
                     dead.bind(str(path))
 
-    def test_unknown(self) -> None:
-        """3, when it cannot be told."""
+    def test_undeterminable_state_exits_3(self) -> None:
         expected = "^FLIP UNKNOWN - No node (is running )?on this host"
-        assert_that(self.told(code=3), matches_regexp(expected))
-        assert_that(self.told("-c", "/nowhere", code=3), starts_with("FLIP UNKNOWN - "))
+        assert_that(self.printed(code=3), matches_regexp(expected))
+        assert_that(self.printed("-c", "/nowhere", code=3), starts_with("FLIP UNKNOWN - "))
 
         def refuse(path: Path, command: str) -> None:
             raise RequestRefused("Not now.")
 
         self.patch(flip.control.client, "request", refuse)
-        assert_that(self.told("--socket", "x", code=3), contains_string("Not now."))
+        assert_that(self.printed("--socket", "x", code=3), contains_string("Not now."))
 
-    def test_mistyped(self) -> None:
-        """3, too: monitoring would take the 2 of other commands for a critical state."""
+    def test_usage_error_exits_3(self) -> None:
+        """Monitoring would take the usual status 2 for a critical state."""
         for words in (("--sokcet", "x"), ("--socket",), ("web1",)):
             assert_that(self.flip("health", *words), equal_to(3))
         assert_that(self.err.getvalue(), contains_string("unrecognized arguments: --sokcet"))

@@ -34,14 +34,12 @@ def examples(command: argparse.ArgumentParser) -> list[list[str]]:
 class CommandListTests(CommandCase):
     """``flip --help``."""
 
-    def test_purpose(self) -> None:
-        """The first sentence says what flip is."""
+    def test_first_sentence_says_what_flip_is(self) -> None:
         self.flip("--help")
         expected = "flip is high-availability failover for virtual IPs and other resources."
         assert_that(self.out.getvalue().split("\n\n")[1], equal_to(expected))
 
-    def test_groups(self) -> None:
-        """Each command is listed exactly once, with a summary, under the heading of its group."""
+    def test_each_command_is_listed_once_under_its_group_with_a_summary(self) -> None:
         self.flip("--help")
         text = self.out.getvalue()
         for title, names in GROUPS.items():
@@ -49,12 +47,11 @@ class CommandListTests(CommandCase):
             assert_that(re.findall(r"^  (\S+)  +[a-z]", section, re.M), equal_to([*names]))
         assert_that(re.findall(r"^ +([a-z][a-z-]+)  +[a-z]", text, re.M), equal_to([*COMMANDS]))
 
-    def test_complete(self) -> None:
-        """The groups contain every command that the parser accepts."""
+    def test_groups_contain_every_command_that_the_parser_accepts(self) -> None:
         accepted = {command.prog.split()[1] for command in commands(command_line())}
         assert_that(accepted, equal_to({*COMMANDS}))
 
-    def test_version_abbreviation(self) -> None:
+    def test_top_level_v_abbreviates_version(self) -> None:
         """``flip --v`` is ``--version``, although ``flip status`` has ``--verbose``."""
         assert_that(self.flip("--v"), equal_to(0))
         assert_that(self.out.getvalue(), equal_to(f"flip {flip.__version__}\n"))
@@ -63,14 +60,13 @@ class CommandListTests(CommandCase):
 class CommandHelpTests(CommandCase):
     """``flip COMMAND --help``."""
 
-    def test_has_example(self) -> None:
-        """Every command and subcommand has an example of itself."""
+    def test_every_command_has_an_example_of_itself(self) -> None:
         for command in commands(command_line()):
             name = command.prog.split()
             assert_that([words[: len(name)] for words in examples(command)], has_item(name))
 
-    def test_examples_parse(self) -> None:
-        """Every example is a valid command line, including the faults that it names."""
+    def test_every_example_is_a_valid_command_line(self) -> None:
+        """The faults that an example names must be valid too."""
         parser = command_line()
         for command in commands(parser):
             assert_that(examples(command), is_not(empty()))
@@ -82,8 +78,7 @@ class CommandHelpTests(CommandCase):
                 for fault in getattr(args, "faults", None) or ():
                     read(fault)
 
-    def test_width(self) -> None:
-        """The help of every command fits 80 columns."""
+    def test_help_of_every_command_fits_80_columns(self) -> None:
         for command in commands(command_line()):
             width = max(map(len, command.format_help().splitlines()))
             assert_that(width, less_than(81), command.prog)

@@ -78,7 +78,7 @@ class ImportTests(CommandCase):
         assert_that(self.files(), equal_to(before))
         assert_that(self.out.getvalue(), empty())
 
-    def test_files(self):
+    def test_import_writes_a_valid_file_a_key_and_a_report_without_the_password(self):
         assert_that(self.convert(), equal_to(0), self.err.getvalue())
         files = self.files()
         assert_that(sorted(files), equal_to(["flip.json", "flip.key", "import-report.txt"]))
@@ -109,18 +109,18 @@ class ImportTests(CommandCase):
         self.convert()
         self.assert_refused(f"{PAIR} --port 2201", "already exists", 1)
 
-    def test_dry_run(self):
+    def test_dry_run_prints_the_result_and_writes_nothing(self):
         assert_that(self.convert(f"{PAIR} --dry-run"), equal_to(0))
         assert_that(self.out.getvalue(), starts_with("// The configuration"))
         assert_that(self.out.getvalue(), contains_string("Directives in"))
         assert_that(self.files(), empty())
 
-    def test_arbiter(self):
+    def test_arbiter_is_added_without_systems(self):
         assert_that(self.convert(f"{NODES} --arbiter third=192.0.2.3"), equal_to(0))
         assert_that(load(self.file).servers["third"].systems, empty())
 
-    def test_a_missing_script(self):
-        """A node refuses it, by import or by the printed line; any other machine cannot know."""
+    def test_missing_script_is_refused_only_on_cluster_nodes(self):
+        """The printed command checks it too; a host outside the cluster cannot."""
         self.path.write_text(FILE.replace("SCRIPT", "/nowhere/probe"))
         self.assert_refused(PAIR, f"{self.path}:3: this host, web1, cannot run '/nowhere/probe'")
         self.move_to("192.0.2.99")
@@ -131,7 +131,7 @@ class ImportTests(CommandCase):
         assert_that(self.run_line(line), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("/nowhere/probe does not exist"))
 
-    def test_options(self):
+    def test_invalid_options_are_refused(self):
         for options, reason in (
             ("", "--witness IP or --arbiter ID=IP is missing"),
             (f"{PAIR} --arbiter third=192.0.2.3", "--witness is only for two nodes"),
@@ -143,7 +143,7 @@ class ImportTests(CommandCase):
         ):
             self.assert_refused(options, reason)
 
-    def test_vippy(self):
+    def test_vippy_file_is_imported(self):
         self.path.write_text(
             '{"version": 1, "nodes": ["web1", "web2"],'
             ' "vips": [[{"interface": "eth0", "ip": "192.0.2.10/24"}]]}'
@@ -152,8 +152,7 @@ class ImportTests(CommandCase):
         assert_that(self.convert(), equal_to(0), self.err.getvalue())
         assert_that(self.run_line("flip check"), equal_to(0))
 
-    def test_control_characters(self):
-        """They reach neither the terminal nor a comment."""
+    def test_control_characters_reach_neither_terminal_nor_files(self):
         self.path = self.path.rename(self.path.with_name("a\n\x1b[2J"))
         assert_that(self.flip("import", str(self.path), *PAIR.split()), equal_to(0))
         assert "\x1b" not in self.err.getvalue() + "".join(self.files().values())

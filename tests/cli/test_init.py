@@ -77,8 +77,7 @@ class InitTests(CommandCase):
         assert_that(self.files(), equal_to(before))
         assert_that(self.out.getvalue(), empty())
 
-    def test_file(self):
-        """The file has comments and a kernel lease, but neither the key nor a witness."""
+    def test_file_has_comments_and_a_kernel_lease_but_no_key_or_witness(self):
         self.line()
         text, settings = self.file.read_text(), read_document(self.file).value
         assert_that(text, contains_string("// The VIPs."))
@@ -87,8 +86,8 @@ class InitTests(CommandCase):
         config = settings["cluster"]["system"]["ip"]["config"]
         assert_that(config, equal_to({"interface": "eth0", "kernel_lease": 3000}))
 
-    def test_other_hosts(self):
-        """The printed line writes identical files, as an argument and on standard input."""
+    def test_printed_command_writes_identical_files_on_other_hosts(self):
+        """The line works as an argument and on standard input."""
         line, files = self.line(), self.files()
         self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(self.out.getvalue().encode())))
         for number, options in ((2, line), (3, "--from -")):
@@ -97,7 +96,7 @@ class InitTests(CommandCase):
             assert_that(self.err.getvalue(), contains_string(f"as node web{number}"))
             assert_that(self.files(), equal_to(files))
 
-    def test_unsuitable_host(self):
+    def test_host_without_the_name_address_or_interface_is_refused(self):
         line = self.line()
         self.move_to("192.0.2.9")
         self.assert_refused(line, "no server has this host's name")
@@ -106,15 +105,13 @@ class InitTests(CommandCase):
         self.address, self.interfaces = "192.0.2.2", ["ens3"]
         self.assert_refused(line, "no interface eth0, only ens3")
 
-    def test_repeated(self):
-        """The same options print the same line again; different ones change nothing."""
+    def test_rerun_prints_the_same_line_and_overwrites_nothing(self):
         assert_that(self.line(), equal_to(self.line()))
         self.assert_refused(f"{THREE} --vip 192.0.2.11", "flip.json already exists", 1)
         self.file.unlink()
         self.assert_refused(THREE, "flip.key already exists", 1)
 
-    def test_full_disk(self):
-        """A failure in the second file also removes the first one and the directory."""
+    def test_full_disk_leaves_no_files_or_directory_behind(self):
 
         def fsync(descriptor):
             if self.key.exists():
@@ -124,11 +121,11 @@ class InitTests(CommandCase):
         self.assert_refused(THREE, "No space left", 1)
         assert not self.file.parent.exists()
 
-    def test_earlier_state(self):
+    def test_state_of_an_earlier_cluster_is_refused(self):
         (self.state / "agreement.json").touch()
         self.assert_refused(THREE, "state of an earlier cluster", 1)
 
-    def test_witness(self):
+    def test_witness_of_a_pair_defaults_to_a_gateway_outside_the_cluster(self):
         self.gateways = ["192.0.2.10", "192.0.2.2"]
         self.assert_refused(PAIR, "no default gateway outside the cluster")
         self.gateways.append("192.0.2.254")
@@ -137,14 +134,14 @@ class InitTests(CommandCase):
             assert_that(self.init(f"{PAIR} {option}"), equal_to(0))
             assert_that(read_document(self.file).value, has_entries(witness={"ping": [witness]}))
 
-    def test_interface(self):
+    def test_missing_or_ambiguous_interface_must_be_specified(self):
         self.interfaces = []
         self.assert_refused(THREE, "no interface is in the subnet of 192.0.2.10")
         self.interfaces = ["eth0", "eth1"]
         self.assert_refused(THREE, "several interfaces (eth0, eth1)")
         assert_that(self.init(f"{THREE} --interface eth1"), equal_to(0))
 
-    def test_bad_options(self):
+    def test_invalid_options_are_refused(self):
         for options, reason in (
             ("", "specify each node"),
             (f"{PAIR} --node web3", "expected ID=IP"),
@@ -162,8 +159,7 @@ class InitTests(CommandCase):
         ):
             self.assert_refused(options, reason)
 
-    def test_private(self):
-        """Without the service's group, only the owner can read the files."""
+    def test_files_are_private_without_the_service_group(self):
         self.patch(grp, "getgrnam", {}.__getitem__)
         self.line()
         assert_that(
@@ -171,8 +167,7 @@ class InitTests(CommandCase):
         )
         assert_that(self.err.getvalue(), contains_string("flip setup && systemctl enable"))
 
-    def test_ownership(self):
-        """`flip init` and `flip join` both let the service's group read what they write."""
+    def test_init_and_join_make_files_readable_for_the_service_group(self):
         if os.geteuid() != 0:
             raise SkipTest("needs root")
 
@@ -232,7 +227,7 @@ class KernelTests(CommandCase):
         assert_that(json.loads(result.stdout.partition("\n")[2]), has_entries(ok=True, id="a"))
         return read_document(self.path / "flip.json").value
 
-    def test_ipv4(self):
+    def test_ipv4_gateway_and_vip_interfaces_are_detected(self):
         settings = self.init(
             "--node a=192.0.2.1 --node b=192.0.2.2 --vip 192.0.2.10 --vip 2001:db8::10/64"
         )
@@ -241,6 +236,6 @@ class KernelTests(CommandCase):
         system = settings["cluster"]["system"]["ip"]
         assert_that(system, has_entries(data=data, config=has_entries(interface="eth0")))
 
-    def test_ipv6(self):
+    def test_link_local_ipv6_gateway_gets_its_zone_index(self):
         settings = self.init("--node a=2001:db8::1 --node b=2001:db8::2 --vip 2001:db8::10")
         assert_that(settings["witness"], equal_to({"ping": ["fe80::1%eth1"]}))

@@ -1,4 +1,4 @@
-"""Tests for `flip invite` and `flip join`: from one server's cluster to a new server's file."""
+"""Tests for `flip invite` and `flip join`."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ CONTENT: dict[str, Any] = {
 
 
 class InvitationTests(SynchronousTestCase):
-    """The line, and what becomes of it on its way."""
+    """Reading an invitation that was copied between hosts."""
 
     def setUp(self) -> None:
         self.line = invitation.write(CONTENT)
@@ -50,8 +50,7 @@ class InvitationTests(SynchronousTestCase):
     def read(self, text: str, encoding: str = "utf-8") -> Any:
         return invitation.read(io.BytesIO(text.encode(encoding)))
 
-    def test_ways(self) -> None:
-        """Mail programs, shells, editors and terminals leave it readable."""
+    def test_invitation_survives_quoting_wrapping_and_reencoding(self) -> None:
         line = self.line
         wrapped = [line[at : at + 60] for at in range(0, len(line), 60)]
         for text in (
@@ -65,14 +64,13 @@ class InvitationTests(SynchronousTestCase):
             assert_that(self.read(text), equal_to(CONTENT), text)
         assert_that(self.read(f"“{line}”\r\n", "utf-16"), equal_to(CONTENT))
 
-    def test_no_further(self) -> None:
-        """In a terminal the first newline is enough."""
+    def test_reading_stops_at_the_end_of_the_invitation(self) -> None:
+        """In a terminal, the first newline is enough."""
         lines = iter([self.line.encode() + b"\n", b"the shell's"])
         invitation.read(lines)
         assert_that(next(lines), equal_to(b"the shell's"))
 
-    def test_not_whole(self) -> None:
-        """What is missing or wrong is said, wherever it is."""
+    def test_truncated_corrupt_or_missing_invitation_is_reported(self) -> None:
         line, start = self.line, len(invitation.MARK)
         for at in range(start, len(line)):
             assert_that(calling(self.read).with_args(line[:at]), raises(ValueError, "is truncated"))
@@ -84,23 +82,22 @@ class InvitationTests(SynchronousTestCase):
 
 
 class JoinTests(CommandCase):
-    """A new server."""
+    """`flip join` on a new host."""
 
     def join(self, text: str, *words: str) -> int:
         self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(text.encode())))
         return self.flip("join", "-c", str(self.path), *words)
 
-    def test_written(self) -> None:
-        """The file is its owner's alone; the same line again is no mistake."""
+    def test_join_writes_a_private_file_and_is_idempotent(self) -> None:
         for _ in range(2):
             assert_that(self.join(invitation.write(CONTENT)), equal_to(0))
             assert_that(json.loads(self.path.read_text()), equal_to(CONTENT))
             assert_that(stat.S_IMODE(self.path.stat().st_mode), equal_to(0o600))
         assert_that(self.out.getvalue(), contains_string(f"twistd -n flip -c {self.path}\n"))
 
-    def test_former_key(self) -> None:
-        """Who was away while the key changed starts anew, or nobody would hear it."""
-        state = Path(mkdtemp())  # short enough for a socket
+    def test_stored_revision_with_an_outdated_key_is_discarded(self) -> None:
+        """A node that missed a key rotation could not otherwise reach its peers."""
+        state = Path(mkdtemp())  # socket paths are limited in length
         self.addCleanup(rmtree, state)
         os.environ["XDG_STATE_HOME"] = str(state)
         self.patch(os, "geteuid", lambda: 1000)
@@ -114,8 +111,8 @@ class JoinTests(CommandCase):
             assert_that(self.join(line), equal_to(0))
             assert_that(known.exists(), equal_to(kept), self.err.getvalue())
 
-    def test_typed(self) -> None:
-        """In a terminal nobody has to know of Ctrl-D when something is missing."""
+    def test_blank_line_ends_a_truncated_invitation_in_a_terminal(self) -> None:
+        """The operator does not need to press Ctrl-D."""
         typed = io.BytesIO(f"{invitation.write(CONTENT)[:50]}\n\nthe shell's".encode())
         terminal = io.TextIOWrapper(typed)
         self.patch(terminal, "isatty", lambda: True)
@@ -124,21 +121,19 @@ class JoinTests(CommandCase):
         assert_that(self.err.getvalue(), contains_string("is truncated"))
         assert_that(typed.read(), equal_to(b"the shell's"))
 
-    def test_another_file(self) -> None:
-        """Nothing is overwritten."""
+    def test_existing_different_file_is_not_overwritten(self) -> None:
         self.write()
         assert_that(self.join(invitation.write(CONTENT)), equal_to(1))
         assert_that(self.err.getvalue(), contains_string("exists with different content"))
         assert_that(json.loads(self.path.read_text()), equal_to(GOOD))
 
-    def test_no_place(self) -> None:
-        """A directory that is not there is perhaps misspelt."""
+    def test_missing_directory_is_an_error(self) -> None:
+        """The path may be misspelled."""
         self.path /= "a/b"
         assert_that(self.join(invitation.write(CONTENT)), equal_to(1))
         assert_that(self.err.getvalue(), contains_string("No such file or directory"))
 
-    def test_argument(self) -> None:
-        """The line is no argument, and is not repeated."""
+    def test_invitation_as_an_argument_is_refused_and_not_echoed(self) -> None:
         line = invitation.write(CONTENT)
         assert_that(self.join("", line), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("visible to all users"))
@@ -146,7 +141,7 @@ class JoinTests(CommandCase):
 
 
 class InviteTests(CommandCase):
-    """A node that agrees to everything, and answers as one of three."""
+    """`flip invite`, against a fake node of a three-node cluster."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -175,11 +170,11 @@ class InviteTests(CommandCase):
         return self.flip("invite", "--socket", "/nowhere", "--yes", *words)
 
     def invited(self) -> Any:
-        """What the one line says."""
+        """Decode the invitation, which must be the only line of output."""
         assert_that(self.out.getvalue().splitlines(), has_length(1))
         return invitation.read([self.out.getvalue().encode()])
 
-    def test_member_without_quorum(self):
+    def test_existing_server_is_invited_without_a_commit(self):
         """The second node of a pair can be invited again, although nothing can be committed."""
 
         def answer(path, command, **request):
@@ -189,8 +184,7 @@ class InviteTests(CommandCase):
         self.patch(flip.control.client, "request", answer)
         assert_that(self.invite("flip1"), equal_to(0))
 
-    def test_new(self) -> None:
-        """All want it, and it learns where they are, and nothing of their data."""
+    def test_new_server_is_committed_and_gets_key_addresses_and_witness(self) -> None:
         self.witness = {"answered": {"192.0.2.254": 0.1}}
         words = ("web4", "192.0.2.4", "--port", "2204", "--systems", "ip")
         for _ in range(2):
@@ -203,8 +197,8 @@ class InviteTests(CommandCase):
         assert_that(self.file["servers"]["web4"]["systems"], equal_to(["ip"]))
         assert_that(self.file["quorum"], equal_to(3))  # a majority of four
 
-    def test_known(self) -> None:
-        """The id of one that is known is enough; another one of its name is refused."""
+    def test_only_an_existing_server_is_invited_by_id_alone(self) -> None:
+        """A different address for an existing ID is refused."""
         assert_that(self.invite("flip1"), equal_to(0))
         assert_that(self.invited()["id"], equal_to("flip1"))
         assert_that(self.invite("flip1", "192.0.2.4"), equal_to(2))
@@ -216,13 +210,12 @@ class InviteTests(CommandCase):
         assert_that(self.err.getvalue(), contains_string("specify its IP address too"))
         assert_that(self.out.getvalue(), empty())
 
-    def test_first_revision(self) -> None:
-        """It is committed, so that the replacement of a host can fetch it."""
+    def test_invite_commits_the_first_revision_if_there_is_none(self) -> None:
+        """The replacement of a host can then fetch it."""
         self.revision, self.founded = 0, True
         assert_that(self.invite("flip1"), equal_to(0))
 
-    def test_by_files(self) -> None:
-        """Who go by their own files have nothing that they could tell it."""
+    def test_invite_is_refused_if_the_first_revision_cannot_be_committed(self) -> None:
         self.revision = 0
         assert_that(self.invite("flip1"), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("copy that file"))

@@ -1,4 +1,4 @@
-"""Tests for `flip key`: what it asks a node for, and what it says."""
+"""Tests for the requests and output of `flip key`."""
 
 from __future__ import annotations
 
@@ -13,48 +13,47 @@ FILE = {"key": "old", "servers": {}, "cluster": {}}
 
 
 class KeyTests(CommandCase):
-    """A node that says yes to everything."""
+    """The command, against a fake node that accepts every change."""
 
     def setUp(self) -> None:
         super().setUp()
         self.away: tuple[str, ...] = ()
-        self.orders: list[tuple[str, dict[str, Any]]] = []
+        self.requests: list[tuple[str, dict[str, Any]]] = []
         self.patch(flip.control.client, "request", self.answer)
 
     def answer(self, path: object, command: str, *, timeout: float = 0, **request: Any) -> Any:
-        """What the node says."""
+        """Return the fake node's answer."""
         if command == "config":
             return {"revision": 3, "file": FILE, "former": None, "seen": "that file"}
         outcome = "not asked"
         if request.get("dry") and command == "apply":
-            assert_that(request["seen"], equal_to("that file"))  # another one would be undone
+            assert_that(request["seen"], equal_to("that file"))  # or a concurrent change is lost
         if not request.get("dry"):
             outcome = "decided"
-            self.orders.append((command, request))
+            self.requests.append((command, request))
         return {"changes": [], "moves": [], "revision": 4, "outcome": outcome, "away": self.away}
 
     def key(self, *words: str) -> tuple[int, str]:
-        """The exit status, and all that is printed so far."""
+        """Run the command; return its exit status and all output so far."""
         status = self.flip("key", *words, "--socket", "/nowhere", "--yes")
         return status, self.out.getvalue() + self.err.getvalue()
 
-    def test_rotate(self) -> None:
-        """A new key each time; all else of the file stays."""
+    def test_rotate_changes_only_the_key_and_never_repeats_one(self) -> None:
         for _ in range(2):
-            status, said = self.key("--rotate")
+            status, output = self.key("--rotate")
             assert_that(status, equal_to(0))
-            assert_that(said, contains_string("flip key --drop"))
-        files = [request["file"] for _, request in self.orders]
+            assert_that(output, contains_string("flip key --drop"))
+        files = [request["file"] for _, request in self.requests]
         assert_that({file["key"] for file in files} | {"old"}, has_length(3))
         assert_that([file | {"key": "old"} for file in files], equal_to([FILE, FILE]))
 
-    def test_drop(self) -> None:
-        """The old key ends; not while somebody is away who may know no other, unless forced."""
+    def test_drop_needs_force_while_a_node_is_offline(self) -> None:
+        """An offline node may have only the previous key."""
         assert_that(self.key("--drop")[0], equal_to(0))
-        assert_that(self.orders, has_length(1))
-        self.away, self.orders = ("web3",), []
-        status, said = self.key("--drop")
-        assert_that((status, self.orders), equal_to((1, [])))
-        assert_that(said, contains_string("web3 may have only the previous key"))
+        assert_that(self.requests, has_length(1))
+        self.away, self.requests = ("web3",), []
+        status, output = self.key("--drop")
+        assert_that((status, self.requests), equal_to((1, [])))
+        assert_that(output, contains_string("web3 may have only the previous key"))
         assert_that(self.key("--drop", "--force")[0], equal_to(0))
-        assert_that(self.orders, not_(empty()))
+        assert_that(self.requests, not_(empty()))

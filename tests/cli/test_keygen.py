@@ -12,7 +12,7 @@ from tests.cli.case import CommandCase
 
 
 class KeygenTests(CommandCase):
-    """The command makes keys."""
+    """The command generates keys."""
 
     def key(self) -> str:
         self.out.truncate(0)
@@ -20,15 +20,13 @@ class KeygenTests(CommandCase):
         assert_that(self.flip("keygen"), equal_to(0))
         return self.out.getvalue().removesuffix("\n")
 
-    def test_random(self) -> None:
-        """32 bytes, never the same, which are used as they are."""
+    def test_keys_are_32_unique_bytes_that_need_no_stretching(self) -> None:
         keys = {self.key() for _ in range(20)}
         assert_that(len(keys), equal_to(20))
         for key in keys:
             assert_that(stretch(key), equal_to(base64.b64decode(key)))
             assert_that(len(stretch(key)), equal_to(32))
 
-    def test_good(self) -> None:
-        """It is a key that the configuration does not warn of."""
+    def test_generated_key_causes_no_warning(self) -> None:
         self.description["key"] = self.key()
         assert_that(load(self.write(), environ={"HOME": "/home/op"}).warnings, empty())

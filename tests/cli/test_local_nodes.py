@@ -1,4 +1,4 @@
-"""Commands that name no node, on a host where some run."""
+"""Discovery of the local node by commands that do not name one."""
 
 from __future__ import annotations
 
@@ -30,104 +30,97 @@ class StoppedTests(CommandCase):
         self.path.parent.mkdir()
         self.write()
 
-    def test_stopped(self) -> None:
+    def test_stopped_node_is_reported_with_a_systemctl_hint(self) -> None:
         assert_that((self.flip("status"), self.flip("health")), equal_to((2, 3)))
         for stream in (self.err, self.out):
             assert_that(stream.getvalue(), matches_regexp("flip is not running.*systemctl status"))
 
-    def test_killed(self) -> None:
+    def test_killed_node_is_reported_with_a_systemctl_hint(self) -> None:
         with socket.socket(socket.AF_UNIX) as dead:
             dead.bind(str(self.directory / "web1.sock"))
         assert_that((self.flip("status"), self.flip("health")), equal_to((1, 2)))
         for stream in (self.err, self.out):
             assert_that(stream.getvalue(), contains_string("systemctl status flip"))
 
-    def test_default_file(self) -> None:
-        """Commands that read a file use this one by default."""
+    def test_check_and_plan_read_the_system_file_by_default(self) -> None:
         assert_that((self.flip("check"), self.flip("plan")), equal_to((0, 0)))
 
 
 class RunningTests(CommandCase):
-    """`flip retry` asks whom it should."""
+    """`flip retry` selects among the running nodes."""
 
     def setUp(self) -> None:
         super().setUp()
-        self.directory = Path(mkdtemp())  # short, as a socket's path must be
+        self.directory = Path(mkdtemp())  # socket paths are limited in length
         self.addCleanup(rmtree, self.directory)
         os.environ[VARIABLE] = str(self.directory)
         self.ids: dict[str, str] = {}
-        self.asked: list[str] = []
+        self.contacted: list[str] = []
         self.patch(flip.control.client, "request", self.answer)
 
     def answer(self, path: Path, command: str, **_: Any) -> Any:
-        """What the node behind a socket says."""
+        """Return the answer of the fake node behind a socket."""
         if command != "status":
-            self.asked.append(path.name)
+            self.contacted.append(path.name)
             return None
         if not self.ids[path.name]:
             raise ControlUnavailable("No answer.")
         return {"id": self.ids[path.name], "config": {"path": f"/etc/{path.name}.json"}}
 
     def run_node(self, name: str, id: str) -> None:
-        """Have one listen."""
+        """Listen on a control socket for a fake node."""
         listening = socket.socket(socket.AF_UNIX)
         self.addCleanup(listening.close)
         listening.bind(str(self.directory / f"{name}.sock"))
         listening.listen()
         self.ids[f"{name}.sock"] = id
 
-    def test_one(self) -> None:
-        """The only one is meant."""
+    def test_only_running_node_is_selected(self) -> None:
         self.run_node("a", "web1")
         assert_that(self.flip("retry"), equal_to(0))
-        assert_that(self.asked, equal_to(["a.sock"]))
+        assert_that(self.contacted, equal_to(["a.sock"]))
 
-    def test_none(self) -> None:
-        """That there is none is said with what to do."""
+    def test_no_running_node_is_an_error_with_a_remedy(self) -> None:
         assert_that(self.flip("retry"), equal_to(2))
         assert_that(self.err.getvalue(), matches_regexp("^No node (is running )?on this host"))
         assert_that(self.err.getvalue(), contains_string("-c FILE"))
 
-    def test_several(self) -> None:
-        """Of several one has to be named, as the list says."""
+    def test_several_running_nodes_are_listed_and_one_must_be_named(self) -> None:
         for name, id in (("a", "web1"), ("b", "web2"), ("c", "web2"), ("d", "")):
             self.run_node(name, id)
         assert_that(self.flip("retry"), equal_to(2))
-        said = self.err.getvalue()
-        assert_that(said, contains_string("Several nodes are running on this host"))
-        assert_that(said, contains_string("  --id web1    (/etc/a.sock.json)"))
-        assert_that(said, contains_string(f"  --socket {self.directory}/c.sock    (/etc/c"))
+        errors = self.err.getvalue()
+        assert_that(errors, contains_string("Several nodes are running on this host"))
+        assert_that(errors, contains_string("  --id web1    (/etc/a.sock.json)"))
+        assert_that(errors, contains_string(f"  --socket {self.directory}/c.sock    (/etc/c"))
         assert_that(
-            said, contains_string(f"  --socket {self.directory}/d.sock    (status unavailable)")
+            errors, contains_string(f"  --socket {self.directory}/d.sock    (status unavailable)")
         )
         assert_that(self.flip("retry", "--id", "web1"), equal_to(0))
         os.environ["FLIP_ID"] = "web1"
         assert_that(self.flip("retry"), equal_to(0))
-        assert_that(self.asked, equal_to(["a.sock", "a.sock"]))
+        assert_that(self.contacted, equal_to(["a.sock", "a.sock"]))
 
-    def test_another(self) -> None:
-        """Who is named and does not run here is not taken for the one that does."""
+    def test_id_that_is_not_running_does_not_select_another_node(self) -> None:
         self.run_node("a", "web1")
         assert_that(self.flip("retry", "--id", "web9"), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("web9 is not running on this host"))
-        assert_that(self.asked, equal_to([]))
+        assert_that(self.contacted, equal_to([]))
 
-    def test_killed(self) -> None:
-        """The one that is meant was killed: it is asked, which tells so, and no other."""
+    def test_killed_node_is_selected_only_by_its_id(self) -> None:
         self.run_node("web2", "web2")
         with socket.socket(socket.AF_UNIX) as dead:
             dead.bind(str(self.directory / "web1.sock"))
         self.ids["web1.sock"] = ""
         self.flip("retry", "--id", "web1")
         self.flip("retry")
-        assert_that(self.asked, equal_to(["web1.sock", "web2.sock"]))
+        assert_that(self.contacted, equal_to(["web1.sock", "web2.sock"]))
 
-    def test_file(self) -> None:
-        """With a file that does not say which server this is, the one that runs here is meant."""
+    def test_file_without_an_id_selects_its_running_server(self) -> None:
         self.description["control"] = "/nowhere/{id}"
         del self.description["id"]
         first, *_ = self.description["servers"]
         self.run_node("a", first)
         self.run_node("b", "of another cluster")
         assert_that(self.flip("retry", "-c", self.write()), equal_to(0))
-        assert_that(self.asked, equal_to([first]))
+        assert_that(self.contacted, equal_to([first]))

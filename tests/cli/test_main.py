@@ -1,4 +1,4 @@
-"""Tests for `flip.cli`: what all commands have in common."""
+"""Tests for the behaviour that all commands of `flip.cli` share."""
 
 from __future__ import annotations
 
@@ -22,36 +22,32 @@ ROOT = Path(flip.__file__).parent.parent
 
 
 class HelpTests(CommandCase):
-    """Somebody who knows nothing finds out."""
+    """Usage and help output."""
 
-    def test_alone(self) -> None:
-        """`flip` alone is a question."""
+    def test_no_arguments_prints_usage(self) -> None:
         assert_that(self.flip(), equal_to(0))
         assert_that(self.out.getvalue(), starts_with("usage: flip [-h] [--version] COMMAND"))
 
-    def test_help(self) -> None:
-        """Every command has a line of its own that fits the terminal."""
+    def test_help_lists_every_command_within_80_columns(self) -> None:
         assert_that(self.flip("--help"), equal_to(0))
         lines = self.out.getvalue().splitlines()
         for command in COMMANDS:
             assert_that(lines, has_item(starts_with(f"  {command}  ")))
         assert_that(max(map(len, lines)), less_than(81))
 
-    def test_commands(self) -> None:
-        """Each command explains itself."""
+    def test_every_command_has_help(self) -> None:
         for command in COMMANDS:
             self.out.truncate(0)
             assert_that(self.flip(command, "--help"), equal_to(0))
             assert_that(self.out.getvalue(), contains_string(f"usage: flip {command}"))
 
-    def test_unknown(self) -> None:
-        """A command that does not exist is exit code 2, and which there are."""
+    def test_unknown_command_exits_2_and_lists_the_commands(self) -> None:
         assert_that(self.flip("stauts"), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("'status'"))
 
 
 class FailureTests(CommandCase):
-    """Whatever happens, nobody reads a traceback who did nothing wrong."""
+    """Only a bug produces a traceback."""
 
     def fail_with(self, error: BaseException) -> int:
         def run(args: argparse.Namespace) -> int:
@@ -60,32 +56,27 @@ class FailureTests(CommandCase):
         self.patch(keygen, "run", run)
         return self.flip("keygen")
 
-    def test_flip_error(self) -> None:
-        """An error of flip's own is one line."""
+    def test_flip_error_is_printed_as_one_line(self) -> None:
         assert_that(self.fail_with(HookFailed("(exit status 1)")), equal_to(1))
         expected = "flip keygen: A hook failed. (exit status 1)\n"
         assert_that(self.err.getvalue(), equal_to(expected))
 
-    def test_locale(self) -> None:
-        """What the locale has no signs for is escaped."""
+    def test_characters_outside_the_locale_are_escaped(self) -> None:
         file = io.BytesIO()
         self.patch(sys, "stdout", io.TextIOWrapper(file, "latin-1"))
         self.patch(keygen, "run", lambda args: print("a→ü") or 0)
         assert_that(self.flip("keygen"), equal_to(0))
         assert_that(file.getvalue(), equal_to(b"a\\u2192\xfc\n"))
 
-    def test_interrupted(self) -> None:
-        """Ctrl-C is no error to read about."""
+    def test_keyboard_interrupt_exits_130_silently(self) -> None:
         assert_that(self.fail_with(KeyboardInterrupt()), equal_to(130))
         assert_that(self.err.getvalue(), equal_to(""))
 
-    def test_bug(self) -> None:
-        """A bug is not hidden."""
+    def test_unexpected_exception_propagates(self) -> None:
         with self.assertRaises(ZeroDivisionError):
             self.fail_with(ZeroDivisionError())
 
-    def test_bad_configuration(self) -> None:
-        """A bad configuration is the same report and exit code for every command."""
+    def test_invalid_configuration_is_reported_alike_by_all_commands(self) -> None:
         self.description["quorum"] = 4
         path = self.write()
         for command in ("check", "plan", "status", "retry"):
@@ -94,8 +85,8 @@ class FailureTests(CommandCase):
             assert_that(self.flip(command, "-c", path), equal_to(2))
             assert_that(self.err.getvalue(), starts_with(f"{path}: 1 problem\n  quorum: expected"))
 
-    def test_pipe(self) -> None:
-        """A configuration may come from a pipe, as bash's ``<(...)`` gives it: it is read once."""
+    def test_configuration_can_be_read_from_a_pipe(self) -> None:
+        """A pipe, such as bash's ``<(...)``, can be read only once."""
         text = Path(self.write()).read_bytes()
         for command in ("plan", "simulate"):
             reading, writing = os.pipe()
@@ -121,21 +112,18 @@ class ProcessTests(CommandCase):
         )
         return done.returncode, done.stderr
 
-    def test_closed_pipe(self) -> None:
-        """A reader that has gone ends it quietly, as a signal would."""
+    def test_closed_pipe_exits_141_silently(self) -> None:
         reading, writing = os.pipe()
         os.close(reading)
         self.addCleanup(os.close, writing)
         assert_that(self.run_flip("--help", stdout=writing), equal_to((141, "")))
 
-    def test_simulated_alarms(self) -> None:
-        """What simulated nodes log, the worst of it too, is not among what a simulation prints."""
+    def test_simulated_alarms_stay_off_stderr(self) -> None:
         faults = ("--kill", "flip1,flip2@5", "--confirm-down", "flip1,flip2@15")
         words = ("simulate", "-c", str(ROOT / "etc" / "flip.json"), *faults)
         assert_that(self.run_flip(*words, stdout=subprocess.DEVNULL), equal_to((0, "")))
 
-    def test_full_disk(self) -> None:
-        """Output that is lost is told, and is a failure."""
+    def test_output_to_a_full_disk_is_a_reported_failure(self) -> None:
         if not os.path.exists("/dev/full"):
             self.skipTest("this system has no /dev/full")
         with open("/dev/full", "w") as full:
@@ -144,8 +132,7 @@ class ProcessTests(CommandCase):
         expected = "flip: cannot write output: [Errno 28] No space left on device\n"
         assert_that(text, equal_to(expected))
 
-    def test_light(self) -> None:
-        """Help comes at once: nothing heavy is imported for it."""
+    def test_help_imports_no_heavy_libraries(self) -> None:
         code = (
             "import sys; from flip.cli import main; main(['--help'])\n"
             "heavy = {'jsonschema', 'rich', 'twisted', 'msgspec', 'cryptography'}\n"

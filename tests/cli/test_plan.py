@@ -26,7 +26,7 @@ from flip.cli.evaluation.plan import add
 from tests.matchers import has_item, has_items, is_not
 
 HOOKS = {"alive": "ip_up", "down": "ip_down"}
-STORY = {
+EXAMPLE = {
     "id": "flip",
     "quorum": 2,
     "key": "secret",
@@ -42,14 +42,14 @@ STORY = {
 
 
 class PlanTests(SynchronousTestCase):
-    """The command, on a file that is 80 columns wide and no terminal."""
+    """The command, with 80 columns and no terminal."""
 
     def setUp(self) -> None:
         self.patch(os, "environ", {**os.environ, "COLUMNS": "80"})
         self.out, self.err = io.StringIO(), io.StringIO()
         self.patch(sys, "stdout", self.out)
         self.patch(sys, "stderr", self.err)
-        self.description: dict[str, Any] = STORY
+        self.description: dict[str, Any] = EXAMPLE
 
     def run_plan(self, *options: str) -> int:
         path = Path(self.mktemp())
@@ -61,7 +61,7 @@ class PlanTests(SynchronousTestCase):
         return run(args)
 
     def lines(self, *options: str) -> list[str]:
-        """What is printed, every line within the width."""
+        """Return the output lines, and assert that they fit the width."""
         assert_that(self.run_plan(*options), equal_to(0))
         lines = self.out.getvalue().splitlines()
         assert_that(max(map(len, lines)), less_than(81))
@@ -72,14 +72,12 @@ class PlanTests(SynchronousTestCase):
         assert_that(self.run_plan(*options, "--json"), equal_to(0))
         return json.loads(self.out.getvalue())
 
-    def test_for_nobody(self) -> None:
-        """A file that leaves it to --id whose it is divides the data all the same."""
-        self.description = {name: STORY[name] for name in STORY if name != "id"}
+    def test_plan_needs_no_node_id(self) -> None:
+        self.description = {name: EXAMPLE[name] for name in EXAMPLE if name != "id"}
         self.patch(os, "environ", {"COLUMNS": "80"})
         assert_that(self.lines(), has_item(starts_with("all active  192.168.0.1 ")))
 
-    def test_all_active(self) -> None:
-        """The first row of the README's table."""
+    def test_table_shows_the_placement_with_all_nodes_active(self) -> None:
         expected = [
             "ip (shard, 2 data points)",
             "            flip         flip1        flip2",
@@ -87,8 +85,7 @@ class PlanTests(SynchronousTestCase):
         ]
         assert_that(self.lines(), equal_to(expected))
 
-    def test_down(self) -> None:
-        """The second row too."""
+    def test_down_adds_a_row_without_that_node(self) -> None:
         expected = [
             "            flip                      flip1        flip2",
             "all active  192.168.0.1               192.168.0.2  (arbiter)",
@@ -96,8 +93,7 @@ class PlanTests(SynchronousTestCase):
         ]
         assert_that(self.lines("--down", "flip1")[1:], equal_to(expected))
 
-    def test_then_down(self) -> None:
-        """A second failure adds a row, and what moves."""
+    def test_then_down_adds_a_row_and_lists_the_moves(self) -> None:
         lines = self.lines("--down", "flip2", "--then-down", "flip1")
         assert_that(
             [line.split("  ")[0] for line in lines[2:5]],
@@ -106,28 +102,23 @@ class PlanTests(SynchronousTestCase):
         expected = ["ip moves 1 of 2 data points", "  flip1 -> flip  192.168.0.2"]
         assert_that(lines[7:9], equal_to(expected))
 
-    def test_nothing_moves(self) -> None:
-        """An arbiter takes nothing along."""
+    def test_arbiter_failure_moves_nothing(self) -> None:
         assert_that(self.lines("--then-down", "flip2"), has_item("ip moves none of 2 data points"))
 
-    def test_no_quorum(self) -> None:
-        """With too many down it says that this would not happen."""
+    def test_lost_quorum_adds_a_note(self) -> None:
         text = " ".join(" ".join(self.lines("--down", "flip1,flip2")).split())
         note = "Note: flip1, flip2 down: 1 of 3 nodes remain, but the quorum is 2."
         assert_that(text, contains_string(note))
         assert_that(text, contains_string("Without a quorum, no resources would move."))
 
-    def test_quorum(self) -> None:
-        """And only then."""
+    def test_no_note_while_a_quorum_remains(self) -> None:
         assert_that(" ".join(self.lines("--down", "flip1")), is_not(contains_string("Note")))
 
-    def test_json(self) -> None:
-        """System, server, data: every server is there."""
+    def test_json_lists_every_server_of_each_system(self) -> None:
         expected = {"ip": {"flip": ["192.168.0.1"], "flip1": ["192.168.0.2"], "flip2": []}}
         assert_that(self.json(), equal_to(expected))
 
-    def test_json_down(self) -> None:
-        """Ids may be given together or one by one."""
+    def test_down_accepts_a_list_or_repeated_options(self) -> None:
         expected = {"ip": {"flip": ["192.168.0.1", "192.168.0.2"], "flip1": [], "flip2": []}}
         assert_that(self.json("--down", "flip1"), equal_to(expected))
         for options in (["--down", "flip1, flip"], ["--down", "flip1", "--down", "flip"]):
@@ -136,8 +127,7 @@ class PlanTests(SynchronousTestCase):
             expected = {"ip": {"flip": [], "flip1": [], "flip2": []}}
             assert_that(self.json(*options), equal_to(expected))
 
-    def test_json_then_down(self) -> None:
-        """Both plans and the moves between them."""
+    def test_json_with_then_down_has_both_plans_and_the_moves(self) -> None:
         answer = self.json("--then-down", "flip1")
         assert_that(answer["before"]["ip"]["flip1"], equal_to(["192.168.0.2"]))
         assert_that(answer["after"]["ip"]["flip1"], equal_to([]))
@@ -145,8 +135,8 @@ class PlanTests(SynchronousTestCase):
         assert_that(answer["moves"], equal_to([move]))
 
     def uneven(self) -> None:
-        """A group, a preference, both, and a heavy server."""
-        self.description = copy.deepcopy(STORY)
+        """Configure groups, preferences and a weighted server."""
+        self.description = copy.deepcopy(EXAMPLE)
         self.description["servers"]["flip1"]["weight"] = 2
         self.description["cluster"]["system"]["ip"]["data"] = [
             "10.0.0.1",
@@ -155,8 +145,7 @@ class PlanTests(SynchronousTestCase):
             {"id": "web", "members": ["10.0.0.5"], "prefer": "flip1", "config": {"dev": "lo"}},
         ]
 
-    def test_groups(self) -> None:
-        """The table has the ids; what they stand for, and why it is uneven, follows."""
+    def test_groups_preferences_and_weights_follow_the_table(self) -> None:
         self.uneven()
         expected = [
             "ip (shard, 4 data points)",
@@ -169,8 +158,7 @@ class PlanTests(SynchronousTestCase):
         ]
         assert_that(self.lines(), equal_to(expected))
 
-    def test_groups_json(self) -> None:
-        """What is more than a text is an object, as in the file."""
+    def test_json_has_objects_for_groups_and_preferences(self) -> None:
         self.uneven()
         group = {"id": "10.0.0.2", "members": ["10.0.0.2", "10.0.0.3"], "prefer": None}
         web = {"id": "web", "members": ["10.0.0.5"], "prefer": "flip1"}
@@ -178,8 +166,7 @@ class PlanTests(SynchronousTestCase):
         plan = {"flip1": ["10.0.0.1", group, web], "flip": [mine], "flip2": []}
         assert_that(self.json(), equal_to({"ip": plan}))
 
-    def test_groups_move(self) -> None:
-        """As a whole, by id."""
+    def test_group_moves_as_a_whole_under_its_id(self) -> None:
         self.uneven()
         answer = self.json("--then-down", "flip1")
         assert_that(
@@ -188,8 +175,7 @@ class PlanTests(SynchronousTestCase):
         )
         assert_that(len(answer["after"]["ip"]["flip"]), equal_to(4))
 
-    def test_many_groups(self) -> None:
-        """Are abbreviated, and narrow enough."""
+    def test_many_groups_are_abbreviated(self) -> None:
         self.uneven()
         data = [[f"10.0.{n}.{m}" for m in range(30)] for n in range(30)]
         self.description["cluster"]["system"]["ip"]["data"] = data
@@ -197,9 +183,8 @@ class PlanTests(SynchronousTestCase):
         assert_that(lines, has_item("  and 10 more lines; --json shows all"))
         assert_that(lines, has_item(starts_with("  10.0.0.0:   30: 10.0.0.0, 10.0.0.1,")))
 
-    def test_failover(self) -> None:
-        """All on one, and all on the next."""
-        self.description = copy.deepcopy(STORY)
+    def test_failover_system_moves_all_data_to_the_next_server(self) -> None:
+        self.description = copy.deepcopy(EXAMPLE)
         self.description["cluster"]["system"]["ip"]["type"] = "failover"
         lines = self.lines("--down", "flip1")
         assert_that(
@@ -212,8 +197,7 @@ class PlanTests(SynchronousTestCase):
             ),
         )
 
-    def test_unknown_server(self) -> None:
-        """Every unknown id is named, with what was perhaps meant."""
+    def test_each_unknown_server_is_reported_with_a_suggestion(self) -> None:
         assert_that(self.run_plan("--down", "flp1", "--then-down", "x"), equal_to(2))
         assert_that(self.out.getvalue(), equal_to(""))
         expected = [
@@ -223,7 +207,7 @@ class PlanTests(SynchronousTestCase):
         assert_that(self.err.getvalue().splitlines(), equal_to(expected))
 
     def large(self) -> None:
-        """Twenty servers, two of them without systems, and a thousand data points."""
+        """Configure 20 servers, two of which do not list "ip", and 1,000 data points."""
         servers: dict[str, Any] = {
             f"server{n:02}": {"ip": "127.0.0.1", "port": 2200 + n, "systems": ["ip", "job"]}
             for n in range(20)
@@ -242,8 +226,7 @@ class PlanTests(SynchronousTestCase):
             "cluster": {"system": systems},
         }
 
-    def test_large(self) -> None:
-        """What does not fit is a line per server, with the number and the first few."""
+    def test_large_cluster_gets_one_abbreviated_row_per_server(self) -> None:
         self.large()
         lines = self.lines("--down", "server03", "--then-down", "server05")
         assert_that(
@@ -260,8 +243,7 @@ class PlanTests(SynchronousTestCase):
         )
         assert_that(len(lines), less_than(80))
 
-    def test_large_json(self) -> None:
-        """JSON is never abbreviated."""
+    def test_json_is_never_abbreviated(self) -> None:
         self.large()
         loads = [len(data) for data in self.json()["ip"].values()]
         assert_that(sum(loads), equal_to(1000))

@@ -19,16 +19,16 @@ from flip.cli import main
 
 
 class ReleaseTests(SynchronousTestCase):
-    """What is asked of the node, and what is printed."""
+    """The request to the node, and the output."""
 
     def setUp(self) -> None:
-        directory = Path(mkdtemp())  # short, as a socket's path must be
+        directory = Path(mkdtemp())  # socket paths are limited in length
         self.addCleanup(rmtree, directory)
         self.path = directory / "control"
-        self.asked: list[dict[str, Any]] = []
+        self.requests: list[dict[str, Any]] = []
 
     def release(self, answer: dict[str, Any], *options: str) -> tuple[int, str, str]:
-        """The exit code, output and errors of ``flip release`` when the node answers this."""
+        """Run the command against a fake node; return the exit status, stdout and stderr."""
         with socket.socket(socket.AF_UNIX) as listening:
             listening.bind(str(self.path))
             listening.listen()
@@ -36,7 +36,7 @@ class ReleaseTests(SynchronousTestCase):
             def serve() -> None:
                 connection, _ = listening.accept()
                 with connection, connection.makefile("rwb") as stream:
-                    self.asked.append(json.loads(stream.readline()))
+                    self.requests.append(json.loads(stream.readline()))
                     stream.write(json.dumps(answer).encode() + b"\n")
 
             server = Thread(target=serve, daemon=True)
@@ -46,17 +46,15 @@ class ReleaseTests(SynchronousTestCase):
             server.join(5)
         return code, out.getvalue(), errors.getvalue()
 
-    def test_forced(self) -> None:
-        """The node is asked to, and what it did is said."""
+    def test_forced_release_is_requested_and_confirmed(self) -> None:
         code, out, _ = self.release({"ok": True, "result": None}, "--force")
         assert_that(code, equal_to(0))
         assert_that(out, equal_to("ip: 192.168.0.1 is no longer claimed by this node.\n"))
         expected = {"command": "release", "system": "ip", "datum": "192.168.0.1", "force": True}
-        assert_that(self.asked, equal_to([expected]))
+        assert_that(self.requests, equal_to([expected]))
 
-    def test_refused(self) -> None:
-        """The node's refusal is printed; the exit code says that nothing was done."""
+    def test_refusal_by_the_node_is_printed_and_exits_1(self) -> None:
         code, out, errors = self.release({"ok": False, "error": "Make sure, then --force."})
         assert_that([code, out], equal_to([1, ""]))
         assert_that(errors, contains_string("Make sure, then --force."))
-        assert_that(self.asked[0]["force"], equal_to(False))
+        assert_that(self.requests[0]["force"], equal_to(False))

@@ -14,8 +14,8 @@ from flip.control import client
 
 
 class SlowHandoverTests(SynchronousTestCase):
-    def test_waits(self):
-        """The time limit begins after the handover, and the awaited hook is printed once."""
+    def test_time_limit_begins_after_a_slow_handover(self):
+        """The awaited hook is printed once."""
         new = {"boot": "2", "status": "active"}
         answers = iter([*[{"boot": "1", "awaited": ["a hook"]}] * 100, new])
         self.patch(client, "request", lambda socket, command: next(answers))
@@ -38,7 +38,7 @@ class IsolationTests(SynchronousTestCase):
         with contextlib.redirect_stdout(io.StringIO()), contextlib.redirect_stderr(io.StringIO()):
             return restart.run("socket")
 
-    def test_readiness(self):
-        """It is expected unless the node had lost its quorum; older versions do not tell."""
+    def test_readiness_is_required_unless_the_node_had_lost_quorum(self):
+        """Older versions do not report whether they had quorum."""
         found = [*map(self.restart, ({"in_touch": False}, {"in_touch": True}, {}))]
         assert_that(found, equal_to([0, 1, 1]))

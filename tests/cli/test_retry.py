@@ -16,17 +16,17 @@ from tests.cli.case import CommandCase
 
 
 class RetryTests(CommandCase):
-    """The command asks the running node."""
+    """The command sends a request to the running node."""
 
     def setUp(self) -> None:
         super().setUp()
-        directory = Path(mkdtemp())  # short, as a socket's path must be
+        directory = Path(mkdtemp())  # socket paths are limited in length
         self.addCleanup(rmtree, directory)
         self.socket = directory / "control"
         self.requests: list[Any] = []
 
     def answer(self, answer: dict[str, Any]) -> None:
-        """Be the node, for one request."""
+        """Serve one request with this answer."""
         listening = socket.socket(socket.AF_UNIX)
         self.addCleanup(listening.close)
         listening.bind(str(self.socket))
@@ -42,34 +42,29 @@ class RetryTests(CommandCase):
         thread.start()
         self.addCleanup(thread.join)
 
-    def test_all(self) -> None:
-        """Without a name it means everything."""
+    def test_request_without_a_system_covers_all_systems(self) -> None:
         self.answer({"ok": True, "result": None})
         assert_that(self.flip("retry", "--socket", str(self.socket)), equal_to(0))
         assert_that(self.requests, equal_to([{"command": "retry"}]))
         assert_that(self.out.getvalue(), contains_string("flip status"))
 
-    def test_one(self) -> None:
-        """Or one system, of the node that the configuration names."""
+    def test_named_system_is_sent_to_the_configured_node(self) -> None:
         self.description["control"] = str(self.socket)
         self.answer({"ok": True, "result": None})
         assert_that(self.flip("retry", "-c", self.write(), "ip"), equal_to(0))
         assert_that(self.requests, equal_to([{"command": "retry", "system": "ip"}]))
 
-    def test_refused(self) -> None:
-        """What the node refuses is told in its words."""
+    def test_refusal_by_the_node_is_printed(self) -> None:
         self.answer({"ok": False, "error": "This node has no system 'x', only: ip."})
         assert_that(self.flip("retry", "--socket", str(self.socket), "x"), equal_to(1))
         expected = "flip retry: This node has no system 'x',"
         assert_that(self.err.getvalue(), contains_string(expected))
         assert_that(self.out.getvalue(), equal_to(""))
 
-    def test_not_running(self) -> None:
-        """No node, no traceback."""
+    def test_stopped_node_is_reported_and_exits_1(self) -> None:
         assert_that(self.flip("retry", "--socket", str(self.socket)), equal_to(1))
         assert_that(self.err.getvalue(), contains_string("the node is not running"))
 
-    def test_which(self) -> None:
-        """Somebody has to say which node."""
+    def test_unidentified_node_exits_2_and_suggests_the_config_option(self) -> None:
         assert_that(self.flip("retry"), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("-c FILE"))

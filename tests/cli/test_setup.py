@@ -19,12 +19,12 @@ from tests.required import require
 class RefusalTests(CommandCase):
     """Conditions under which the service cannot be installed, or could not start."""
 
-    def test_not_root(self):
+    def test_non_root_user_is_refused(self):
         self.patch(os, "geteuid", lambda: 1000)
         assert_that(self.flip("setup", "--root", str(self.path)), equal_to(1))
         assert_that(self.err.getvalue(), contains_string("use sudo"))
 
-    def test_private_installation(self):
+    def test_installation_that_the_service_cannot_access_is_refused(self):
         self.path.mkdir(mode=0o700)
         (self.path / "flip").touch()
         checking = calling(check_usable).with_args(self.path / "flip")
@@ -57,8 +57,7 @@ class SetupTests(CommandCase):
             (found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode)), equal_to((0, group, mode))
         )
 
-    def test_fresh(self):
-        """The first run installs everything, and the second changes nothing."""
+    def test_first_run_installs_everything_and_the_second_changes_nothing(self):
         assert_that(self.install(), equal_to(0), self.err.getvalue())
         self.assert_shared("etc/flip", 0o750)
         for unit in (self.unit, self.unit.with_name("flip@.service")):
@@ -68,23 +67,20 @@ class SetupTests(CommandCase):
         assert_that(self.install(), equal_to(0))
         assert_that(self.snapshot(), equal_to(before))
 
-    def test_after_init(self):
-        """Files that were written before the group existed become readable for the service."""
+    def test_existing_files_become_readable_for_the_service_group(self):
         (self.path / "etc/flip").mkdir(parents=True)
         (self.path / "etc/flip/flip.key").touch(mode=0o600)
         assert_that(self.install(), equal_to(0))
         self.assert_shared("etc/flip/flip.key", 0o640)
 
-    def test_upgrade(self):
-        """An unmodified unit of a different installation is replaced."""
+    def test_unmodified_unit_of_another_installation_is_replaced(self):
         self.install()
         self.link.unlink()
         self.patch(sysconfig, "get_path", lambda name: "/srv/new/bin")
         assert_that(self.install(), equal_to(0))
         assert_that(self.unit.read_text(), contains_string("ExecStart=/srv/new/bin/"))
 
-    def test_modified(self):
-        """Modified files are replaced only on request, and are then kept."""
+    def test_modified_files_are_replaced_only_with_force_and_backed_up(self):
         self.install()
         original = self.unit.read_text()
         self.unit.write_text(f"{original}# mine\n")
@@ -99,8 +95,7 @@ class SetupTests(CommandCase):
         assert_that(Path(f"{self.unit}.old").read_text(), contains_string("# mine"))
         assert_that(Path(f"{self.link}.old").read_text(), equal_to("a different program"))
 
-    def test_packaged(self):
-        """The units of a package are not overridden."""
+    def test_packaged_units_are_not_overridden(self):
         packaged = self.path / "usr/lib/systemd/system/flip.service"
         packaged.parent.mkdir(parents=True)
         packaged.touch()

@@ -27,7 +27,7 @@ from tests.cli.case import CommandCase
 from tests.cluster.case import STORY
 from tests.matchers import all_of, has_entries, has_item, has_items, is_not
 
-OF_ADDRESSES = (
+ADDRESS_FAULTS = (
     "fail-check", "hang-check", "flap-check", "link", "unplug", "vanish", "overrun", "conflict",
     "no-witness",
 )  # fmt: skip
@@ -41,7 +41,7 @@ class SimulateCase(CommandCase):
         return self.flip("simulate", "-c", config, *options)
 
     def lines(self, *options: str, code: int = 0) -> list[str]:
-        """What is printed, every line within the width."""
+        """Return the output lines, and assert that they fit the width."""
         assert_that(self.simulate(*options), equal_to(code), self.err.getvalue())
         lines = self.out.getvalue().splitlines()
         assert_that(max(map(len, lines)), less_than(81))
@@ -54,10 +54,10 @@ class SimulateCase(CommandCase):
 
 
 class ApplyTests(SimulateCase):
-    """Files that all nodes take in the middle of a run."""
+    """Configuration changes during a run."""
 
     def changed(self, name: str, change: Callable[[dict[str, Any]], object]) -> str:
-        """The example, changed, as another file."""
+        """Write a modified copy of the example, and return its path."""
         description = json.loads(Path(FILE).read_text())
         change(description)
         path = Path(self.mktemp())
@@ -66,15 +66,14 @@ class ApplyTests(SimulateCase):
         return str(path / name)
 
     def more(self) -> str:
-        """With another data point, and without the first one."""
+        """Write the example with its first data point replaced, and return the path."""
 
         def change(description: dict[str, Any]) -> None:
             description["cluster"]["system"]["ip"]["data"] = ["192.168.0.1", "192.168.0.3"]
 
         return self.changed("more.json", change)
 
-    def test_story(self) -> None:
-        """What is new gets an owner, what is gone is let go of, faults go on beside it."""
+    def test_added_data_is_acquired_and_removed_data_is_released(self) -> None:
         file = self.more()
         lines = self.lines("--apply", f"{file}@20", "--kill", "flip1@40")
         found = iter(lines)
@@ -90,8 +89,8 @@ class ApplyTests(SimulateCase):
         assert_that(three, has_entries(datum="192.168.0.3", removed=False))
         assert_that(three["added"], close_to(20.5, 0.6))
 
-    def test_server(self) -> None:
-        """A new server is started, and may be broken later; one taken out is stopped."""
+    def test_added_server_starts_and_removed_server_leaves(self) -> None:
+        """Faults can name the added server."""
 
         def change(description: dict[str, Any]) -> None:
             del description["quorum"]
@@ -108,8 +107,7 @@ class ApplyTests(SimulateCase):
         self.lines("--apply", f"{file}@20", "--picture", str(picture))
         assert_that(picture.read_text(), contains_string("flip3"))
 
-    def test_refused(self) -> None:
-        """What `flip reload` would never take is refused in its words, before anything runs."""
+    def test_unsafe_or_unusable_change_is_refused_before_the_run(self) -> None:
 
         def change(description: dict[str, Any]) -> None:
             for number in (3, 4):
@@ -127,31 +125,28 @@ class ApplyTests(SimulateCase):
 
 
 class OneRunTests(SimulateCase):
-    """One run: its story and its numbers."""
+    """The timeline and statistics of a single run."""
 
-    def test_without_faults(self) -> None:
-        """Who starts, who holds what, what it costs; all is well."""
+    def test_run_without_faults_shows_owners_traffic_and_no_moves(self) -> None:
         lines = self.lines()
         assert_that(lines, has_item(contains_string("flip holds 192.168.0.1")))
         assert_that(lines, has_item(starts_with("SENT PER SECOND")))
         assert_that(lines, is_not(has_item(starts_with("FAILURE"))))
         assert_that(lines[-2:], has_item(starts_with("60 s, seed 1: 0 moves, 0 unnecessary;")))
 
-    def test_kill(self) -> None:
-        """The story in order, then the failure and the data points in tables."""
+    def test_kill_prints_the_timeline_and_then_the_tables(self) -> None:
         lines = self.lines("--kill", "flip1@20", "--restart", "flip1@40")
-        story = [
+        timeline = [
             "FAULT kill flip1", "suspect flip1", "see flip1 down", "flip holds 192.168.0.2",
             "FAULT restart flip1", "flip1 starts", "see flip1 alive again",
             "release 192.168.0.2", "flip1 holds 192.168.0.2", "FAILURE",
             "flip1 killed at 20.00 s", "DATA POINT", "192.168.0.2 ", "192.168.0.1 ",
         ]  # fmt: skip
         found = iter(lines)
-        for words in story:
+        for words in timeline:
             assert_that(any(words in line for line in found), equal_to(True), words)
 
-    def test_narrow(self) -> None:
-        """Many columns are two tables: neither names nor times are cut."""
+    def test_wide_table_is_split_instead_of_truncated(self) -> None:
         lines = self.lines(
             "--kill", "flip1@20-40", "--cut", "flip,flip2/flip1@60-80", "--freeze", "flip1@100-108",
             "--fail-hook", "flip/alive@60-61",
@@ -160,8 +155,7 @@ class OneRunTests(SimulateCase):
         rows = [line for line in lines if line.startswith("192.168.0.2 ")]
         assert_that(len(rows), equal_to(2))
 
-    def test_json(self) -> None:
-        """Everything is in the JSON, the story too."""
+    def test_json_has_failures_data_traffic_and_timeline(self) -> None:
         value = self.json("--kill", "flip1@20")
         (failure,) = value["failures"]
         assert_that(failure, has_entries(node="flip1", how="killed", at=20.0, lasted=None))
@@ -173,8 +167,7 @@ class OneRunTests(SimulateCase):
         assert_that(value["timeline"], has_item(has_entries(begin=20.0, text="FAULT kill flip1")))
         assert_that(value, has_entries(violation=None, seed=1, duration=60.0))
 
-    def test_seed(self) -> None:
-        """The same seed gives the same output, another seed another."""
+    def test_seed_determines_the_output(self) -> None:
 
         def printed(*options: str) -> str:
             self.out.truncate(0)
@@ -186,8 +179,7 @@ class OneRunTests(SimulateCase):
         assert_that(printed("--seed", "1"), equal_to(first))
         assert_that(printed("--seed", "2"), is_not(equal_to(first)))
 
-    def test_duration(self) -> None:
-        """It goes on until 30 s after the last fault, at least a minute, or as told."""
+    def test_default_duration_is_30_s_past_the_last_fault_and_at_least_60_s(self) -> None:
         for options, seconds in (
             ((), 60), (("--kill", "flip1@50"), 80), (("--freeze", "flip@10-55"), 85),
             (("--duration", "12.5"), 12.5),
@@ -196,13 +188,11 @@ class OneRunTests(SimulateCase):
             self.out.seek(0)
             assert_that(self.json(*options)["duration"], equal_to(seconds))
 
-    def test_ownerless(self) -> None:
-        """A data point that ends without a live owner has an exit code of its own."""
+    def test_ownerless_data_point_has_its_own_exit_status(self) -> None:
         lines = self.lines("--kill", "flip1@20", "--kill", "flip@20", code=simulate.OWNERLESS)
         assert_that(lines[-1], equal_to("2 data points end without a live owner."))
 
-    def test_violation(self) -> None:
-        """So has a broken safety rule, which is shown with all that led to it."""
+    def test_safety_violation_is_printed_and_has_its_own_exit_status(self) -> None:
 
         def broken(schedule: Schedule, **options: object) -> RecordedRun:
             recording, answers = rehearse(schedule)
@@ -219,25 +209,23 @@ class OneRunTests(SimulateCase):
             ),
         )
 
-    def test_every_fault(self) -> None:
-        """Every kind is an option, which takes the example of its help."""
+    def test_every_fault_option_accepts_its_help_example(self) -> None:
         self.description = self.addresses()
         addresses = self.write()
         for kind, cls in KINDS.items():
             if "guard" not in kind and kind != "apply" and cls.offered:
                 self.out.truncate(0)
-                config = addresses if kind in OF_ADDRESSES else FILE
+                config = addresses if kind in ADDRESS_FAULTS else FILE
                 options = f"--{kind}", cls.example, "--duration", "130"
                 code = self.simulate(*options, config=config)
                 assert_that((kind, code in (0, simulate.OWNERLESS)), equal_to((kind, True)))
 
-    def test_addresses(self) -> None:
-        """Links, leases and health checks are in the story; who is fit has the data."""
+    def test_timeline_shows_leases_links_and_health_checks(self) -> None:
         self.description = self.addresses()
         options = "--kill", "flip1@10-30", "--link", "flip@50-60", "--fail-check", "flip@70-80"
         assert_that(self.simulate(*options, config=self.write()), equal_to(0))
         found = iter(self.out.getvalue().splitlines())
-        story = [
+        timeline = [
             "FAULT kill flip1", "flip1 loses 192.168.0.2: kernel lease expired", "flip holds",
             "FAULT link flip", "flip loses the link on eth0", "flip is unhealthy for ip",
             "flip1 holds 192.168.0.1", "END OF link", "flip regains the link on eth0",
@@ -245,12 +233,11 @@ class OneRunTests(SimulateCase):
             "FAULT fail-check flip", "flip is unhealthy for ip", "flip1 holds 192.168.0.1",
             "END OF fail-check", "flip is eligible for ip",
         ]  # fmt: skip
-        for words in story:
+        for words in timeline:
             assert_that(any(words in line for line in found), equal_to(True), words)
         assert_that(self.out.getvalue(), contains_string(": 6 moves, 0 unnecessary"))
 
-    def test_gossip_interface(self) -> None:
-        """What a lost link takes with it is said, and may be said otherwise."""
+    def test_gossip_interface_is_reported_and_can_be_overridden(self) -> None:
         self.description = self.addresses()
         config = self.write()
         for option, words in (
@@ -265,7 +252,7 @@ class OneRunTests(SimulateCase):
         assert_that(self.err.getvalue(), contains_string('sets no address on "eth1"'))
 
     def addresses(self) -> dict[str, Any]:
-        """The example with addresses that flip sets itself, a health check and a witness."""
+        """Return the example with the address provider, a health check and a witness."""
         description: dict[str, Any] = json.loads(Path(FILE).read_text())
         ip = description["cluster"]["system"]["ip"]
         del ip["alive"], ip["down"]
@@ -276,8 +263,7 @@ class OneRunTests(SimulateCase):
         }
         return description | {"witness": {"ping": ["192.0.2.1"]}}
 
-    def test_exclusive(self) -> None:
-        """An exclusive system has no two owners in a partition, and pays with a longer gap."""
+    def test_exclusive_system_avoids_split_brain_with_a_longer_gap(self) -> None:
         self.description = json.loads(Path(FILE).read_text())
         self.description["cluster"]["system"]["ip"]["exclusive"] = True
         options = "--cut", "flip,flip2/flip1@30-45", "--json"
@@ -288,13 +274,11 @@ class OneRunTests(SimulateCase):
         assert_that(begin, equal_to(30.0))
         assert_that(end - begin, greater_than(2.5))
 
-    def test_hook_time(self) -> None:
-        """Hooks take as long as told."""
+    def test_hook_time_delays_the_first_placement(self) -> None:
         placed = self.json("--hook-time", "3000ms", "--duration", "20")["data"][0]["placed"]
         assert_that(placed, greater_than(3.0))
 
-    def test_leaves_nothing(self) -> None:
-        """No file appears anywhere in the state directory of the user."""
+    def test_no_files_are_left_in_the_home_directory(self) -> None:
         home = Path(self.mktemp())
         home.mkdir()
         self.patch(os, "environ", {**os.environ, "HOME": str(home)})
@@ -305,15 +289,13 @@ class OneRunTests(SimulateCase):
 class PictureTests(SimulateCase):
     """--picture."""
 
-    def test_svg(self) -> None:
-        """The run as SVG."""
+    def test_svg_picture_is_written(self) -> None:
         path = Path(self.mktemp() + ".svg")
         self.lines("--kill", "flip1@20", "--picture", str(path))
         assert_that(ET.parse(path).getroot().tag, contains_string("svg"))
         assert_that(self.err.getvalue(), equal_to(f"Wrote {path}\n"))
 
-    def test_html(self) -> None:
-        """The run as a page, with the story below the picture."""
+    def test_html_page_has_the_picture_and_the_timeline(self) -> None:
         path = Path(self.mktemp() + ".html")
         self.lines("--kill", "flip1@20", "--picture", str(path))
         wanted = map(contains_string, ("<!DOCTYPE html>", "<svg", "FAULT kill flip1"))
@@ -323,16 +305,14 @@ class PictureTests(SimulateCase):
 class RepeatTests(SimulateCase):
     """--repeat."""
 
-    def test_table(self) -> None:
-        """Median, p95 and maximum for every question."""
+    def test_table_summarizes_all_runs(self) -> None:
         lines = self.lines("--kill", "flip1@20", "--repeat", "3", "--workers", "1")
         wanted = "flip1 killed at 20.0 s", "ip 192.168.0.2", "PER RUN", "moves", "bytes a node"
         for words in wanted:
             assert_that(lines, has_item(starts_with(words)))
         assert_that(lines[-1], equal_to("3 runs of 60 s, seeds 1 to 3."))
 
-    def test_json(self) -> None:
-        """Spreads and every single run, the same with any number of workers."""
+    def test_json_is_independent_of_the_number_of_workers(self) -> None:
         options = "--kill", "flip1@20", "--repeat", "3", "--seed", "5", "--workers"
         alone = self.json(*options, "1")
         self.out.truncate(0)
@@ -342,8 +322,7 @@ class RepeatTests(SimulateCase):
         down = alone["failures"]["flip1 killed at 20.0 s"]["down_everywhere"]
         assert_that(down, has_entries(count=3, runs=3))
 
-    def test_worst(self) -> None:
-        """The picture is that of the run with the longest gap."""
+    def test_picture_shows_the_run_with_the_longest_gap(self) -> None:
         path = Path(self.mktemp() + ".svg")
         options = "--kill", "flip1@20", "--repeat", "4", "--workers", "1"
         runs = self.json(*options, "--picture", str(path))["each"]
@@ -355,17 +334,16 @@ class RepeatTests(SimulateCase):
         )
         assert_that(path.read_text(), contains_string(f"seed {worst['seed']}<"))
 
-    def test_interrupted(self) -> None:
-        """Ctrl-C prints what is there so far, and ends as interrupted commands do."""
+    def test_keyboard_interrupt_prints_the_completed_runs(self) -> None:
         calls: list[int] = []
 
-        def impatient(schedule: Schedule, **options: object) -> RecordedRun:
+        def interrupted(schedule: Schedule, **options: object) -> RecordedRun:
             calls.append(schedule.seed)
             if len(calls) == 3:
                 raise KeyboardInterrupt
             return rehearse(schedule)
 
-        self.patch(simulation_input, "rehearse", impatient)
+        self.patch(simulation_input, "rehearse", interrupted)
         lines = self.lines("--repeat", "100", "--workers", "1", code=simulate.INTERRUPTED)
         assert_that(lines[-1], equal_to("2 runs of 60 s, seeds 1 to 2."))
 
@@ -378,28 +356,25 @@ class ScheduleTests(SimulateCase):
         Schedule({"id": "flip", **STORY}, 4, 20, faults).save(path)
         return str(path)
 
-    def test_replayed(self) -> None:
-        """A saved schedule is played with its own seed and faults."""
+    def test_schedule_is_replayed_with_its_own_seed_and_faults(self) -> None:
         path = self.write_schedule("kill flip1@10")
         assert_that(self.flip("simulate", "--schedule", path, "--json"), equal_to(0))
         value = json.loads(self.out.getvalue())
         assert_that(value["seed"], equal_to(4))
         assert_that(value["failures"], has_item(has_entries(node="flip1", at=10.0)))
 
-    def test_alone(self) -> None:
-        """It says the rest by itself."""
+    def test_schedule_cannot_be_combined_with_a_configuration(self) -> None:
         path = self.write_schedule()
         assert_that(self.simulate("--schedule", path), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("-c cannot be used with --schedule"))
 
-    def test_unreadable(self) -> None:
-        """A file that is no schedule is refused."""
+    def test_file_that_is_not_a_schedule_is_refused(self) -> None:
         assert_that(self.flip("simulate", "--schedule", FILE), equal_to(2))
         assert_that(self.err.getvalue(), contains_string(FILE))
 
 
-class MistakeTests(SimulateCase):
-    """What cannot be used is refused with exit code 2, before anything runs."""
+class InvalidInputTests(SimulateCase):
+    """Invalid input is refused with exit status 2, before anything runs."""
 
     def assert_refused(self, *options: str, says: str) -> None:
         self.err.truncate(0)
@@ -408,8 +383,7 @@ class MistakeTests(SimulateCase):
         assert_that(self.err.getvalue(), contains_string(says))
         assert_that(self.out.getvalue(), equal_to(""))
 
-    def test_faults(self) -> None:
-        """Faults that cannot be read, or that cannot befall this cluster."""
+    def test_malformed_or_inapplicable_faults_are_refused(self) -> None:
         self.assert_refused("--kill", "flip1", says='"kill flip1": the time is missing')
         self.assert_refused("--kill", "flp1@5", says='no server "flp1"; did you mean "flip1"?')
         self.assert_refused("--cut", "flip/flip1@9-5", says="must be after the start time")
@@ -417,13 +391,11 @@ class MistakeTests(SimulateCase):
         self.assert_refused("--kill", "flip@90", "--duration", "60", says="90 s is after the end")
         self.assert_refused("--kill-guard", "flip@5", says="has no exclusive system")
 
-    def test_all_at_once(self) -> None:
-        """Every mistake is named."""
+    def test_all_invalid_faults_are_reported_together(self) -> None:
         self.assert_refused("--kill", "a", "--freeze", "b", says='"kill a"')
         assert_that(self.err.getvalue(), contains_string('"freeze b"'))
 
-    def test_options(self) -> None:
-        """Numbers that make no sense."""
+    def test_invalid_option_values_are_refused(self) -> None:
         self.assert_refused("--nodes", "2", says="expected a number from 3 (the configured")
         self.assert_refused("--nodes", "9999", says="--nodes 9999")
         self.assert_refused("--repeat", "0", says="--repeat 0: expected a number from 1")
@@ -435,8 +407,7 @@ class MistakeTests(SimulateCase):
         self.assert_refused("--picture", "run.png", says="ends with .svg or .html")
         self.assert_refused("--picture", "/nowhere/at/all.svg", says="cannot be written")
 
-    def test_endless(self) -> None:
-        """What would not end in anybody's patience."""
+    def test_excessively_long_simulations_are_refused(self) -> None:
         self.assert_refused(
             "--kill", "flip1@1700000000", says="exceeds the maximum simulation time"
         )
@@ -451,13 +422,11 @@ class MistakeTests(SimulateCase):
             Schedule({"id": "flip", **STORY}, 4, duration, ()).save(path)
             assert_that(self.flip("simulate", "--schedule", str(path)), equal_to(2))
 
-    def test_no_cluster(self) -> None:
-        """Without a configuration there is nothing to simulate."""
+    def test_configuration_is_required(self) -> None:
         assert_that(self.flip("simulate", "--kill", "a@5"), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("-c FILE"))
 
-    def test_configuration(self) -> None:
-        """A bad configuration gets the report of every command; its own id does not matter."""
+    def test_invalid_configuration_is_reported_but_its_id_is_ignored(self) -> None:
         self.description["quorum"] = 99
         self.description["id"] = "nobody"
         assert_that(self.simulate(config=self.write()), equal_to(2))
@@ -465,8 +434,7 @@ class MistakeTests(SimulateCase):
         assert_that(self.err.getvalue(), is_not(contains_string("nobody")))
         self.assert_refused("--kill", "x@1", says="x")
 
-    def test_missing(self) -> None:
-        """So does a file that is not there."""
+    def test_missing_configuration_file_is_named(self) -> None:
         assert_that(self.simulate(config="nowhere.json"), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("nowhere.json"))
 
@@ -474,14 +442,12 @@ class MistakeTests(SimulateCase):
 class ScaleTests(SimulateCase):
     """--nodes."""
 
-    def test_grown(self) -> None:
-        """Generated servers take part, and may be named by faults."""
+    def test_generated_servers_take_part_and_can_be_named_in_faults(self) -> None:
         value = self.json("--nodes", "6", "--kill", "n5@20", "--duration", "30")
         assert_that(set(value["traffic"]), has_items("flip", "n4", "n6"))
         (failure,) = value["failures"]
         assert_that(failure, has_entries(node="n5", how="killed"))
 
-    def test_unknown(self) -> None:
-        """Only those that there are."""
+    def test_server_beyond_the_generated_ones_is_refused(self) -> None:
         assert_that(self.simulate("--nodes", "6", "--kill", "n7@20"), equal_to(2))
         assert_that(self.err.getvalue(), contains_string('no server "n7"'))

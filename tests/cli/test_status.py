@@ -26,7 +26,7 @@ from flip.cli.page import Page
 from flip.errors import ControlUnavailable
 from tests.matchers import has_item, is_not
 
-# What the story's flip1 says while flip2 does not answer.
+# The status of flip1 in the example cluster while flip2 does not respond.
 MEMBER = {
     "state": "alive",
     "status": "active",
@@ -108,7 +108,7 @@ STATUS: dict[str, Any] = {
 
 
 class ShowTests(SynchronousTestCase):
-    """What is printed on 80 columns."""
+    """The output, 80 columns wide."""
 
     def setUp(self) -> None:
         self.patch(os, "environ", {**os.environ, "COLUMNS": "80"})
@@ -129,8 +129,7 @@ class ShowTests(SynchronousTestCase):
     def words(self, start: str) -> str:
         return " ".join(self.line(start).split())
 
-    def test_all_well(self) -> None:
-        """The first line says whether all is well; those after it who this is, and can act."""
+    def test_healthy_summary_precedes_the_node_details(self) -> None:
         self.status["members"]["flip2"] = dict(MEMBER)
         lines = self.shown()
         assert_that(lines[0], equal_to("healthy: 3 of 3 nodes online"))
@@ -139,13 +138,11 @@ class ShowTests(SynchronousTestCase):
         assert_that(lines[4], equal_to(""))
         assert_that(lines[5], starts_with("NODE "))
 
-    def test_installed_version(self):
-        """A note appears while the node runs a different version from the installed one."""
+    def test_note_appears_if_the_installed_version_differs(self):
         self.status["version"] = "0.0.9"
         assert_that(self.line("note:"), starts_with("note: flip 0.1.0 is installed; run 'flip res"))
 
-    def test_quorum_lost(self) -> None:
-        """The first line is the worst, with its cure; and who is not reached is not shown alive."""
+    def test_lost_quorum_comes_first_and_peers_are_shown_unreachable(self) -> None:
         self.status |= {"in_touch": False, "settled": False, "health": 3}
         for id in ("flip", "flip2"):
             silent = {"state": "alive", "votes": [], "reachable": False, "last_ack": 33.0}
@@ -158,20 +155,18 @@ class ShowTests(SynchronousTestCase):
         words = self.words("flip  ")
         assert_that(words, equal_to("flip UNREACHABLE - 33 s ago was: 192.168.0.1"))
 
-    def test_not_settled(self) -> None:
-        """A node that waits for the others says so, too."""
+    def test_node_that_is_not_ready_is_marked_not_settled(self) -> None:
         self.status["settled"] = False
         assert_that(self.line("flip1 is"), contains_string("NOT SETTLED"))
 
-    def test_passing(self) -> None:
-        """What passes by itself is no alarm."""
+    def test_transient_problem_is_a_wait_not_an_alarm(self) -> None:
         assert_that(
             self.shown()[0],
             equal_to("WAIT flip2 has not responded to this node for 7 s [node-unreachable]"),
         )
 
-    def test_alarms(self) -> None:
-        """Alarms come before the tables, the journal's and bad health with them."""
+    def test_alarms_precede_the_tables(self) -> None:
+        """They include state database errors and a poor local health score."""
         self.status["alarms"] = ["flip2 runs another configuration", "journal: disk full"]
         self.status["journal"]["error"] = "disk full"
         self.status["health"] = 2
@@ -183,15 +178,13 @@ class ShowTests(SynchronousTestCase):
         assert_that(self.shown(), has_item(contains_string("journal.sqlite: disk full")))
         assert_that(lines.index(alarms[-1]), less_than(lines.index(self.line("NODE "))))
 
-    def test_members(self) -> None:
-        """A member's line has its state, who accuses it, its last ack and what it claims."""
+    def test_member_row_has_state_votes_last_ack_and_claims(self) -> None:
         words = self.words("flip2 ")
         assert_that(words, equal_to("flip2 probably down 1 of 2: flip 7.2 s ago -"))
         words = self.words("flip1 (me)")
         assert_that(words, equal_to("flip1 (me) alive - - 192.168.0.2"))
 
-    def test_outsiders(self) -> None:
-        """The votes of a witness and of an operator have no id."""
+    def test_operator_and_witness_votes_are_described_in_words(self) -> None:
         for votes, text in (
             (["/operator"], "1 of 2: an operator"),
             (["/witness", "flip"], "2 of 2: the witness, flip"),
@@ -199,23 +192,20 @@ class ShowTests(SynchronousTestCase):
             self.status["members"]["flip2"]["votes"] = votes
             assert_that(self.words("flip2 "), contains_string(text))
 
-    def test_witness(self) -> None:
-        """A witness that answers is named; of one that does not there is an alarm."""
+    def test_witness_address_is_shown_only_while_reachable(self) -> None:
         answered = {"10.0.0.253": None, "10.0.0.254": 0.2}
         self.status["witness"] = {"reached": True, "answered": answered, "trouble": None}
         assert_that(self.shown(), has_item("witness reachable: 10.0.0.254"))
         self.status["witness"]["reached"] = False
         assert_that("\n".join(self.shown()), is_not(contains_string("10.0.0.254")))
 
-    def test_claims(self) -> None:
-        """A claim that is not yet, or no more, held says so."""
+    def test_claim_in_transition_shows_its_state(self) -> None:
         self.status["members"]["flip1"]["systems"]["ip"].update(
             held=["a", "b"], claims={"a": "held", "c": "taking"}
         )
         assert_that(self.line("flip1 (me)"), ends_with("  a, b, c (taking)"))
 
-    def test_several_systems(self) -> None:
-        """With more than one system, claims name theirs."""
+    def test_claims_name_their_system_if_there_are_several(self) -> None:
         jobs = {
             "eligible": True,
             "standing": "fit",
@@ -226,8 +216,7 @@ class ShowTests(SynchronousTestCase):
         assert_that(self.line("flip2 "), ends_with("  was: job nightly"))
         assert_that(self.line("flip "), ends_with("  ip 192.168.0.1"))
 
-    def test_other_lives(self) -> None:
-        """What a member says of itself is shown when it is not the usual."""
+    def test_member_status_is_shown_only_if_unusual(self) -> None:
         self.status["members"]["flip"]["status"] = "leaving"
         assert_that(self.line("flip "), contains_string("alive, leaving"))
         self.status["members"]["flip"].update(state="left", status="left")
@@ -236,8 +225,7 @@ class ShowTests(SynchronousTestCase):
         assert_that(self.line("flip "), contains_string("alive, never seen"))
         assert_that(self.line("flip "), contains_string("never"))
 
-    def test_troubles(self) -> None:
-        """What is wrong with a member follows the table, in words."""
+    def test_sync_config_and_eligibility_problems_are_listed(self) -> None:
         flip = self.status["members"]["flip"]
         flip["sync"] = {"last": 75.0, "error": "Connection refused"}
         flip["config"] = "differs"
@@ -251,13 +239,11 @@ class ShowTests(SynchronousTestCase):
             assert_that(text, contains_string(words))
         assert_that(text, is_not(contains_string("flip1: ")))
 
-    def test_left(self) -> None:
-        """A member that was stopped is not probed any more: that it is silent is no trouble."""
+    def test_silence_of_a_member_that_left_is_not_a_problem(self) -> None:
         self.status["members"]["flip2"].update(state="left", status="left", votes=[])
         assert_that("\n".join(self.shown()), is_not(contains_string("flip2: ")))
 
-    def test_systems(self) -> None:
-        """A system's line has what is wanted and held; reasons follow, also hostile ones."""
+    def test_system_row_is_followed_by_escaped_and_truncated_reasons(self) -> None:
         self.status["systems"]["ip"]["failed"] = {"192.168.0.3": "exit status 2: \x1b[2J"}
         self.status["systems"]["ip"]["waiting"] = {str(n): "flip claims it" for n in range(30)}
         self.status["systems"]["ip"] |= {
@@ -272,8 +258,7 @@ class ShowTests(SynchronousTestCase):
         assert_that(lines, has_item("ip 9 waiting: flip claims it"))
         assert_that(lines, has_item("ip: 20 more waiting; --json shows all"))
 
-    def test_health_check(self) -> None:
-        """A failing check has its reason beside it, one that is well has no line."""
+    def test_only_a_failing_health_check_is_shown_with_its_reason(self) -> None:
         check: dict[str, Any] = {
             "fit": True,
             "for": 9.0,
@@ -290,31 +275,27 @@ class ShowTests(SynchronousTestCase):
             self.shown(), has_item("ip health check (unhealthy for 9.0 s): 10.0.0.9:80: refused")
         )
 
-    def test_named_checks(self) -> None:
-        """A failing check is shown with its name and its penalty."""
+    def test_failing_check_shows_its_name_and_penalty(self) -> None:
         check = {"fit": False, "for": 9.0, "reason": "refused", "name": "db", "penalty": 20}
         self.status["systems"]["ip"]["checks"] = [check]
         expected = 'ip health check "db" (penalty 20 for 9.0 s): refused'
         assert_that(self.shown(), has_item(expected))
 
-    def test_arbiter(self) -> None:
-        """A node without systems says so."""
+    def test_node_without_systems_is_called_an_arbiter(self) -> None:
         self.status["systems"] = {}
         assert_that(self.shown(), has_item(contains_string("is an arbiter")))
 
-    def test_large_system(self) -> None:
-        """Long lists are abbreviated."""
+    def test_long_data_lists_are_abbreviated(self) -> None:
         data = [f"10.0.{n // 256}.{n % 256}" for n in range(5000)]
         self.status["systems"]["ip"].update(wanted=data, held=data)
         assert_that(self.line("ip  ").split()[2:6], equal_to(["as", "held", "5000:", "10.0.0.0,"]))
 
-    def test_last_word(self) -> None:
-        """What a member that is down held may be held by another one now."""
+    def test_claims_of_a_down_member_are_shown_as_past(self) -> None:
+        """A different node may hold the resources by now."""
         self.status["members"]["flip"] |= {"state": "down", "votes": ["flip1", "flip2"]}
         assert_that(self.line("flip  "), ends_with("  was: 192.168.0.1"))
 
-    def test_events(self) -> None:
-        """The last events end it, the newest last."""
+    def test_output_ends_with_the_last_five_events(self) -> None:
         self.status["events"] = [{"time": n, "kind": "tick", "text": f"tick {n}"} for n in range(9)]
         assert_that(
             [line[-6:] for line in self.shown()[-5:]], equal_to([f"tick {n}" for n in range(4, 9)])
@@ -325,7 +306,7 @@ class RunTests(SynchronousTestCase):
     """The command."""
 
     def setUp(self) -> None:
-        directory = Path(mkdtemp())  # short, as a socket's path must be
+        directory = Path(mkdtemp())  # socket paths are limited in length
         self.addCleanup(rmtree, directory)
         self.socket = directory / "control"
         self.out, self.err = io.StringIO(), io.StringIO()
@@ -351,20 +332,17 @@ class RunTests(SynchronousTestCase):
         thread.start()
         self.addCleanup(thread.join)
 
-    def test_json(self) -> None:
-        """With --json the node's answer comes as it is."""
+    def test_json_prints_the_answer_unchanged(self) -> None:
         self.answer(json.dumps({"ok": True, "result": STATUS}).encode())
         assert_that(self.run_status("--json"), equal_to(0))
         assert_that(json.loads(self.out.getvalue()), equal_to(STATUS))
 
-    def test_text(self) -> None:
-        """Without it, for people."""
+    def test_default_output_is_text(self) -> None:
         self.answer(json.dumps({"ok": True, "result": STATUS}).encode())
         assert_that(self.run_status(), equal_to(0))
         assert_that(self.out.getvalue(), contains_string("flip1 is active"))
 
-    def test_verbose(self) -> None:
-        """Incarnation, boot ID and digest are shown only with --verbose or an abbreviation."""
+    def test_incarnation_boot_id_and_digest_need_verbose(self) -> None:
         self.patch(flip.control.client, "request", lambda path, command: STATUS)
         details = ("incarnation 1732399999123", "9f3ab2c4d5e6f708", "a1b2c3d4e5f60718")
         for options in ((), ("--verbose",), ("--v",)):
@@ -373,14 +351,12 @@ class RunTests(SynchronousTestCase):
             shown = [detail in self.out.getvalue() for detail in details]
             assert_that(shown, equal_to([bool(options)] * 3))
 
-    def test_verbose_json(self) -> None:
-        """--verbose does not affect the JSON output."""
+    def test_verbose_does_not_affect_json(self) -> None:
         self.answer(json.dumps({"ok": True, "result": STATUS}).encode())
         assert_that(self.run_status("--json", "--verbose"), equal_to(0))
         assert_that(json.loads(self.out.getvalue()), equal_to(STATUS))
 
-    def test_watch(self) -> None:
-        """It goes on until somebody ends it, also while the node is restarted."""
+    def test_watch_continues_through_a_restart_until_interrupted(self) -> None:
         answers = iter((STATUS, ControlUnavailable("It was killed."), STATUS))
 
         def request(path: Path, command: str) -> Any:
@@ -402,14 +378,12 @@ class RunTests(SynchronousTestCase):
         lines = self.out.getvalue().splitlines()
         assert_that([*map(json.loads, lines)], equal_to([STATUS, STATUS]))
 
-    def test_not_running(self) -> None:
-        """No node, no traceback: exit 1 and what to do."""
+    def test_stopped_node_is_reported_and_exits_1(self) -> None:
         assert_that(self.run_status(), equal_to(1))
         assert_that(self.err.getvalue(), contains_string("the node is not running"))
         assert_that(self.out.getvalue(), equal_to(""))
 
-    def test_refused(self) -> None:
-        """What the node refuses is told in its words."""
+    def test_refusal_by_the_node_is_printed(self) -> None:
         self.answer(b'{"ok": false, "error": "Not now."}')
         assert_that(self.run_status(), equal_to(1))
         assert_that(self.err.getvalue(), equal_to("flip status: Not now.\n"))

@@ -24,8 +24,7 @@ class EscapingTests(CommandCase):
         assert_that(stream.getvalue(), contains_string(ESCAPED))
         assert_that(stream.getvalue().replace("\n", "").isprintable(), repr(stream.getvalue()))
 
-    def test_diff(self):
-        """Each change stays on one line, even if a data point contains a newline."""
+    def test_diff_escapes_each_change_onto_one_line(self):
         name = f"{RAW}\n"
         move = {"system": "ip", "source": "a", "target": "b", "datum": name}
         answer = {"outcome": "not asked", "changes": [name], "doubts": [name], "moves": [move]}
@@ -33,27 +32,25 @@ class EscapingTests(CommandCase):
         self.assert_escaped(self.out)
         assert_that(self.out.getvalue().count("\n"), equal_to(3))
 
-    def test_plain_print(self):
-        """Output is escaped even if the command does nothing about it."""
+    def test_output_of_a_plain_print_is_escaped(self):
         self.ask(None, "release", "ip", RAW, "--force")
         self.assert_escaped(self.out)
 
-    def test_config_stays_json(self):
-        """The output of `flip config` decodes to the exact configuration."""
+    def test_escaped_config_output_decodes_to_the_exact_configuration(self):
         file = {"data": [RAW, "\u2028\n\U000e0001"]}
         self.ask({"file": file, "revision": 1}, "config")
         assert_that(json.loads(self.out.getvalue()), equal_to(file))
         assert_that(self.out.getvalue().replace("\n", "").isprintable())
 
-    def test_file_name(self):
+    def test_file_name_in_an_error_is_escaped(self):
         self.flip("check", "-c", RAW)
         self.assert_escaped(self.err)
 
-    def test_usage_error(self):
+    def test_usage_error_is_escaped(self):
         self.flip("keygen", RAW)
         self.assert_escaped(self.err)
 
-    def test_error_from_node(self):
+    def test_error_from_the_node_is_escaped(self):
         def refuse(*_, **__):
             raise ControlUnavailable(RAW)
 

@@ -12,10 +12,9 @@ from tests.cli.case import CommandCase
 
 
 class VersionTests(CommandCase):
-    """The command tells what a bug report needs."""
+    """The command prints the versions that a bug report needs."""
 
-    def test_text(self) -> None:
-        """One line: flip, its protocol, Python and the libraries."""
+    def test_one_line_has_flip_protocol_python_and_library_versions(self) -> None:
         assert_that(self.flip("version"), equal_to(0))
         text = self.out.getvalue()
         assert_that(
@@ -24,13 +23,11 @@ class VersionTests(CommandCase):
         assert_that(text, contains_string("Twisted "))
         assert_that(text.count("\n"), equal_to(1))
 
-    def test_flag(self) -> None:
-        """As most programs have it."""
+    def test_version_flag_prints_only_the_flip_version(self) -> None:
         assert_that(self.flip("--version"), equal_to(0))
         assert_that(self.out.getvalue(), equal_to(f"flip {flip.__version__}\n"))
 
-    def test_json(self) -> None:
-        """The same for scripts."""
+    def test_json_has_every_version(self) -> None:
         assert_that(self.flip("version", "--json"), equal_to(0))
         answer = json.loads(self.out.getvalue())
         assert_that(answer, has_entries(flip=flip.__version__, protocol=PROTOCOL_VERSION))

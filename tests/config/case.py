@@ -1,4 +1,4 @@
-"""A good configuration to make wrong in one place at a time."""
+"""A valid configuration that tests modify one setting at a time."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config import Config, load, loading
 from flip.errors import ConfigError
 
-# The story's, with a key, an interface and addresses that nothing is wrong with.
+# The README's example, with a key, an interface and addresses that cause no warning.
 GOOD: dict[str, Any] = {
     "id": "flip",
     "quorum": 2,
@@ -43,10 +43,10 @@ ENVIRON = {"HOME": "/home/op"}
 
 
 class ConfigurationCase(SynchronousTestCase):
-    """`description` is a good configuration; a test changes it and loads it."""
+    """`description` is a valid configuration; a test modifies it and loads it."""
 
     def setUp(self) -> None:
-        self.patch(loading, "MOUNTS", "/nowhere")  # tests may run in memory
+        self.patch(loading, "MOUNTS", "/nowhere")  # the test directory may be on a tmpfs
         self.path = Path(self.mktemp())
         self.mode = 0o600
         self.description = copy.deepcopy(GOOD)
@@ -54,13 +54,13 @@ class ConfigurationCase(SynchronousTestCase):
         self.systems: dict[str, Any] = self.description["cluster"]["system"]
 
     def load(self, id: str | None = None, **environ: str) -> Config:
-        """What `load` makes of the description."""
+        """Write the description to a file and load it."""
         self.path.write_text(json.dumps(self.description))
         self.path.chmod(self.mode)
         return load(self.path, id=id, environ=ENVIRON | environ)
 
     def problems(self, id: str | None = None, **environ: str) -> list[str]:
-        """Everything that is wrong with the description."""
+        """Return the errors that loading the description reports."""
         try:
             self.load(id, **environ)
         except ConfigError as error:
@@ -68,5 +68,5 @@ class ConfigurationCase(SynchronousTestCase):
         return []
 
     def warnings(self) -> list[str]:
-        """Everything that is doubtful in the description."""
+        """Return the warnings that loading the description reports."""
         return [str(warning) for warning in self.load().warnings]

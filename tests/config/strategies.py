@@ -1,4 +1,4 @@
-"""What a configuration file may hold, for laws about all of them."""
+"""Hypothesis strategies for configuration files."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ anything = st.recursive(
 
 @st.composite
 def nearly_good(draw: st.DrawFn) -> Any:
-    """A good file in which something else stands in a few places."""
+    """Draw a valid file with up to four values replaced by arbitrary ones."""
     description = copy.deepcopy(GOOD)
     group = {"id": "web", "members": ["c", "d"], "prefer": "flip1", "config": {"dev": "eth0"}}
     description["cluster"]["system"]["ip"]["data"] += [["a", "b"], group]
@@ -62,7 +62,7 @@ ids = st.text("abcdé-.5", min_size=1, max_size=8).filter(lambda id: id.strip(".
 
 @st.composite
 def data(draw: st.DrawFn) -> list[Any]:
-    """Data points in all their forms; no text is there twice."""
+    """Draw data points in all their forms, without duplicate members."""
     text = st.text(st.characters(codec="utf-8", exclude_characters="\0"), max_size=9)
     texts = draw(st.lists(text, unique=True, max_size=8))
     points: list[Any] = []
@@ -85,7 +85,7 @@ def data(draw: st.DrawFn) -> list[Any]:
 
 @st.composite
 def good(draw: st.DrawFn) -> dict[str, Any]:
-    """Any good file, with all that it may leave out or say."""
+    """Draw a valid file, with or without optional settings."""
     milliseconds = st.integers(10, 10_000) | st.floats(10, 10_000)
     optional: dict[str, st.SearchStrategy[Any]] = {
         "gossip_interval": milliseconds,

@@ -23,7 +23,7 @@ OLD = (
     provider(routes=[f"default via 192.168.0.9 src {VIP} table 7"], rules=[f"from {VIP} table 7"]),
     PROVIDER | {"config": {}, "data": [{"id": VIP, "config": {"interface": "lo"}}]},
 )
-NEW = (  # the place within the system, and the system
+NEW = (  # the location within the system, and the system
     *((name, HOOKS | {name: ["true"]}) for name in ("alive", "down", "verify", "notify")),
     ("on_acquire", HOOKS | {"on_acquire": "true"}),
     ("order", HOOKS | {"order": ["flip"]}),
@@ -48,17 +48,17 @@ class AdditionTests(ConfigurationCase):
         assert_that(self.problems(), empty())
         return [*map(str, additions(self.description))]
 
-    def test_old(self):
+    def test_released_settings_are_not_additions(self):
         for system in OLD:
             self.systems["ip"] = system
             assert_that(self.places(), empty())
 
-    def test_new(self):
+    def test_new_settings_are_reported_with_their_location(self):
         for place, system in NEW:
             self.systems["ip"] = system
             assert_that(self.places(), equal_to([f"cluster.system.ip.{place}"]))
 
-    def test_outside_the_system(self):
+    def test_additions_outside_a_system_are_reported(self):
         self.systems["ip"] = PROVIDER
         self.description["cluster"]["config"] = MAC
         self.servers["flip"] |= {"config": {}, "system_config": {}}
@@ -69,8 +69,7 @@ class AdditionTests(ConfigurationCase):
             ),
         )
 
-    def test_introduced(self):
-        """A setting that is already in use is not new when its data point moves."""
+    def test_setting_in_use_is_not_introduced_when_its_data_point_moves(self):
         self.systems["ip"] = PROVIDER | {"data": [{"id": VIP, "config": MAC}]}
         after = copy.deepcopy(self.description)
         after["cluster"]["system"]["ip"]["data"].insert(0, "192.168.0.2")

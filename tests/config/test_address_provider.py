@@ -17,7 +17,7 @@ PLACE = "cluster.system.ip"
 
 
 class ProviderCase(ConfigurationCase):
-    """The system "ip" has the provider."""
+    """The system "ip" uses the address provider."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -27,26 +27,25 @@ class ProviderCase(ConfigurationCase):
         self.config: dict[str, Any] = self.system["config"]
 
     def expect(self, *problems: str) -> None:
-        """The file has these problems."""
+        """Assert that the file has exactly these errors."""
         assert_that(self.problems(), contains_inanyorder(*problems))
 
     def addressing(self) -> Addressing:
-        """What the system's settings come to."""
+        """Return the system's parsed provider settings."""
         addressing = self.load().systems["ip"].addressing
         assert addressing is not None
         return addressing
 
 
 class ValueTests(ProviderCase):
-    """Good settings."""
+    """Valid settings."""
 
-    def test_defaults(self) -> None:
-        """For ever, taken at once and whoever answers, announced at 0, 1 and 5 s."""
+    def test_omitted_settings_get_their_defaults(self) -> None:
+        """No kernel lease, no wait on a conflict, and announcements at 0, 1 and 5 s."""
         expected = Addressing(0, False, "take", (0.0, 1.0, 5.0), 0.0)
         assert_that(self.addressing(), equal_to(expected))
 
-    def test_everything(self) -> None:
-        """Each setting is heard."""
+    def test_explicit_settings_override_the_defaults(self) -> None:
         self.config |= {
             "prefix": 24,
             "label": "vip",
@@ -58,34 +57,31 @@ class ValueTests(ProviderCase):
         expected = Addressing(3, True, "wait", (0.0, 0.5, 2.5, 10.5), 60.0)
         assert_that(self.addressing(), equal_to(expected))
 
-    def test_common_config(self) -> None:
-        """`cluster.config` may have other settings, for other systems' hooks."""
+    def test_cluster_config_may_have_unrelated_keys(self) -> None:
+        """The hooks of other systems may need them."""
         del self.config["interface"]
         self.description["cluster"]["config"] = {"interface": "lo", "path": "/srv"}
         assert_that(self.problems(), empty())
 
-    def test_hooks(self) -> None:
-        """A system with hooks has none of it, and may have any config."""
+    def test_system_with_hooks_has_no_provider_settings(self) -> None:
+        """The provider's schema does not apply to its `config`."""
         self.system |= {"alive": "ip_up", "down": "ip_down", "config": {"kernel_lease": "x"}}
         del self.system["provider"]
         assert_that(self.load().systems["ip"].addressing, none())
 
-    def test_example(self) -> None:
-        """etc/addresses.json is good."""
+    def test_example_file_loads(self) -> None:
         config = load(EXAMPLE, environ=ENVIRON)
         assert_that([*config.systems], equal_to(["gateway", "ip"]))
 
-    def test_exclusive(self) -> None:
-        """The lease's default is that of other exclusive systems."""
+    def test_exclusive_system_gets_the_usual_default_lease(self) -> None:
         self.system["exclusive"] = True
         assert_that(self.load().systems["ip"].lease, equal_to(5.0))
 
 
-class FaultTests(ProviderCase):
-    """Each mistake is named, with its place."""
+class ErrorTests(ProviderCase):
+    """Each error is reported with its location."""
 
-    def test_hooks_too(self) -> None:
-        """There are no hooks to be named, nor to be limited."""
+    def test_hook_settings_are_rejected(self) -> None:
         self.system |= {"alive": "ip_up", "down": "ip_down", "hook_concurrency": 3}
         reason = 'not allowed with "provider", which replaces the hooks; remove it'
         self.expect(
@@ -94,18 +90,15 @@ class FaultTests(ProviderCase):
             f"{PLACE}.hook_concurrency: {reason}",
         )
 
-    def test_unknown_provider(self) -> None:
-        """Others do not exist, and that is all there is to say."""
+    def test_unknown_provider_is_the_only_error(self) -> None:
         self.system["provider"] = "adress"
         self.expect(f'{PLACE}.provider: expected one of address, not "adress"')
 
-    def test_unknown_setting(self) -> None:
-        """A setting that does not exist, with what was perhaps meant."""
+    def test_misspelled_setting_gets_a_suggestion(self) -> None:
         self.config["kernel-lease"] = 3000
         self.expect(f'{PLACE}.config.kernel-lease: unknown setting; did you mean "kernel_lease"?')
 
-    def test_wrong_values(self) -> None:
-        """Each with what is expected, at the place where it was written."""
+    def test_invalid_values_are_reported_where_they_are_written(self) -> None:
         self.description["cluster"]["config"] = {"on_conflict": "fight"}
         self.config |= {"prefix": 0, "kernel_lease": True, "announce": {"count": 11, "evry": 1}}
         self.expect(
@@ -117,21 +110,19 @@ class FaultTests(ProviderCase):
             f"{PLACE}.config.announce.evry: unknown setting; available: count, interval, repeat",
         )
 
-    def test_no_interface(self) -> None:
+    def test_interface_is_optional(self) -> None:
         """Each host detects it."""
         del self.config["interface"]
         self.expect()
 
-    def test_broken_seconds(self) -> None:
-        """The kernel has no half seconds."""
+    def test_kernel_lease_must_be_whole_seconds(self) -> None:
         self.config["kernel_lease"] = 2500
         self.expect(
             f"{PLACE}.config.kernel_lease: expected a multiple of 1000, not 2500; the kernel"
             " counts whole seconds"
         )
 
-    def test_nothing_to_share(self) -> None:
-        """To share a lease takes one, and addresses without a subnet."""
+    def test_shared_lease_needs_a_kernel_lease_and_no_prefix_length(self) -> None:
         self.config["shared_lease"] = True
         self.system["data"] = ["10.0.0.1/24"]
         self.expect(
@@ -141,15 +132,13 @@ class FaultTests(ProviderCase):
             " or shared_lease",
         )
 
-    def test_nothing_to_wait_for(self) -> None:
-        """To wait for a lease takes one."""
+    def test_wait_for_lease_needs_a_kernel_lease(self) -> None:
         self.config["wait_for_lease"] = True
         self.expect(
             f"{PLACE}.config.wait_for_lease: requires a lease to wait for; set kernel_lease as well"
         )
 
-    def test_exclusive(self) -> None:
-        """Its own leases take the place of the kernel's."""
+    def test_exclusive_system_rejects_kernel_lease_settings(self) -> None:
         self.system["exclusive"] = True
         self.config |= {"kernel_lease": 3000, "wait_for_lease": True}
         self.expect(
@@ -159,16 +148,15 @@ class FaultTests(ProviderCase):
             " waits for lease grants; remove it",
         )
 
-    def test_short_lease(self) -> None:
-        """The kernel's delay and its whole seconds have to fit."""
+    def test_lease_must_cover_the_kernel_rounding_and_delay(self) -> None:
         self.system |= {"exclusive": True, "lease": 3999}
         self.expect(
             f"{PLACE}.lease: expected at least 4000 (the larger of 4000 and ping_timeout 1500 +"
             " kernel rounding 1000 + kernel delay 1100), not 3999"
         )
 
-    def test_label(self) -> None:
-        """It stands behind the interface's name in 15 bytes; the default gives way by itself."""
+    def test_label_with_its_interface_must_fit_15_bytes(self) -> None:
+        """The default label never causes this error."""
         self.config |= {"interface": "enp129s0f1np1"}
         assert_that(self.problems(), empty())
         self.config["label"] = "flip"
@@ -176,8 +164,7 @@ class FaultTests(ProviderCase):
             f'{PLACE}.config.label: "enp129s0f1np1:flip" is 18 bytes long; Linux allows at most 15',
         )
 
-    def test_data(self) -> None:
-        """What no interface can have, and what is there twice."""
+    def test_unassignable_and_duplicate_addresses_are_rejected(self) -> None:
         self.system["data"] = [
             "billing",
             "224.0.0.1",
@@ -196,8 +183,7 @@ class FaultTests(ProviderCase):
             f'{place}[5][1]: "2001:DB8:0::1" is already listed at {place}[4]',
         )
 
-    def test_interface_of_one(self) -> None:
-        """An interface that one data point has for itself is none for the others."""
+    def test_interface_of_one_data_point_does_not_apply_to_others(self) -> None:
         del self.config["interface"]
         own = {"id": "192.0.2.1", "config": {"interface": "lo"}}
         self.system["data"] = [own, "192.0.2.2"]
@@ -206,8 +192,7 @@ class FaultTests(ProviderCase):
             [one.config.get("interface") for one in points.values()], equal_to(["lo", None])
         )
 
-    def test_prefix_of_the_other_kind(self) -> None:
-        """A prefix of IPv6 does not fit an IPv4 address."""
+    def test_ipv6_prefix_length_is_rejected_for_an_ipv4_address(self) -> None:
         self.config["prefix"] = 64
         self.system["data"] = ["2001:db8::1", "192.0.2.1"]
         self.expect(
@@ -215,8 +200,7 @@ class FaultTests(ProviderCase):
             ' "192.0.2.1/32"'
         )
 
-    def test_own_config(self) -> None:
-        """A data point may have three settings of its own."""
+    def test_invalid_data_point_overrides_are_rejected(self) -> None:
         self.system["data"] = [
             {"id": "192.0.2.1", "config": {"interface": "", "kernel_lease": 3000, "vlan": 3}}
         ]

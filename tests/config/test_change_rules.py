@@ -1,4 +1,4 @@
-"""Tests for `flip.config.changes.rules`: what may follow on a running cluster, and what changes."""
+"""Tests for `flip.config.changes.rules`: allowed live changes, and their descriptions."""
 
 from __future__ import annotations
 
@@ -7,7 +7,16 @@ from collections.abc import Callable
 from itertools import pairwise
 from typing import Any
 
-from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, has_length
+from hamcrest import (
+    all_of,
+    assert_that,
+    contains_exactly,
+    contains_string,
+    empty,
+    equal_to,
+    has_length,
+    starts_with,
+)
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -19,11 +28,11 @@ from tests.samples import examples
 Change = Callable[[dict[str, Any]], Any]
 
 
-class SuccessionCase(ConfigurationCase):
-    """Two configurations, one after the other."""
+class ChangeCase(ConfigurationCase):
+    """Compares a configuration with its successor."""
 
     def pair(self, change: Change) -> tuple[Config, Config]:
-        """The good one, and what a change makes of it."""
+        """Return the configuration before and after a change."""
         before, good = self.load(), self.description
         self.description = copy.deepcopy(good)
         change(self.description)
@@ -31,15 +40,15 @@ class SuccessionCase(ConfigurationCase):
         return before, after
 
     def refused(self, change: Change) -> list[str]:
-        """Why a change needs a restart, or another change before it."""
+        """Return the reasons why a change cannot be applied to a running cluster."""
         return [str(one.problem) for one in obstacles(*self.pair(change))]
 
 
-class ObstacleTests(SuccessionCase):
-    """What must not follow."""
+class ObstacleTests(ChangeCase):
+    """Changes that a running cluster refuses."""
 
     def server(self, *ids: str) -> Change:
-        """Some servers more."""
+        """Return a change that adds servers and uses the default quorum."""
 
         def add(description: dict[str, Any]) -> None:
             for number, id in enumerate(ids):
@@ -48,25 +57,24 @@ class ObstacleTests(SuccessionCase):
 
         return add
 
-    def test_one_more(self) -> None:
-        """One server more leaves no two groups that could both decide."""
+    def test_adding_one_server_is_allowed(self) -> None:
+        """Old and new quorums still intersect."""
         assert_that(self.refused(self.server("a")), empty())
 
-    def test_two_more(self) -> None:
-        """Two of three with the old file, three of five with the new one: two quorums."""
+    def test_adding_two_servers_is_refused(self) -> None:
+        """Two of the old three and three of the new five would be disjoint quorums."""
         [refusal] = self.refused(self.server("a", "b"))
         assert_that(refusal, contains_string("add or remove one server at a time"))
 
-    def test_exchanged(self) -> None:
-        """One server for another is two changes."""
+    def test_replacing_a_server_in_one_step_is_refused(self) -> None:
 
         def exchange(description: dict[str, Any]) -> None:
             description["servers"]["a"] = description["servers"].pop("flip2")
 
         assert_that(self.refused(exchange), has_length(1))
 
-    def test_quorum_not_raised(self) -> None:
-        """A quorum that stays at 2 of 4 would let both halves serve."""
+    def test_adding_a_server_without_raising_the_quorum_is_refused(self) -> None:
+        """A quorum of 2 of 4 would let both halves serve."""
         description = self.server("a")
 
         def add(new: dict[str, Any]) -> None:
@@ -76,8 +84,7 @@ class ObstacleTests(SuccessionCase):
         [refusal] = self.refused(add)
         assert_that(refusal, contains_string("set quorum to at least 3"))
 
-    def test_voters(self) -> None:
-        """The voters of an exclusive system change one at a time, too."""
+    def test_lease_voters_change_one_at_a_time(self) -> None:
         servers = {f"s{n}": {"ip": "127.0.0.1", "port": 2300 + n} for n in range(5)}
         self.servers |= servers
         del self.description["quorum"]
@@ -92,8 +99,8 @@ class ObstacleTests(SuccessionCase):
             [refusal] = self.refused(vote(*voters))
             assert_that(refusal, contains_string("one voter at a time"))
 
-    def test_key(self) -> None:
-        """A key is known to everybody before anybody seals with it."""
+    def test_key_rotation_cannot_skip_a_step(self) -> None:
+        """Every node must have a key before any node encrypts with it."""
         old = self.description["key"]
         new = "another horse battery staple"
         steps = [old, [old, new], [new, old], new]
@@ -105,15 +112,15 @@ class ObstacleTests(SuccessionCase):
             [refusal] = self.refused(lambda one, key=key: one.update(key=key))
             assert_that(refusal, contains_string('["OLD", "NEW"]'))
 
-    def test_state(self) -> None:
-        """What a node has written down is where it is."""
+    def test_changing_state_dir_needs_a_restart(self) -> None:
         [refusal] = self.refused(lambda new: new.update(state_dir="/elsewhere"))
-        assert_that(refusal, contains_string("cannot be changed without a restart"))
+        assert_that(refusal, all_of(starts_with("state_dir: "), contains_string("restart")))
 
     @settings(max_examples=examples(100))
     @given(before=st.integers(1, 9), first=st.integers(0, 9), after=st.integers(1, 9))
-    def test_law(self, before: int, first: int, after: int) -> None:
-        """Of what may follow no two quorums are without a common server."""
+    def test_server_change_is_refused_exactly_if_quorums_can_be_disjoint(
+        self, before: int, first: int, after: int
+    ) -> None:
         former = [f"s{n}" for n in range(before)]
         new = [f"s{n}" for n in range(first, first + after)]
 
@@ -130,17 +137,15 @@ class ObstacleTests(SuccessionCase):
         assert_that(bool([*obstacles(one, other)]), equal_to(disjoint))
 
 
-class ChangeTests(SuccessionCase):
-    """What a change is, in words."""
+class ChangeTests(ChangeCase):
+    """Descriptions of changes."""
 
-    def test_nothing(self) -> None:
-        """The same is no change."""
+    def test_identical_configurations_have_no_changes(self) -> None:
         before, after = self.pair(lambda new: None)
         assert_that(changes(before, after), empty())
         assert_that(counts_otherwise(before, after), equal_to(False))
 
-    def test_words_of_the_file(self) -> None:
-        """What flip makes of a setting is not named beside it, or in its place."""
+    def test_changes_name_written_settings_not_derived_ones(self) -> None:
         self.description["cluster"]["system"]["ip"] = {
             "type": "shard",
             "provider": "address",
@@ -156,8 +161,8 @@ class ChangeTests(SuccessionCase):
             )
             assert_that(changes(*pair), equal_to([f"cluster.system.ip.{name}: changed"]))
 
-    def test_all(self) -> None:
-        """Each part is named by its place; no value is, for the key is one."""
+    def test_changes_are_listed_by_location_without_setting_values(self) -> None:
+        """A value could be the key."""
 
         def change(new: dict[str, Any]) -> None:
             new |= {"key": [new["key"], "another horse battery staple"], "ping_timeout": 700}
@@ -184,7 +189,7 @@ class ChangeTests(SuccessionCase):
             ),
         )
 
-    def test_order(self) -> None:
-        """The order of data points is told, for it moves them."""
+    def test_reordered_data_is_a_change(self) -> None:
+        """The order affects placement."""
         found = changes(*self.pair(lambda new: new["cluster"]["system"]["ip"]["data"].reverse()))
         assert_that(found, equal_to(["cluster.system.ip.data: reordered"]))

@@ -36,12 +36,11 @@ class CheckTests(ConfigurationCase):
     def check(self, **settings: Any) -> None:
         self.systems["ip"]["check"] = settings
 
-    def test_none(self) -> None:
-        """Nobody has to have one."""
+    def test_system_has_no_check_by_default(self) -> None:
         assert_that(self.load().systems["ip"].check, none())
 
-    def test_defaults(self) -> None:
-        """Once a second, fit after two successes, unfit after three failures."""
+    def test_omitted_settings_get_their_defaults(self) -> None:
+        """Once a second; healthy after two successes, unhealthy after three failures."""
         for kind, target in (
             ("run", "healthy"),
             ("tcp", "127.0.0.1:80"),
@@ -51,41 +50,36 @@ class CheckTests(ConfigurationCase):
             expected = Check(kind, target, 200, 1.0, 1.0, 2, 3)
             assert_that(self.load().systems["ip"].check, equal_to(expected))
 
-    def test_given(self) -> None:
-        """What is said stands."""
+    def test_explicit_settings_override_the_defaults(self) -> None:
         self.check(http="https://a.example/", expect=204, interval=500, timeout=200, rise=1, fall=9)
         expected = Check("http", "https://a.example/", 204, 0.5, 0.2, 1, 9)
         assert_that(self.load().systems["ip"].check, equal_to(expected))
 
-    def test_one_kind(self) -> None:
-        """There is one way to look, not two, and not none."""
+    def test_check_needs_exactly_one_kind(self) -> None:
         self.check(interval=500)
         one = f"{PLACE}: expected exactly one of run, tcp, http, link; found"
         assert_that(self.problems(), equal_to([f"{one} none"]))
         self.check(run="a", tcp="b:1")
         assert_that(self.problems(), equal_to([f"{one} run and tcp"]))
 
-    def test_lost(self) -> None:
-        """A target of the wrong kind is one fault, not two."""
+    def test_target_of_the_wrong_type_is_a_single_error(self) -> None:
         self.check(tcp=80)
         expected = f'{PLACE}.tcp: expected "host:port" (an IPv6 address in brackets), not 80'
         assert_that(self.problems(), equal_to([expected]))
 
-    def test_answer(self) -> None:
-        """What is said over TCP, and what is to be heard."""
-        for said, send, answer in (
+    def test_tcp_send_and_expect_are_encoded_as_utf8(self) -> None:
+        for written, send, answer in (
             ({}, b"", None),
             ({"expect": ""}, b"", b""),
             ({"expect": "220 "}, b"", b"220 "),
             ({"send": "PING\r\n"}, b"PING\r\n", b""),
             ({"send": "é\n", "expect": "ü"}, "é\n".encode(), "ü".encode()),
         ):
-            self.check(tcp="a:1", **said)
+            self.check(tcp="a:1", **written)
             expected = Check("tcp", "a:1", 200, 1.0, 1.0, 2, 3, send, answer)
             assert_that(self.load().systems["ip"].check, equal_to(expected))
 
-    def test_expect(self) -> None:
-        """HTTP has a status, a service over TCP says something, and a hook ends well."""
+    def test_send_and_expect_must_suit_the_kind_of_check(self) -> None:
         for check, name, reason in (
             (
                 {"tcp": "a:1", "expect": 220},
@@ -112,8 +106,7 @@ class CheckTests(ConfigurationCase):
             self.check(**check)
             assert_that(self.problems(), equal_to([f"{PLACE}.{name}: {reason}"]))
 
-    def test_tcp(self) -> None:
-        """A host and a port."""
+    def test_tcp_target_must_be_a_host_and_port(self) -> None:
         for good in ("localhost:1", "[::1]:65535", "a-b.example:5432", "10.0.0.1:80"):
             self.check(tcp=good)
             assert_that(self.problems(), empty())
@@ -123,8 +116,7 @@ class CheckTests(ConfigurationCase):
                 [problem.split(": ")[0] for problem in self.problems()], equal_to([f"{PLACE}.tcp"])
             )
 
-    def test_http(self) -> None:
-        """A URL that names a host, and keeps no secret."""
+    def test_malformed_urls_and_credentials_are_rejected(self) -> None:
         for bad, reason in (
             ("ftp://a/", "expected a URL"),
             ("http://", "the URL has no host"),
@@ -145,8 +137,7 @@ class CheckTests(ConfigurationCase):
             (problem,) = self.problems()
             assert_that(problem.startswith(f"{PLACE}.http: {reason}"), equal_to(True), problem)
 
-    def test_unknown(self) -> None:
-        """A setting in the wrong place is told where it belongs."""
+    def test_misspelled_or_misplaced_setting_gets_a_hint(self) -> None:
         self.check(tcp="a:1", intervall=3)
         hint = 'unknown setting; did you mean "interval"?'
         assert_that(self.problems(), equal_to([f"{PLACE}.intervall: {hint}"]))
@@ -157,16 +148,14 @@ class CheckTests(ConfigurationCase):
 
     @settings(max_examples=examples(100))
     @given(st.ip_addresses(v=6), st.integers(1, 65535))
-    def test_addresses(self, address: Any, port: int) -> None:
-        """Every IPv6 address can be written."""
+    def test_any_bracketed_ipv6_address_and_port_is_parsed(self, address: Any, port: int) -> None:
         assert_that(host_and_port(f"[{address}]:{port}"), equal_to((str(address), port)))
 
 
 class SeveralChecksTests(ConfigurationCase):
     """Lists of checks, penalties, links and the HTTPS settings."""
 
-    def test_list(self) -> None:
-        """The checks keep their order, and each knows its place in the file."""
+    def test_checks_keep_their_order_and_location(self) -> None:
         self.systems["ip"]["check"] = [
             {"name": "uplink", "link": "eth1", "penalty": 20},
             {"name": "web", "http": "https://[::1]/", "host": "a.example:8443", "verify": False},
@@ -177,8 +166,8 @@ class SeveralChecksTests(ConfigurationCase):
         assert_that((web.name, web.host, web.verify), equal_to(("web", "a.example:8443", False)))
         assert_that(system.place_of(web), equal_to(("cluster", "system", "ip", "check", 1)))
 
-    def test_names(self) -> None:
-        """Names are required and unique; an invalid entry does not shift the places of others."""
+    def test_listed_checks_need_unique_names(self) -> None:
+        """An invalid entry does not shift the locations of the others."""
         named = {"name": "a", "link": "eth1"}
         self.systems["ip"]["check"] = [7, named, {"link": "eth2"}, dict(named)]
         expected = (
@@ -188,8 +177,7 @@ class SeveralChecksTests(ConfigurationCase):
         )
         assert_that(self.problems(), contains_inanyorder(*expected))
 
-    def test_refused(self) -> None:
-        """A setting that is out of range or would have no effect is an error."""
+    def test_invalid_or_ineffective_settings_are_rejected(self) -> None:
         for check, name, reason in (
             ({"link": "eth1", "fall": 2}, "fall", "not allowed in a link check"),
             ({"link": "a b"}, "link", "expected an interface name"),
@@ -203,28 +191,28 @@ class SeveralChecksTests(ConfigurationCase):
             self.systems["ip"]["check"] = check
             assert_that(self.problems(), contains_exactly(starts_with(f"{PLACE}.{name}: {reason}")))
 
-    def test_missing_interface(self) -> None:
-        """An interface may appear later, so its absence is only a warning."""
+    def test_missing_link_interface_is_only_a_warning(self) -> None:
+        """The interface may appear later."""
         self.systems["ip"]["check"] = [{"name": "a", "link": "nosuch0"}]
         warning = f'{PLACE}[0].link: this host has no interface "nosuch0"'
         assert_that(map(str, self.load().warnings), has_item(starts_with(warning)))
 
-    def test_unusable_ca_file(self) -> None:
-        """The file is looked for beside the configuration, before any check runs."""
+    def test_unreadable_ca_file_is_reported_at_startup(self) -> None:
+        """The path is relative to the configuration file."""
         self.systems["ip"]["check"] = {"http": "https://a/", "ca_file": "ca.pem"}
         config = self.load()
         expected = f"{PLACE}.ca_file: {config.path.parent / 'ca.pem'} cannot be read"
         error = self.assertRaises(ConfigError, find_hooks, config, "")
         assert_that(str(error), contains_string(expected))
 
-    def test_penalties_must_fit_a_record(self) -> None:
+    def test_too_many_systems_with_penalties_are_rejected(self) -> None:
         """Peers drop a record whose `standings` are too long."""
         for number in range(30):
             check = {"link": "eth1", "penalty": 1}
             self.systems[f"{number:064}"] = self.systems["ip"] | {"check": check}
         assert_that(self.problems(), has_item(contains_string("too many systems have penalties")))
 
-    def test_digest(self) -> None:
+    def test_only_checks_with_a_penalty_affect_the_digest(self) -> None:
         """A node that ignores penalties must not seem to compute the same placement."""
         before = self.load().digest
         self.systems["ip"]["check"] = [{"name": "a", "link": "eth1"}]
@@ -236,18 +224,16 @@ class SeveralChecksTests(ConfigurationCase):
 class FailbackTests(ConfigurationCase):
     """`failback`, `all_unfit`."""
 
-    def test_failback(self) -> None:
-        """At once, after a time, or when somebody says so."""
-        for said, seconds in (("auto", 0.0), ("manual", math.inf), ({"after": 2500}, 2.5)):
-            self.systems["ip"]["failback"] = said
+    def test_failback_is_automatic_manual_or_delayed(self) -> None:
+        for written, seconds in (("auto", 0.0), ("manual", math.inf), ({"after": 2500}, 2.5)):
+            self.systems["ip"]["failback"] = written
             assert_that(self.load().systems["ip"].failback, equal_to(seconds))
 
-    def test_nonsense(self) -> None:
-        """Nothing else; of an object it is told what in it is wrong."""
+    def test_other_failback_values_are_rejected(self) -> None:
         place = "cluster.system.ip.failback"
         choice = 'expected "auto", "manual" or {"after": milliseconds}'
         time = "a number of milliseconds from 0 to 86400000"
-        for said, problems in (
+        for written, problems in (
             ("never", [f'{place}: {choice}, not "never"']),
             (7, [f"{place}: {choice}, not 7"]),
             (None, [f"{place}: {choice}, not null"]),
@@ -261,11 +247,11 @@ class FailbackTests(ConfigurationCase):
                 ],
             ),
         ):
-            self.systems["ip"]["failback"] = said
+            self.systems["ip"]["failback"] = written
             assert_that(self.problems(), equal_to(problems))
 
-    def test_digest(self) -> None:
-        """All nodes must divide alike; what only one node looks at is its own business."""
+    def test_digest_covers_all_unfit_but_not_failback_or_checks(self) -> None:
+        """Only settings that the placement is computed from must match on all nodes."""
         before = self.load().digest
         self.systems["ip"] |= {"failback": "manual", "check": {"tcp": "a:1"}, "verify": "ip_up"}
         assert_that(self.load().digest, equal_to(before))
@@ -281,14 +267,12 @@ class FailbackTests(ConfigurationCase):
 class VerifyTests(ConfigurationCase):
     """`verify` and `check_interval`."""
 
-    def test_verify(self) -> None:
-        """Every 30 seconds, if nobody says otherwise."""
+    def test_verify_runs_every_30_seconds_by_default(self) -> None:
         self.systems["ip"]["verify"] = "there"
         system = self.load().systems["ip"]
         assert_that([system.verify, system.check_interval], equal_to(["there", 30.0]))
 
-    def test_interval_of_nothing(self) -> None:
-        """To look often with nothing is a mistake."""
+    def test_check_interval_without_verify_is_rejected(self) -> None:
         self.systems["ip"]["check_interval"] = 1000
         expected = (
             "cluster.system.ip.check_interval: has no effect without `verify`; set `verify` or"

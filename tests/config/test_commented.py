@@ -1,4 +1,4 @@
-"""Tests for `flip.config.parsing.encoding`, which have Python's json to compare with."""
+"""Tests for comment removal in `flip.config.parsing.encoding`, with Python's json as the oracle."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|[\[\]{},:]|[^\s\[\]{},:"]+')
 
 @st.composite
 def commented(draw: st.DrawFn) -> tuple[Any, str]:
-    """A value, and JSON of it with something between all tokens."""
+    """Draw a value, and its JSON with comments, whitespace and trailing commas."""
     value = draw(anything)
     written, last = "", ""
     for token in TOKEN.findall(json.dumps(value)):
@@ -33,37 +33,32 @@ def commented(draw: st.DrawFn) -> tuple[Any, str]:
 
 
 class PlainTests(SynchronousTestCase):
-    """What is left of a file."""
+    """`plain` blanks out comments and trailing commas."""
 
     @settings(max_examples=examples(100))
     @given(commented())
-    def test_comments(self, written: tuple[Any, str]) -> None:
-        """Without comments it is JSON of the same value."""
+    def test_removing_comments_preserves_the_value(self, written: tuple[Any, str]) -> None:
         value, text = written
         assert_that(json.dumps(json.loads(plain(text))), equal_to(json.dumps(value)))
 
     @settings(max_examples=examples(100))
     @given(anything)
-    def test_json(self, value: Any) -> None:
-        """JSON is left as it is, whatever its texts look like."""
+    def test_standard_json_is_unchanged(self, value: Any) -> None:
         for text in (json.dumps(value), json.dumps(value, indent=1, ensure_ascii=False)):
             assert_that(plain(text), equal_to(text))
 
     @given(st.text('"\\/*#,[]{}:1 \n', max_size=30))
-    def test_places(self, text: str) -> None:
-        """Whatever a file holds, each sign that is left stays in its place."""
+    def test_remaining_characters_keep_their_positions(self, text: str) -> None:
         left = plain(text)
         assert_that(len(left), equal_to(len(text)))
         moved = [new for old, new in zip(text, left, strict=True) if new not in (old, " ")]
         assert_that(moved, equal_to([]))
 
-    def test_texts(self) -> None:
-        """In a text nothing is a comment."""
+    def test_comment_markers_in_strings_are_kept(self) -> None:
         for text in ('["http://a/#b"]', '["/*", "*/"]', r'["\"//", "\\", "#"]', '[",]"]'):
             assert_that(plain(text), equal_to(text))
 
-    def test_no_item(self) -> None:
-        """A comma ends an item, and is none; nor is a comment that does not end."""
+    def test_stray_commas_and_unterminated_comments_stay_invalid(self) -> None:
         for text in ("[,]", "{ ,}", "[1,,]", "[1, /* 2]", "[1, /*/ 2]"):
             with self.assertRaises(json.JSONDecodeError):
                 json.loads(plain(text))

@@ -48,7 +48,7 @@ class ConformanceTests(SynchronousTestCase):
     def test_every_keyword_is_implemented(self):
         assert_that({name for one in SCHEMAS for name in one} - _KEYWORDS.keys(), equal_to(set()))
 
-    def test_edges(self):
+    def test_boundary_values_get_the_same_verdict_as_in_jsonschema(self):
         for one in SCHEMAS:
             limits = [one[name] for name in ("minimum", "maximum") if name in one]
             for value in (*EDGES, *(limit + step for limit in limits for step in (-1, 0, 1))):
@@ -56,7 +56,7 @@ class ConformanceTests(SynchronousTestCase):
 
     @settings(max_examples=examples(100))
     @given(VALUES)
-    def test_nested_values(self, value):
+    def test_nested_values_get_the_same_verdict_as_in_jsonschema(self, value):
         for one in SCHEMAS:
             if one.keys() & {"properties", "items", "anyOf"}:
                 self.assert_agrees(value, one)

@@ -1,4 +1,4 @@
-"""Tests for what a user can omit: the file name, the port and the node ID."""
+"""Tests for the defaults of the file name, the port and the node ID."""
 
 from __future__ import annotations
 
@@ -18,8 +18,7 @@ from tests.config.case import ENVIRON, ConfigurationCase
 class DefaultFileTests(ConfigurationCase):
     """The default of -c."""
 
-    def test_order(self):
-        """A file in the working directory takes precedence over the one in /etc."""
+    def test_file_in_the_working_directory_takes_precedence_over_etc(self):
         self.path.mkdir()
         self.addCleanup(os.chdir, os.getcwd())
         os.chdir(self.path)
@@ -36,19 +35,17 @@ class PortTests(ConfigurationCase):
         file = shared(load_file(self.path, environ=ENVIRON)[1])
         return digest, fingerprint(file), encode(first(file, {}))
 
-    def test_same_revision(self):
-        """Omitting the port changes neither the digest, the fingerprint nor the revision."""
+    def test_omitted_port_changes_neither_digest_fingerprint_nor_revision(self):
         explicit = self.committed()
         del self.servers["flip"]["port"]
         assert_that(self.committed(), equal_to(explicit))
 
-    def test_conflict(self):
-        """Two servers cannot share an address and the default port."""
+    def test_servers_cannot_share_an_address_and_the_default_port(self):
         del self.servers["flip"]["port"], self.servers["flip1"]["port"]
-        assert_that(calling(self.load), raises(ConfigError, "port 2200 is already used"))
+        assert_that(calling(self.load), raises(ConfigError, r"servers\.flip1\.port: .* 2200 "))
 
-    def test_request(self):
-        """Settings from a request are committed as they are, so they must include the port."""
+    def test_settings_from_a_request_must_include_the_port(self):
+        """They are committed unchanged."""
         del self.servers["flip"]["port"]
         assembling = calling(assemble).with_args(self.path, self.description, id="flip")
         assert_that(assembling, raises(ConfigError, "servers.flip.port: missing"))
@@ -68,12 +65,11 @@ class IdentityTests(ConfigurationCase):
     def problem(self):
         return str(self.assertRaises(ConfigError, self.load))
 
-    def test_name(self):
-        """The host name matches with or without its domain, in any case."""
+    def test_host_name_matches_regardless_of_domain_and_case(self):
         for self.name in ("flip1", "FLIP1.example.org"):
             assert_that(self.load().id, equal_to("flip1"))
 
-    def test_address(self):
+    def test_local_address_identifies_the_node(self):
         self.servers["flip2"]["ip"] = "127.0.0.1"
         assert_that(self.load().id, equal_to("flip2"))
 
@@ -83,23 +79,21 @@ class IdentityTests(ConfigurationCase):
         self.name = "flip2"
         assert_that(self.load().id, equal_to("flip2"))
 
-    def test_contradiction(self):
+    def test_host_name_that_contradicts_the_address_is_an_error(self):
         """A cloned host that kept its name does not impersonate the original."""
         self.name, self.servers["flip2"]["ip"] = "flip1", "127.0.0.1"
         assert_that(self.problem(), contains_string('name matches "flip1", but it has the address'))
 
-    def test_no_match(self):
+    def test_error_suggests_the_id_option_if_no_server_matches(self):
         assert_that(self.problem(), contains_string('name ("elsewhere") or one of its addresses'))
         assert_that(self.problem(), contains_string("--id"))
 
-    def test_explicit(self):
-        """An explicit ID takes precedence, and a wrong one is not replaced."""
+    def test_explicit_id_takes_precedence_even_if_unknown(self):
         self.name = "flip1"
         assert_that(self.load("flip2").id, equal_to("flip2"))
         assert_that(calling(self.load).with_args("web9"), raises(ConfigError, "unknown server"))
 
-    def test_invalid_file(self):
-        """A node finds its state directory although other settings are invalid."""
+    def test_node_is_located_despite_invalid_settings(self):
         self.servers["flip"] = 5
         self.servers["flip2"]["ip"] = ["x"]
         self.problem()

@@ -24,40 +24,34 @@ class DecodeTests(SynchronousTestCase):
             decode(content)
         return str(caught.exception)
 
-    def test_marked(self) -> None:
-        """A byte order mark says what a file is, and belongs to no value."""
+    def test_byte_order_mark_selects_the_encoding_and_is_removed(self) -> None:
         for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-32"):
             assert_that(decode(TEXT.encode(encoding)), equal_to(TEXT))
 
-    def test_not_marked(self) -> None:
-        """What begins with characters of ASCII shows it without one."""
+    def test_utf16_and_utf32_are_detected_without_a_byte_order_mark(self) -> None:
         for encoding in ("utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"):
             assert_that(decode(TEXT.encode(encoding)), equal_to(TEXT))
 
-    def test_lines(self) -> None:
-        """Lines end as on every system, so that each has its number."""
+    def test_line_endings_are_normalized(self) -> None:
         for end in ("\r\n", "\r"):
             assert_that(decode(TEXT.replace("\n", end).encode()), equal_to(TEXT))
 
-    def test_other_encoding(self) -> None:
-        """The first byte that is not UTF-8 is named."""
+    def test_first_invalid_utf8_byte_is_reported(self) -> None:
         expected = "invalid UTF-8: line 2, byte 5 is 0xf6; save it as UTF-8"
         assert_that(self.reason(TEXT[:9].encode("latin-1")), equal_to(expected))
 
-    def test_cut_off(self) -> None:
-        """Half a character at the end."""
+    def test_truncated_utf16_is_reported(self) -> None:
         expected = "invalid UTF-16 at byte 37; save it as UTF-8"
         assert_that(self.reason(TEXT.encode("utf-16")[:-1]), equal_to(expected))
 
-    def test_zeros(self) -> None:
-        """What a crash leaves is no UTF-16."""
+    def test_nul_bytes_are_not_mistaken_for_utf16(self) -> None:
+        """A crash can leave them in a file."""
         assert_that(self.reason(bytes(4096)), starts_with("contains only NUL bytes"))
         assert_that(
             self.reason(bytes(4) + b'{"a": 1}'), starts_with("not a text file: byte 1 is NUL")
         )
 
-    def test_packed(self) -> None:
-        """A file of another kind is called by its name."""
+    def test_compression_format_is_named(self) -> None:
         content = TEXT.encode()
         for packed, name in (
             (gzip.compress(content), "gzip"),
@@ -68,7 +62,6 @@ class DecodeTests(SynchronousTestCase):
             assert_that(self.reason(packed), contains_string(name))
 
     @given(st.text(st.characters(exclude_characters="\r\0", codec="utf-8"), min_size=2))
-    def test_any_text(self, text: str) -> None:
-        """Every text that is marked comes back."""
+    def test_any_text_with_a_byte_order_mark_round_trips(self, text: str) -> None:
         for encoding in ("utf-8-sig", "utf-16", "utf-32"):
             assert_that(decode(text.encode(encoding)), equal_to(text))

@@ -9,11 +9,11 @@ from hypothesis import strategies as st
 from flip.config.declarations import MAX_VOTERS
 from flip.config.sections.exclusive import MAX_DATUM, hook_timeout, lease, shortest_lease
 from tests.config.case import ConfigurationCase
-from tests.matchers import has_item, is_not
+from tests.matchers import has_item
 
 
 class ExclusiveCase(ConfigurationCase):
-    """The good configuration, with an exclusive system."""
+    """The valid configuration, with an exclusive system."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -21,32 +21,30 @@ class ExclusiveCase(ConfigurationCase):
         self.ip["exclusive"] = True
 
     def add_servers(self, count: int) -> None:
-        """More servers, up to `count`."""
+        """Add servers until there are `count`."""
         for number in range(len(self.servers), count):
             self.servers[f"more{number}"] = {"ip": "127.0.0.1", "port": 3000 + number}
         del self.description["quorum"]
 
 
 class DefaultTests(ExclusiveCase):
-    """What nobody has to say."""
+    """Default values."""
 
-    def test_defaults(self) -> None:
-        """A second for hooks, twice what a lease is for, all servers vote, isolation releases."""
+    def test_omitted_settings_get_their_defaults(self) -> None:
+        """Hooks get 1 s, the lease is 5 s, all servers vote, and an isolated node releases."""
         system = self.load().systems["ip"]
         assert_that(system.exclusive, equal_to(True))
         assert_that([system.hook_timeout, system.lease], equal_to([1.0, 5.0]))
         assert_that(system.voters, equal_to(("flip", "flip1", "flip2")))
         assert_that(system.on_isolation, equal_to("release"))
 
-    def test_ordinary(self) -> None:
-        """Of all that an ordinary system has nothing; "exclusive": false is ordinary."""
+    def test_non_exclusive_system_has_no_lease_or_voters(self) -> None:
         self.ip["exclusive"] = False
         system = self.load().systems["ip"]
         assert_that([system.exclusive, system.lease, system.voters], equal_to([False, 0.0, ()]))
         assert_that([system.hook_timeout, system.on_isolation], equal_to([10.0, "hold"]))
 
-    def test_given(self) -> None:
-        """What is said stands."""
+    def test_explicit_settings_override_the_defaults(self) -> None:
         self.ip |= {
             "lease": 9000,
             "hook_timeout": 2000,
@@ -58,8 +56,7 @@ class DefaultTests(ExclusiveCase):
         assert_that(system.voters, equal_to(("flip", "flip2")))
 
     @given(st.integers(10, 10_000), st.none() | st.integers(10, 10_000))
-    def test_lease(self, ping: int, hook: int | None) -> None:
-        """The default is never too short."""
+    def test_default_lease_is_never_below_the_minimum(self, ping: int, hook: int | None) -> None:
         described = {"exclusive": True} | ({} if hook is None else {"hook_timeout": hook})
         top = {"ping_timeout": ping}
         assert lease(top, described) >= shortest_lease(top, described)
@@ -69,10 +66,9 @@ class DefaultTests(ExclusiveCase):
 
 
 class RuleTests(ExclusiveCase):
-    """What an exclusive system must be."""
+    """Constraints on exclusive systems."""
 
-    def test_replicate(self) -> None:
-        """One owner, and one on every server, is a contradiction."""
+    def test_replicated_type_is_rejected(self) -> None:
         self.ip["type"] = "replicated"
         assert_that(
             self.problems(),
@@ -84,8 +80,7 @@ class RuleTests(ExclusiveCase):
             ),
         )
 
-    def test_hold(self) -> None:
-        """Without voters nothing is held."""
+    def test_holding_on_isolation_is_rejected(self) -> None:
         self.ip["on_isolation"] = "hold"
         assert_that(
             self.problems(),
@@ -97,8 +92,7 @@ class RuleTests(ExclusiveCase):
             ),
         )
 
-    def test_quorum(self) -> None:
-        """A quorum that two sides can have is no majority; other systems may have one."""
+    def test_quorum_must_be_a_majority_only_with_exclusive_systems(self) -> None:
         self.add_servers(4)
         self.description["quorum"] = 2
         expected = (
@@ -109,8 +103,7 @@ class RuleTests(ExclusiveCase):
         self.ip["exclusive"] = False
         assert_that(self.problems(), empty())
 
-    def test_lease(self) -> None:
-        """Too short a lease is told the shortest, and what it is made of."""
+    def test_short_lease_error_states_the_minimum_and_its_terms(self) -> None:
         self.ip["lease"] = 3499
         assert_that(
             self.problems(),
@@ -124,8 +117,7 @@ class RuleTests(ExclusiveCase):
         self.ip["lease"] = 3500
         assert_that(self.problems(), empty())
 
-    def test_short_hooks(self) -> None:
-        """However short hooks are, the guard takes its time."""
+    def test_minimum_lease_has_a_watchdog_margin_even_with_short_hooks(self) -> None:
         self.ip |= {"hook_timeout": 100, "lease": 1899}
         assert_that(
             self.problems(),
@@ -137,8 +129,7 @@ class RuleTests(ExclusiveCase):
             ),
         )
 
-    def test_wrong_parts_of_a_lease(self) -> None:
-        """What a lease is made of is not judged while a part of it is no time at all."""
+    def test_lease_is_not_checked_against_an_invalid_hook_timeout(self) -> None:
         self.ip |= {"hook_timeout": "1s", "lease": 20}
         assert_that(
             self.problems(),
@@ -150,8 +141,7 @@ class RuleTests(ExclusiveCase):
             ),
         )
 
-    def test_too_many_voters(self) -> None:
-        """More servers than can vote: somebody has to say who does."""
+    def test_more_than_15_servers_need_an_explicit_subset_as_voters(self) -> None:
         self.add_servers(MAX_VOTERS + 1)
         expected = (
             "cluster.system.ip.voters: required with 16 servers; list at most 15 of them as voters"
@@ -170,13 +160,12 @@ class RuleTests(ExclusiveCase):
             ),
         )
 
-    def test_fifteen(self) -> None:
-        """Fifteen are all voters by default."""
+    def test_up_to_15_servers_are_all_voters_by_default(self) -> None:
         self.add_servers(MAX_VOTERS)
         assert_that(len(self.load().systems["ip"].voters), equal_to(MAX_VOTERS))
 
-    def test_unknown_voters(self) -> None:
-        """Each voter is a server, whether it lists the system or not."""
+    def test_voters_must_be_known_servers(self) -> None:
+        """They need not list the system."""
         self.ip["voters"] = ["flip", "flipp2", "arbiter"]
         assert_that(
             self.problems(),
@@ -187,14 +176,12 @@ class RuleTests(ExclusiveCase):
             ),
         )
 
-    def test_no_voters(self) -> None:
-        """Nobody is no list of voters, nor is one twice."""
+    def test_empty_duplicate_or_mistyped_voters_are_rejected(self) -> None:
         for voters in ([], ["flip", "flip"], "flip", [7]):
             self.ip["voters"] = voters
             assert_that(len(self.problems()), equal_to(1), str(voters))
 
-    def test_only_in_exclusive_systems(self) -> None:
-        """In another system a lease, and voters, would be a misunderstanding."""
+    def test_lease_and_voters_require_an_exclusive_system(self) -> None:
         self.ip |= {"exclusive": False, "lease": 5000, "voters": ["flip"]}
         rest = 'requires an exclusive system; set "exclusive": true or remove it'
         expected = [
@@ -205,14 +192,12 @@ class RuleTests(ExclusiveCase):
         del self.ip["exclusive"]
         assert_that(self.problems(), equal_to(expected))
 
-    def test_misspelt(self) -> None:
-        """Whoever wrote something else than true or false is told that, and nothing else."""
+    def test_non_boolean_exclusive_is_the_only_error(self) -> None:
         self.ip |= {"exclusive": "yes", "lease": 5000}
         expected = 'cluster.system.ip.exclusive: expected true or false, not "yes"'
         assert_that(self.problems(), equal_to([expected]))
 
-    def test_long_data(self) -> None:
-        """A data point has to fit a question about it, by its bytes."""
+    def test_data_point_is_limited_to_256_bytes(self) -> None:
         self.ip["data"] = ["x" * MAX_DATUM, "ü" * (MAX_DATUM // 2 + 1)]
         expected = (
             "cluster.system.ip.data[1]: is 258 bytes long; an exclusive system allows at most"
@@ -222,10 +207,9 @@ class RuleTests(ExclusiveCase):
 
 
 class DigestTests(ExclusiveCase):
-    """What nodes compare (R7)."""
+    """The configuration digest that nodes compare (R7)."""
 
-    def test_parts(self) -> None:
-        """Exclusive or not, who votes, and for how long: all of that."""
+    def test_digest_covers_exclusive_voters_and_lease(self) -> None:
         digests = [self.load().digest]
         for change in ({"voters": ["flip", "flip1"]}, {"lease": 6000}, {"exclusive": False}):
             before = dict(self.ip)
@@ -235,24 +219,21 @@ class DigestTests(ExclusiveCase):
             self.ip.update(before)
         assert_that(len(set(digests)), equal_to(4))
 
-    def test_order_of_voters(self) -> None:
-        """Not the order in which voters are named."""
+    def test_order_of_voters_does_not_affect_the_digest(self) -> None:
         self.ip["voters"] = ["flip", "flip1", "flip2"]
         digest = self.load().digest
         self.ip["voters"].reverse()
         assert_that(self.load().digest, equal_to(digest))
 
-    def test_ordinary(self) -> None:
-        """That of ordinary systems is what it was before there were others."""
+    def test_digest_without_exclusive_systems_matches_earlier_releases(self) -> None:
         self.ip["exclusive"] = False
         assert_that(self.load().digest.hex(), equal_to("48b20b77c797a374"))
 
 
-class DoubtTests(ExclusiveCase):
-    """What is allowed, and probably not meant."""
+class WarningTests(ExclusiveCase):
+    """Settings that are allowed but probably unintended."""
 
-    def test_even(self) -> None:
-        """An even number of voters bears no more than one voter less."""
+    def test_even_number_of_voters_warns(self) -> None:
         self.ip["voters"] = ["flip", "flip2"]
         assert_that(
             self.warnings(),
@@ -270,7 +251,6 @@ class DoubtTests(ExclusiveCase):
             ),
         )
 
-    def test_odd(self) -> None:
-        """Three voters are fine."""
+    def test_odd_number_of_voters_does_not_warn(self) -> None:
         place = "cluster.system.ip.voters"
-        assert_that([one for one in self.warnings() if place in one], is_not(has_item(place)))
+        assert_that([one for one in self.warnings() if place in one], empty())

@@ -1,4 +1,4 @@
-"""The work that a file takes grows as the file does: counted in calls, not in time."""
+"""Loading takes work linear in the size of the file, measured in function calls."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ FEW = 150
 
 
 class GrowthTests(ConfigurationCase):
-    """Twice as much in a file takes twice the work, whatever is wrong with it."""
+    """Doubling a file doubles the work, even if the file has errors."""
 
     def calls(self, fill: Callable[[int], None], size: int) -> int:
-        """How many functions are called to load a file."""
+        """Count the function calls that loading a file takes."""
         self.setUp()
         fill(size)
         calls = count()
-        # A generator counts each time that it goes on.
+        # A generator counts each time it resumes.
         sys.setprofile(lambda frame, event, argument: next(calls) if event == "call" else None)
         try:
             self.problems()
@@ -30,8 +30,8 @@ class GrowthTests(ConfigurationCase):
         return next(calls)
 
     def ratio(self, fill: Callable[[int], None]) -> float:
-        """By how much the work grows when the file becomes twice as large."""
-        self.calls(fill, 1)  # what is imported late is imported now
+        """Return the factor by which the work grows when the file size doubles."""
+        self.calls(fill, 1)  # trigger the lazy imports
         return self.calls(fill, 2 * FEW) / self.calls(fill, FEW)
 
     def add_systems(self, number: int) -> list[str]:
@@ -41,8 +41,7 @@ class GrowthTests(ConfigurationCase):
         self.servers["flip"]["systems"] = ["ip", *names]
         return names
 
-    def test_unknown_systems(self) -> None:
-        """Every name in a server's list is misspelt."""
+    def test_misspelled_system_names_take_linear_work(self) -> None:
 
         def fill(number: int) -> None:
             names = [name.replace("st", "ts") for name in self.add_systems(number)]
@@ -50,8 +49,7 @@ class GrowthTests(ConfigurationCase):
 
         assert_that(self.ratio(fill), less_than(2.3))
 
-    def test_unknown_settings(self) -> None:
-        """Every system has a setting that there is not."""
+    def test_unknown_settings_take_linear_work(self) -> None:
 
         def fill(number: int) -> None:
             for name in self.add_systems(number):
@@ -59,8 +57,7 @@ class GrowthTests(ConfigurationCase):
 
         assert_that(self.ratio(fill), less_than(2.3))
 
-    def test_unknown_servers(self) -> None:
-        """Every data point prefers another server that there is not."""
+    def test_unknown_preferred_servers_take_linear_work(self) -> None:
 
         def fill(number: int) -> None:
             for each in range(number):
@@ -70,8 +67,7 @@ class GrowthTests(ConfigurationCase):
 
         assert_that(self.ratio(fill), less_than(2.3))
 
-    def test_addresses(self) -> None:
-        """An address takes the provider little more work than a text takes hooks."""
+    def test_address_provider_adds_little_work_per_data_point(self) -> None:
 
         def fill(number: int) -> None:
             self.systems["ip"]["data"] = [f"10.0.{n // 250}.{n % 250}" for n in range(number)]

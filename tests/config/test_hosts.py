@@ -1,4 +1,4 @@
-"""Tests for `flip.config.hosts`, which have Python's ipaddress to compare with."""
+"""Tests for `flip.config.hosts`, with Python's ipaddress as the oracle."""
 
 from __future__ import annotations
 
@@ -13,27 +13,24 @@ from flip.config.hosts import HostAddress, host
 
 
 class HostTests(SynchronousTestCase):
-    """`host` reads addresses."""
+    """`host` parses addresses."""
 
     @given(st.ip_addresses(), st.integers(0, 32))
-    def test_addresses(self, address, prefix) -> None:
-        """In every form, with and without a prefix length."""
+    def test_addresses_parse_with_and_without_a_prefix_length(self, address, prefix) -> None:
         packed = getattr(address, "ipv4_mapped", None) or address
         for text in {str(address), address.exploded.upper()}:
             assert_that(host(text), equal_to(HostAddress(packed.packed, None)))
             assert_that(host(f"{text}/{prefix}"), equal_to(HostAddress(packed.packed, prefix)))
 
     @given(st.text("0123456789af:./%", max_size=24))
-    def test_others(self, text: str) -> None:
-        """What ipaddress refuses is no address here, and the reverse."""
+    def test_validity_matches_ipaddress_except_for_zone_indexes(self, text: str) -> None:
         try:
             expected = "%" not in text and ip_interface(text) is not None
         except ValueError:
             expected = False
         assert_that(host(text) is not None, equal_to(expected))
 
-    def test_mask(self) -> None:
-        """A netmask is a prefix length."""
+    def test_netmask_is_accepted_and_invalid_prefixes_are_not(self) -> None:
         packed = ip_address("192.0.2.1").packed
         assert_that(host("192.0.2.1/255.255.255.0"), equal_to(HostAddress(packed, 24)))
         for text in ("", "192.0.2.1/", "192.0.2.1/33", "192.0.2.1/\u0662", "192.0.2.1/9999999999"):

@@ -1,4 +1,4 @@
-"""Tests for `flip.config.sections.http`: where a node is read."""
+"""Tests for `flip.config.sections.http`: the settings of the HTTP API."""
 
 from __future__ import annotations
 
@@ -13,22 +13,19 @@ from tests.config.case import ConfigurationCase
 class HttpTests(ConfigurationCase):
     """Settings of `http`."""
 
-    def test_none(self) -> None:
-        """Nobody has to be read."""
+    def test_http_api_is_off_by_default(self) -> None:
         assert_that(self.load().http, none())
 
-    def test_defaults(self) -> None:
-        """An empty object is enough; only this host can read."""
+    def test_empty_object_listens_on_loopback(self) -> None:
         self.description["http"] = {}
         assert_that(self.load().http, equal_to(Http("127.0.0.1", 2280)))
 
-    def test_given(self) -> None:
-        """An address in its normal form, a port, and names whatever their case."""
+    def test_listen_address_and_names_are_normalized(self) -> None:
         self.description["http"] = {"listen": "[FD00:0::1]:80", "names": ["Web1.Example"]}
         assert_that(self.load().http, equal_to(Http("fd00::1", 80, ("web1.example",))))
 
-    def test_tls(self) -> None:
-        """Files are beside that of the configuration; the key may be in that of the certificate."""
+    def test_tls_paths_are_relative_to_the_configuration_file(self) -> None:
+        """The private key defaults to the certificate file."""
         folder = self.path.resolve().parent
         given = self.description["http"] = {"certificate": "{id}.pem"}
         certificate = folder / "flip.pem"
@@ -41,14 +38,13 @@ class HttpTests(ConfigurationCase):
         http = self.load().http
         return http and http.tls
 
-    def test_not_safe(self) -> None:
-        """Nobody believes that clients need a certificate where they do not."""
+    def test_client_certificates_require_a_server_certificate(self) -> None:
+        """Otherwise the operator would wrongly assume that clients are authenticated."""
         self.description["http"] = {"clients": "all.pem"}
         problem = "http.clients: requires `certificate` to be set as well"
         assert_that(self.problems(), equal_to([problem]))
 
-    def test_wrong(self) -> None:
-        """What is no place to listen."""
+    def test_invalid_listen_addresses_are_rejected(self) -> None:
         for listen, problem in (
             ("127.0.0.1:0", 'expected a port from 1 to 65535, not "127.0.0.1:0"'),
             ("127.0.0.1:70000", 'expected a port from 1 to 65535, not "127.0.0.1:70000"'),

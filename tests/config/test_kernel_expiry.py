@@ -7,7 +7,7 @@ from flip.config.kernel_expiry import granularity, lateness
 
 
 class ExpiryTests(SynchronousTestCase):
-    def test_levels_of_the_timer_wheel(self):
+    def test_granularity_follows_the_levels_of_the_timer_wheel(self):
         for hz, delay, step in (
             (100, 0.62, 0.01),
             (100, 5.03, 0.08),

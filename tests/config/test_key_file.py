@@ -31,28 +31,24 @@ class KeyFileTests(SynchronousTestCase):
     def problems(self):
         return [*map(str, self.assertRaises(ConfigError, self.load).problems)]
 
-    def test_as_saved(self):
-        """Line ends, blanks and a byte order mark are not part of the key."""
+    def test_whitespace_and_byte_order_mark_are_not_part_of_the_key(self):
         for text in (KEY, f"{KEY}\n", f" {KEY} \r\n\r\n"):
             for encoding in ("utf-8", "utf-8-sig", "utf-16"):
                 self.key.write_bytes(text.encode(encoding))
                 assert_that(self.load().keys, equal_to((KEY,)))
 
-    def test_several(self):
-        """Several lines are a list of keys."""
+    def test_each_line_is_a_key(self):
         self.key.write_text(f"{KEY}\nthe previous passphrase\n")
         assert_that(self.load().keys, equal_to((KEY, "the previous passphrase")))
 
-    def test_mode(self):
-        """The warning about permissions concerns the key file only."""
+    def test_permission_warning_concerns_only_the_key_file(self):
         self.key.write_text(KEY)
         self.key.chmod(0o600)
         assert_that([one for one in self.load().warnings if one.place == "key"], equal_to([]))
         self.key.chmod(0o644)
         assert_that(map(str, self.load().warnings), has_item(contains_string(f"o-r {self.key}")))
 
-    def test_unusable(self):
-        """Each cause is one problem that names the file."""
+    def test_unusable_file_is_one_error_that_names_it(self):
         for prepare, cause in (
             (lambda: None, "No such file"),
             (lambda: self.key.write_text("\n"), "the file is empty"),
@@ -65,8 +61,7 @@ class KeyFileTests(SynchronousTestCase):
             expected = contains_string(f"key_file: {self.key}: {cause}")
             assert_that(self.problems(), contains_exactly(expected))
 
-    def test_both(self):
-        """Neither setting silently wins."""
+    def test_key_and_key_file_together_are_rejected(self):
         self.key.write_text(KEY)
         self.file["key"] = KEY
         assert_that(self.problems(), contains_exactly(contains_string("remove one of the two")))

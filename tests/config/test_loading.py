@@ -27,15 +27,14 @@ EXAMPLE = Path(flip.__file__).parent.parent / "etc" / "flip.json"
 
 
 class ReportTests(ConfigurationCase):
-    """What the user reads."""
+    """The error report."""
 
     def report(self) -> str:
         with self.assertRaises(ConfigError) as caught:
             self.load()
         return str(caught.exception)
 
-    def test_several(self) -> None:
-        """The file, how many problems, and one line for each."""
+    def test_report_has_the_file_a_count_and_one_line_per_problem(self) -> None:
         self.description["quorum"] = 4
         self.servers["flip1"]["port"] = 0
         expected = (
@@ -44,28 +43,24 @@ class ReportTests(ConfigurationCase):
         )
         assert_that(self.report(), equal_to(expected))
 
-    def test_order(self) -> None:
-        """In the order of the file; what is missing comes last of its place."""
+    def test_problems_are_in_file_order_with_missing_settings_last(self) -> None:
         self.servers |= {f"flip{n}": {"ip": n, "x": 1} for n in (9, 5, 7)}
         del self.description["key"]
         places = [problem.partition(":")[0] for problem in self.problems()]
         expected = [f"servers.flip{n}.{name}" for n in (9, 5, 7) for name in ("ip", "x")]
         assert_that(places, equal_to([*expected, "key"]))
 
-    def test_one(self) -> None:
-        """One problem is one."""
+    def test_single_problem_is_counted_in_the_singular(self) -> None:
         self.description["quorum"] = 4
         assert_that(self.report(), contains_string(": 1 problem\n"))
 
-    def test_whole_file(self) -> None:
-        """What is wrong with the file as such is told in one line."""
+    def test_unreadable_file_is_reported_in_one_line(self) -> None:
         with self.assertRaises(ConfigError) as caught:
             load("nosuch.json", environ={})
         expected = "nosuch.json: no such file; specify the configuration file with -c FILE"
         assert_that(str(caught.exception), equal_to(expected))
 
-    def test_no_object(self) -> None:
-        """JSON that is no object is no configuration."""
+    def test_top_level_value_must_be_an_object(self) -> None:
         for text, found in (("[]", "a list"), ("null", "null"), ('"a"', '"a"'), ("5", "5")):
             self.path.write_text(text)
             with self.assertRaises(ConfigError) as caught:
@@ -73,19 +68,17 @@ class ReportTests(ConfigurationCase):
             expected = f"{self.path}: expected an object, {{...}}, not {found}"
             assert_that(str(caught.exception), equal_to(expected))
 
-    def test_object_in_text(self) -> None:
-        """JSON that was made JSON of again; the key in it is not shown."""
+    def test_doubly_encoded_json_is_explained_without_showing_the_key(self) -> None:
         self.path.write_text(json.dumps(json.dumps(self.description)))
         with self.assertRaises(ConfigError) as caught:
             load(self.path, environ={})
-        told = str(caught.exception)
+        message = str(caught.exception)
         assert_that(
-            told, contains_string("not a string that contains one; remove the outer quotes")
+            message, contains_string("not a string that contains one; remove the outer quotes")
         )
-        assert_that(told, is_not(contains_string("horse")))
+        assert_that(message, is_not(contains_string("horse")))
 
-    def test_repeated_name(self) -> None:
-        """A name that is there twice is reported beside everything else."""
+    def test_duplicate_keys_are_reported_with_the_other_problems(self) -> None:
         self.path.write_text('{"id": "a", "id": "b", "servers": {}, "servers": {}}')
         with self.assertRaises(ConfigError) as caught:
             load(self.path, environ={})
@@ -93,11 +86,10 @@ class ReportTests(ConfigurationCase):
         assert_that(places, contains_inanyorder("id", "servers", "servers", "key", "cluster"))
 
 
-class SavedTests(SynchronousTestCase):
-    """The story's file as editors, Windows and hands leave it."""
+class FileFormatTests(SynchronousTestCase):
+    """The example file as different editors and operating systems save it."""
 
-    def test_same(self) -> None:
-        """All of these are the same configuration."""
+    def test_encoding_layout_and_comments_do_not_change_the_result(self) -> None:
         text = EXAMPLE.read_text()
         path = Path(self.mktemp())
         expected = dataclasses.replace(load(EXAMPLE, environ=ENVIRON), path=path.absolute())
@@ -120,20 +112,17 @@ class SavedTests(SynchronousTestCase):
 
 
 class IdTests(ConfigurationCase):
-    """Who this node is."""
+    """Selection of this node's ID."""
 
-    def test_precedence(self) -> None:
-        """`--id` comes before FLIP_ID, and that before the file."""
+    def test_id_option_overrides_the_environment_which_overrides_the_file(self) -> None:
         assert_that(self.load().id, equal_to("flip"))
         assert_that(self.load(FLIP_ID="flip1").id, equal_to("flip1"))
         assert_that(self.load("flip2", FLIP_ID="flip1").id, equal_to("flip2"))
 
-    def test_empty_variable(self) -> None:
-        """An empty FLIP_ID says nothing."""
+    def test_empty_flip_id_is_ignored(self) -> None:
         assert_that(self.load(FLIP_ID="").id, equal_to("flip"))
 
-    def test_only_from_outside(self) -> None:
-        """The file need not say it."""
+    def test_id_may_come_from_the_option_alone(self) -> None:
         del self.description["id"]
         assert_that(self.load("flip2").me.id, equal_to("flip2"))
         expected = (
@@ -142,8 +131,7 @@ class IdTests(ConfigurationCase):
         )
         assert_that(self.problems(), equal_to([expected]))
 
-    def test_unknown(self) -> None:
-        """A node that is no server is told where its name came from."""
+    def test_unknown_id_error_names_its_source(self) -> None:
         for problems, source in (
             (self.problems("flip3"), "--id"),
             (self.problems(FLIP_ID="flip3"), "FLIP_ID"),
@@ -155,17 +143,16 @@ class IdTests(ConfigurationCase):
         expected = 'id: unknown server "other" (from the file); available: flip, flip1, flip2'
         assert_that(self.problems(), equal_to([expected]))
 
-    def test_overridden(self) -> None:
-        """What the file says does not matter when somebody else says it."""
+    def test_overridden_id_in_the_file_is_not_validated(self) -> None:
         self.description["id"] = "other"
         assert_that(self.load("flip1").id, equal_to("flip1"))
 
 
 class ValueTests(ConfigurationCase):
-    """The values of a good file."""
+    """The values loaded from a valid file."""
 
-    def test_story(self) -> None:
-        """etc/flip.json is good; on Linux it lacks its interface, and its key is short."""
+    def test_example_file_loads_with_only_the_expected_warnings(self) -> None:
+        """The key is short, and Linux has no interface lo0."""
         config = load(EXAMPLE, environ=ENVIRON)
         assert_that([*config.servers], equal_to(["flip1", "flip", "flip2"]))
         assert_that(
@@ -174,11 +161,10 @@ class ValueTests(ConfigurationCase):
         assert_that(config.servers_of("ip"), equal_to(("flip1", "flip")))
         assert_that(config.systems["ip"].config, equal_to({"interface": "lo0"}))
         assert_that(config.path, equal_to(EXAMPLE))
-        doubtful = {warning.place for warning in config.warnings}
-        assert_that(doubtful - {"cluster.system.ip.config.interface"}, equal_to({"key"}))
+        places = {warning.place for warning in config.warnings}
+        assert_that(places - {"cluster.system.ip.config.interface"}, equal_to({"key"}))
 
-    def test_defaults(self) -> None:
-        """What the file leaves out."""
+    def test_omitted_settings_get_their_defaults(self) -> None:
         for setting in (
             "quorum",
             "gossip_interval",
@@ -206,8 +192,8 @@ class ValueTests(ConfigurationCase):
             equal_to(("hold", 3, 60.0)),
         )
 
-    def test_order_of_servers(self) -> None:
-        """By priority, the lowest first; without one last; then by id."""
+    def test_servers_are_sorted_by_priority_then_id(self) -> None:
+        """The lowest priority comes first, and servers without one come last."""
         priorities: list[tuple[str, dict[str, Any]]] = [
             ("z", {"priority": -1.5}),
             ("flip", {}),
@@ -222,46 +208,42 @@ class ValueTests(ConfigurationCase):
         }
         assert_that([*self.load().servers], equal_to(["z", "c", "a", "b", "Z", "flip"]))
 
-    def test_order_of_systems(self) -> None:
-        """By name, so that it does not matter how a file is sorted."""
+    def test_systems_are_sorted_by_name(self) -> None:
         for name in ("b", "a", "z"):
             self.systems[name] = self.systems["ip"]
         self.servers["flip"]["systems"] = ["z", "b", "ip", "a"]
         config = self.load()
         assert_that([*config.systems], equal_to(["a", "b", "ip", "z"]))
 
-    def test_aliases(self) -> None:
-        """The types have two names each."""
+    def test_type_aliases_are_normalized(self) -> None:
         for alias, name in (("sharded", "shard"), ("replicated", "replicate")):
             self.systems["ip"]["type"] = alias
             assert_that(self.load().systems["ip"].type, equal_to(name))
 
-    def test_config(self) -> None:
-        """A system's config lies over the cluster's, key by key."""
+    def test_system_config_overrides_cluster_config_key_by_key(self) -> None:
         self.description["cluster"]["config"] = {"dev": "eth0", "mtu": 1500, "x": {"a": 1}}
         self.systems["ip"]["config"] = {"dev": "lo", "x": {"b": 2}}
         expected = {"dev": "lo", "mtu": 1500, "x": {"b": 2}}
         assert_that(self.load().systems["ip"].config, equal_to(expected))
 
-    def test_relative_file(self) -> None:
-        """The path stays right when the daemon changes its directory."""
+    def test_file_path_is_made_canonical(self) -> None:
+        """The path stays valid when the daemon changes its working directory."""
         config = load(str(EXAMPLE.parent / ".." / "etc" / "flip.json"), environ=ENVIRON)
         assert_that(config.path, equal_to(EXAMPLE))
 
 
 class DigestTests(ConfigurationCase):
-    """The digest names what the division depends on."""
+    """The digest covers the settings that placement depends on."""
 
     def digest(self, id: str | None = None) -> str:
         return self.load(id).digest.hex()
 
-    def test_stable(self) -> None:
-        """Nodes with other Pythons, and older ones, must come to the same bytes."""
+    def test_digest_of_the_example_is_stable(self) -> None:
+        """Older releases and other Python versions must compute the same bytes."""
         config = load(EXAMPLE, environ=ENVIRON)
         assert_that(config.digest.hex(), equal_to("48b20b77c797a374"))
 
-    def test_same(self) -> None:
-        """Who reads the file, how it is written and what does not matter are no difference."""
+    def test_digest_ignores_node_id_spelling_and_unrelated_settings(self) -> None:
         before = self.digest()
         assert_that(self.digest("flip2"), equal_to(before))
         self.servers["flip"] |= {"ip": "10.0.0.1", "port": 1}
@@ -271,23 +253,20 @@ class DigestTests(ConfigurationCase):
         self.description["servers"] = dict(reversed(self.servers.items()))
         assert_that(self.digest(), equal_to(before))
 
-    def test_order_of_lists(self) -> None:
-        """A server lists systems in any order; of data the order counts."""
+    def test_digest_ignores_the_order_of_a_servers_systems(self) -> None:
         self.systems["job"] = self.systems["ip"] | {"data": []}
         self.servers["flip"]["systems"] = ["ip", "job"]
         before = self.digest()
         self.servers["flip"]["systems"] = ["job", "ip"]
         assert_that(self.digest(), equal_to(before))
 
-    def test_zero(self) -> None:
-        """There is one zero, though floats have two."""
+    def test_negative_zero_priority_has_the_digest_of_zero(self) -> None:
         self.servers["flip"]["priority"] = 0
         before = self.digest()
         self.servers["flip"]["priority"] = -0.0
         assert_that(self.digest(), equal_to(before))
 
-    def test_different(self) -> None:
-        """Everything else is."""
+    def test_each_placement_setting_changes_the_digest(self) -> None:
         digests = {self.digest()}
         for place, change in (
             (self.servers, {"flip3": {"ip": "127.0.0.1", "port": 1}}),
@@ -305,8 +284,8 @@ class DigestTests(ConfigurationCase):
         assert_that(len(digests), equal_to(9))
 
 
-class LawTests(SynchronousTestCase):
-    """What holds for every file."""
+class PropertyTests(SynchronousTestCase):
+    """Properties of generated files."""
 
     def setUp(self) -> None:
         self.path = Path(self.mktemp())
@@ -317,8 +296,7 @@ class LawTests(SynchronousTestCase):
 
     @settings(max_examples=examples(150))
     @given(nearly_good() | anything)
-    def test_never_a_traceback(self, description: Any) -> None:
-        """Whatever is in it, a file is good or has a report of at least one line."""
+    def test_any_file_loads_or_gives_a_printable_report(self, description: Any) -> None:
         try:
             self.load(description)
         except ConfigError as error:
@@ -329,8 +307,7 @@ class LawTests(SynchronousTestCase):
 
     @settings(max_examples=examples(50))
     @given(good())
-    def test_round_trip(self, description: dict[str, Any]) -> None:
-        """Every value of a good file is found again."""
+    def test_values_of_a_valid_file_are_preserved(self, description: dict[str, Any]) -> None:
         config = self.load(description)
         for setting in ("id", "quorum", "ping_per_interval", "log_level", "config_version", "bind"):
             if setting in description:
@@ -357,8 +334,9 @@ class LawTests(SynchronousTestCase):
 
     @settings(max_examples=examples(25))
     @given(good(), st.randoms())
-    def test_order_of_the_file(self, description: dict[str, Any], rng: random.Random) -> None:
-        """How a file is sorted and laid out makes no difference."""
+    def test_key_order_and_layout_do_not_change_the_result(
+        self, description: dict[str, Any], rng: random.Random
+    ) -> None:
         config = self.load(description)
         again = self.load(_shuffled(description, rng), indent=3, ensure_ascii=False)
         for field in dataclasses.fields(config):

@@ -15,55 +15,48 @@ from tests.matchers import is_not
 
 
 class PlaceTests(SynchronousTestCase):
-    """`place` writes paths."""
+    """`place` formats the location of a setting."""
 
-    def test_path(self) -> None:
-        """Names with dots between them, and numbers in brackets."""
+    def test_names_are_joined_by_dots_and_indexes_are_bracketed(self) -> None:
         assert_that(
             place(("servers", "flip-1", "systems", 0)), equal_to("servers.flip-1.systems[0]")
         )
         assert_that(place(()), equal_to(""))
         assert_that(place((0, "a")), equal_to("[0].a"))
 
-    def test_quotes(self) -> None:
-        """Names that could be taken for something else."""
+    def test_ambiguous_names_are_quoted(self) -> None:
         assert_that(place(("servers", "a.b", "")), equal_to('servers."a.b".""'))
 
 
 class ShownTests(SynchronousTestCase):
-    """`shown` writes values as JSON does."""
+    """`shown` formats values as JSON."""
 
-    def test_values(self) -> None:
-        """Of lists and objects only what they are."""
+    def test_scalars_are_shown_as_json_and_containers_by_type(self) -> None:
         values = {"true": True, "null": None, "1.5": 1.5, '"é"': "é", '"a\\"b"': 'a"b'}
         for text, value in values.items():
             assert_that(shown(value), equal_to(text))
         assert_that((shown([1, 2]), shown({"a": 1})), equal_to(("a list", "an object")))
 
     @given(st.text(max_size=300) | st.integers() | st.integers(10**300, 10**320))
-    def test_one_short_line(self, value: object) -> None:
-        """Whatever it is, it fits a report and cannot disturb it."""
+    def test_any_value_is_shown_as_one_short_printable_line(self, value: object) -> None:
         assert_that(shown(value).isprintable(), equal_to(True))
         assert_that(len(shown(value)), less_than(800))
 
 
 class MeantTests(SynchronousTestCase):
-    """`meant` guesses."""
+    """`meant` suggests a known name."""
 
-    def test_close(self) -> None:
-        """The closest name, whatever the case of the letters."""
+    def test_closest_name_is_suggested_regardless_of_case(self) -> None:
         assert_that(meant("PROT", ["ip", "port"]), equal_to('; did you mean "port"?'))
 
-    def test_not_close(self) -> None:
-        """All names, or the first of many."""
+    def test_up_to_20_names_are_listed_if_none_is_close(self) -> None:
         assert_that(meant("zzz", ["ip", "port"]), equal_to("; available: ip, port"))
         assert_that(meant("zzz", []), equal_to("; available: none"))
         many = [f"node{number}" for number in range(100)]
         expected = f"; available: {', '.join(many[:20])} and 80 more"
         assert_that(meant("zzz", many), equal_to(expected))
 
-    def test_look_alike(self) -> None:
-        """Names that look the same are told apart as JSON can write them."""
+    def test_look_alike_names_are_shown_with_unicode_escapes(self) -> None:
         for name, close in (
             ("gro\u0308\u00dfe", "gr\u00f6\u00dfe"),
             ("web\u20131", "web-1"),
@@ -77,11 +70,10 @@ class MeantTests(SynchronousTestCase):
         longer = meant("gr\u00f6\u00dfen", ["gr\u00f6\u00dfe"])
         assert_that(longer, is_not(contains_string("the same")))
 
-    def test_guesses(self) -> None:
-        """However many names are wrong, only the first are compared with all that there are."""
+    def test_suggestions_are_cached_and_limited_in_number(self) -> None:
         compared: list[str] = []
         self.patch(locations, "meant", lambda name, known: compared.append(name) or "; ?")
         guesses = Suggestions(["a"])
-        told = [guesses[f"node{number}"] for _ in range(3) for number in range(1000)]
+        suggestions = [guesses[f"node{number}"] for _ in range(3) for number in range(1000)]
         assert_that(compared, equal_to([f"node{number}" for number in range(MOST_GUESSES)]))
-        assert_that(told.count("; ?"), equal_to(3 * MOST_GUESSES))
+        assert_that(suggestions.count("; ?"), equal_to(3 * MOST_GUESSES))

@@ -37,60 +37,54 @@ FILES = st.builds(
 
 
 class MergeTests(SynchronousTestCase):
-    def test_independent_changes(self):
-        """Settings, servers and data points are merged one by one."""
+    def test_independent_changes_are_combined(self):
         merged = merge(file(), file("bc", ping_timeout=1), file("abd", "xyz"))
         assert_that(merged.conflicts, empty())
         assert_that(equivalent(merged.file, file("bcd", "xyz", ping_timeout=1)), equal_to(True))
 
-    def test_order(self):
+    def test_data_order_of_the_file_is_applied(self):
         """A new data point follows its predecessor in the file, and a new order is an edit."""
         assert_that(data_of(merge(file(), file("eacb"), file("abd"))), equal_to([*"eacbd"]))
         assert_that(data_of(merge(file(), file("ba"), file("adb"))), equal_to([*"bda"]))
 
-    def test_order_of_the_cluster(self):
-        """It is kept unless the file has changed the order too, whatever else the file edits."""
+    def test_data_order_of_the_cluster_is_kept_unless_the_file_reorders(self):
         assert_that(data_of(merge(file("abc"), file("abcd"), file("cba"))), equal_to([*"cdba"]))
         assert_that(data_of(merge(file("abc"), file("ab"), file("cba"))), equal_to([*"ba"]))
 
-    def test_conflict(self):
-        """A conflict shows both values."""
+    def test_conflict_shows_both_values(self):
         (conflict,) = merge(file(), file(ping_timeout=1), file(ping_timeout=2)).conflicts
         assert_that(str(conflict), equal_to("ping_timeout: 1 in the file, 2 in the cluster"))
 
-    def test_removed_and_changed(self):
-        """Removing what the cluster has changed is a conflict, and so is the reverse."""
+    def test_removal_conflicts_with_a_concurrent_change(self):
         changed = file()
         changed["servers"]["y"]["weight"] = 2
         for ours, theirs in ((file(servers="x"), changed), (changed, file(servers="x"))):
             (conflict,) = merge(file(), ours, theirs).conflicts
             assert_that(conflict.path, equal_to(("servers", "y")))
 
-    def test_secrets(self):
-        """A conflict shows neither keys nor the confidential part of a URL."""
+    def test_conflicts_hide_keys_and_url_secrets(self):
         ours = file(config={"url": "http://h/one-token"}, key="one-token")
         theirs = file(config={"url": "http://h/other-token"}, key="other-token")
         conflicts = merge(file(), ours, theirs).conflicts
         assert_that(len(conflicts), equal_to(2))
         assert_that(" ".join(map(str, conflicts)), not_(contains_string("token")))
 
-    def test_spelling(self):
-        """A different spelling is not an edit."""
+    def test_different_spelling_is_not_an_edit(self):
         respelled = file([{"id": "a"}, ["b"]], key=["secret"])
         respelled["servers"]["x"]["system"] = respelled["servers"]["x"].pop("systems")
         committed = file("a", "y", key="new")
         assert_that(merge(file(), respelled, committed), equal_to((committed, ())))
 
-    def test_lists_in_hook_config(self):
-        """They are opaque, even with the name of a setting."""
+    def test_lists_in_hook_config_are_opaque(self):
+        """This holds even for a list with the name of a setting."""
         base, ours, theirs = (file(config={"data": [{"disk": n}]}) for n in range(3))
         assert_that(len(merge(base, ours, theirs).conflicts), equal_to(1))
         assert_that(differences(base, ours), equal_to(["cluster.system.s.config.data: changed"]))
 
     @settings(derandomize=True, max_examples=examples(200))
     @given(FILES, FILES, FILES)
-    def test_laws(self, base, ours, theirs):
-        """No edit changes nothing, no concurrent change gives the file, and twice is once."""
+    def test_merge_is_idempotent_and_keeps_one_sided_changes(self, base, ours, theirs):
+        """The inputs are not modified."""
         inputs = copy.deepcopy((base, ours, theirs))
         assert_that(merge(base, base, theirs).file, same_instance(theirs))
         assert_that(equivalent(merge(base, ours, base).file, ours), equal_to(True))

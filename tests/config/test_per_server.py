@@ -21,7 +21,7 @@ class OverrideTests(ConfigurationCase):
         self.servers["flip1"]["config"] = dict.fromkeys("cde", 3)
         self.servers["flip1"]["system_config"] = {"ip": dict.fromkeys("de", 4)}
 
-    def test_precedence(self):
+    def test_more_specific_config_takes_precedence(self):
         """Each node gets its own overrides, and can derive those of its peers."""
         for id, expected in (("flip", (1, 2, 2, 2, 5)), ("flip1", (1, 2, 3, 4, 5))):
             config = self.load(id).systems["ip"].points["own"].config
@@ -29,18 +29,17 @@ class OverrideTests(ConfigurationCase):
             assert_that(self.load("flip2").config_on(id, "ip", "own"), equal_to(config))
         assert_that(self.load("flip1").systems["ip"].points["plain"].config["e"], equal_to(4))
 
-    def test_same_digest(self):
+    def test_overrides_give_all_nodes_the_same_digest(self):
         assert_that(self.load("flip1").digest, equal_to(self.load("flip").digest))
 
-    def test_changes(self):
-        """Every node describes a change alike."""
+    def test_every_node_describes_a_changed_override_alike(self):
         before = {id: self.load(id) for id in self.servers}
         self.servers["flip1"]["config"]["c"] = 0
         for id, config in before.items():
             assert_that(changes(config, self.load(id)), equal_to(["servers.flip1.config: changed"]))
 
-    def test_merge(self):
-        """Edits of different keys are merged, and a conflict does not show the secret of a URL."""
+    def test_overrides_are_merged_key_by_key(self):
+        """A conflict does not show the secret of a URL."""
         ours, theirs = copy.deepcopy(self.description), copy.deepcopy(self.description)
         ours["servers"]["flip1"]["config"] |= {"c": 0, "url": "http://one/secret"}
         theirs["servers"]["flip1"]["config"] |= {"d": 0, "url": "http://two/secret"}
@@ -51,7 +50,7 @@ class OverrideTests(ConfigurationCase):
         assert_that(conflict, contains_string("servers.flip1.config.url"))
         assert_that(conflict, not_(contains_string("secret")))
 
-    def test_wrong_system(self):
+    def test_override_for_an_unknown_or_unlisted_system_is_rejected(self):
         self.servers["flip1"]["system_config"] = {"ipp": {}}
         self.servers["flip2"]["system_config"] = {"ip": {}}
         assert_that(
@@ -62,8 +61,7 @@ class OverrideTests(ConfigurationCase):
             ),
         )
 
-    def test_too_large(self):
-        """The limit applies to the merged result, and every node reports it."""
+    def test_size_limit_applies_to_the_merged_config_of_peers_too(self):
         self.system["config"]["x"] = self.servers["flip1"]["config"]["y"] = "." * 60_000
         assert_that(self.problems()[0], contains_string('the overrides of server "flip1"'))
 
@@ -76,8 +74,8 @@ class ProviderOverrideTests(ConfigurationCase):
         self.system |= {"provider": "address", "config": {"interface": "lo"}}
         self.server = self.servers["flip1"]
 
-    def test_routes(self):
-        """Routes use the server's interface, also in a configuration derived from a peer's."""
+    def test_routes_use_the_overridden_interface(self):
+        """This also holds in a configuration derived from a peer's."""
         self.system["config"]["routes"] = ["default via 192.168.0.254"]
         self.system["data"].append({"id": "192.168.0.3", "config": {"label": "x"}})
         self.server["config"] = {"interface": "ens3"}
@@ -85,14 +83,14 @@ class ProviderOverrideTests(ConfigurationCase):
         assert_that(own["ip"].addressing.companions[0].words["dev"], equal_to("ens3"))
         assert_that(seen_by(self.load("flip"), "flip1").systems, equal_to(own))
 
-    def test_uniform(self):
+    def test_cluster_wide_settings_cannot_be_overridden(self):
         uniform = {"kernel_lease": 3000, "wait_for_lease": False, "virtual_mac": False}
         for key, value in uniform.items():
             self.server["config"] = {key: value}
             message = f"servers.flip1.config.{key}: must be the same on all servers"
             assert_that(self.problems(), contains_exactly(contains_string(message)))
 
-    def test_invalid_value(self):
+    def test_invalid_overrides_are_reported_where_they_are_written(self):
         self.server["system_config"] = {"ip": {"interface": 3, "colour": 1}}
         assert_that(
             self.problems(),
@@ -102,20 +100,19 @@ class ProviderOverrideTests(ConfigurationCase):
             ),
         )
 
-    def test_invalid_combination(self):
+    def test_invalid_combination_names_the_overriding_server(self):
         self.system["config"]["label"] = "frontend"
         self.server["config"] = {"interface": "enp10s0f1"}
         message = 'label: with the overrides of server "flip1": "enp10s0f1:frontend" is 18 bytes'
         assert_that(self.problems(), contains_exactly(contains_string(message)))
 
-    def test_misspelled(self):
-        """A server may have parameters for programs, but no near miss of a provider setting."""
+    def test_misspelled_provider_setting_is_rejected_but_other_keys_are_not(self):
         self.server["config"] = {"datacenter": "x"}
         assert_that(self.problems(), empty())
         self.server["config"] = {"interfce": "ens3"}
         assert_that(self.problems(), contains_exactly(contains_string('"interface"')))
 
-    def test_missing_interface(self):
+    def test_missing_interface_warning_points_to_the_override(self):
         self.servers["flip"]["config"] = {"interface": "absent0"}
         assert_that(self.warnings()[0], contains_string("servers.flip.config.interface: "))
 
@@ -126,8 +123,7 @@ class OrderTests(ConfigurationCase):
         self.system = self.systems["ip"]
         self.servers["flip2"]["systems"] = ["ip"]
 
-    def test_placement(self):
-        """Listed servers come first, and the rest follow by priority."""
+    def test_listed_servers_come_first_and_the_rest_follow_by_priority(self):
         before = self.load()
         self.system |= {"order": ["flip2"]}
         config = self.load()
@@ -136,7 +132,7 @@ class OrderTests(ConfigurationCase):
         expected = {"flip2": ["192.168.0.2"], "flip1": ["192.168.0.1"], "flip": []}
         assert_that(plan(config)["ip"], equal_to(expected))
 
-    def test_errors(self):
+    def test_invalid_order_is_rejected(self):
         self.servers["flip2"]["systems"] = []
         for settings, message in (
             ({"order": ["flip3"]}, 'order[0]: unknown server "flip3"'),

@@ -1,4 +1,4 @@
-"""Data points: three ways to write one, and what they must be to one another."""
+"""Data points: their three forms, and the constraints between them."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from flip.config.sections.points import id_of, members_of
 from flip.config.values import Point, Points
 from tests.config.case import ConfigurationCase
 
-GOOD_DIGEST = "48b20b77c797a374"  # of every flip so far, for the story's configuration
+GOOD_DIGEST = "48b20b77c797a374"  # of the example configuration, in every release
 DATA = "cluster.system.ip.data"
 
 
 class PointsCase(ConfigurationCase):
-    """The story's system, whose data a test replaces."""
+    """The example system, whose data each test replaces."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -29,7 +29,7 @@ class PointsCase(ConfigurationCase):
         self.ip["data"] = list(data)
         return list(self.load().systems["ip"].points.values())
 
-    def wrong(self, *data: Any) -> list[str]:
+    def errors(self, *data: Any) -> list[str]:
         self.ip["data"] = list(data)
         return self.problems()
 
@@ -40,20 +40,17 @@ class PointsCase(ConfigurationCase):
 
 
 class FormTests(PointsCase):
-    """A text, a list, an object."""
+    """A data point is a string, a list or an object."""
 
-    def test_text(self) -> None:
-        """Is its own id and its only member."""
+    def test_string_is_its_own_id_and_only_member(self) -> None:
         assert_that(self.points("a"), equal_to([Point("a", ("a",), None, {"dev": "lo"})]))
 
-    def test_list(self) -> None:
-        """Is a group that goes by its first member."""
+    def test_list_is_a_group_named_after_its_first_member(self) -> None:
         assert_that(
             self.points(["b", "a"]), equal_to([Point("b", ("b", "a"), None, {"dev": "lo"})])
         )
 
-    def test_object(self) -> None:
-        """Has a name of its own, and a config on top of the others."""
+    def test_object_has_its_own_id_preference_and_config(self) -> None:
         self.description["cluster"]["config"] = {"mtu": 1500}
         written = {
             "id": "web",
@@ -64,42 +61,38 @@ class FormTests(PointsCase):
         config = {"mtu": 1500, "dev": "eth1", "x": 1}
         assert_that(self.points(written), equal_to([Point("web", ("a", "b"), "flip1", config)]))
 
-    def test_object_without_members(self) -> None:
-        """Is its own only member."""
+    def test_object_without_members_is_its_own_only_member(self) -> None:
         assert_that(
             self.points({"id": "a", "prefer": "flip"}),
             equal_to([Point("a", ("a",), "flip", {"dev": "lo"})]),
         )
 
-    def test_ids(self) -> None:
-        """The system's data are the ids, in order; points that are a text cost no object each."""
+    def test_data_lists_the_ids_in_order(self) -> None:
+        """Plain strings need no `Point` object."""
         self.ip["data"] = ["c", ["b", "a"], {"id": "web", "members": ["d"]}]
         system = self.load().systems["ip"]
         assert_that(system.data, equal_to(("c", "b", "web")))
         assert_that([*system.points], equal_to(["c", "b", "web"]))
         assert_that([*system.special], equal_to(["b", "web"]))
 
-    def test_name_of_a_member(self) -> None:
-        """An object may be named like one of its own members."""
+    def test_object_may_be_named_after_one_of_its_members(self) -> None:
         (point,) = self.points({"id": "b", "members": ["a", "b"]})
         assert_that([point.id, point.members], equal_to(["b", ("a", "b")]))
 
-    def test_unknown(self) -> None:
-        """There are no other points, whatever a member is called."""
+    def test_points_are_looked_up_by_id_not_by_member(self) -> None:
         points = Points(("a",), {"a": Point("a", ("a", "b"), None, {})}, {})
         assert_that([*map(points.__contains__, ("a", "b"))], equal_to([True, False]))
         self.assertRaises(KeyError, points.__getitem__, "b")
 
 
 class ShapeTests(PointsCase):
-    """What no form has is told in the words of the form that was meant."""
+    """An error refers to the form that was probably intended."""
 
-    def test_groups(self) -> None:
-        """A group is a list of texts, each once, and not empty."""
+    def test_group_must_be_a_non_empty_list_of_unique_strings(self) -> None:
         text = "expected a string of at most 4096 characters, without NUL"
         group = "expected a non-empty list of unique strings without NUL"
         assert_that(
-            self.wrong([], ["a", 7], ["b", "b"], [["c"]]),
+            self.errors([], ["a", 7], ["b", "b"], [["c"]]),
             contains_inanyorder(
                 f"{DATA}[0]: {group}, not a list",
                 f"{DATA}[1][1]: {text}, not 7",
@@ -108,10 +101,9 @@ class ShapeTests(PointsCase):
             ),
         )
 
-    def test_objects(self) -> None:
-        """An object has an id, and no setting that there is not."""
+    def test_object_needs_an_id_and_valid_settings(self) -> None:
         assert_that(
-            self.wrong({"members": ["a"]}, {"id": "b", "member": ["c"]}, {"id": "d", "config": 1}),
+            self.errors({"members": ["a"]}, {"id": "b", "member": ["c"]}, {"id": "d", "config": 1}),
             contains_inanyorder(
                 f"{DATA}[0].id: missing; expected a string of at most 4096 characters, without NUL",
                 f'{DATA}[1].member: unknown setting; did you mean "members"?',
@@ -119,15 +111,13 @@ class ShapeTests(PointsCase):
             ),
         )
 
-    def test_setting_of_the_system(self) -> None:
-        """A setting that belongs elsewhere is sent there."""
-        (problem,) = self.wrong({"id": "a", "hook_timeout": 5})
+    def test_misplaced_system_setting_gets_a_hint(self) -> None:
+        (problem,) = self.errors({"id": "a", "hook_timeout": 5})
         there = "unknown setting; it belongs in cluster.system.NAME"
         assert_that(problem, equal_to(f"{DATA}[0].hook_timeout: {there}"))
 
-    def test_others(self) -> None:
-        """What has no form at all is told of all three."""
-        (problem,) = self.wrong(True)
+    def test_error_for_any_other_type_lists_all_three_forms(self) -> None:
+        (problem,) = self.errors(True)
         expected = (
             "a string of at most 4096 characters without NUL, a list of such strings, or an object"
         )
@@ -135,12 +125,12 @@ class ShapeTests(PointsCase):
 
 
 class UniqueTests(PointsCase):
-    """A text is in a system once, and an id is one data point's."""
+    """Members and IDs are unique within a system."""
 
-    def test_members(self) -> None:
-        """Two owners of one address are what flip is there to prevent."""
+    def test_duplicate_members_are_rejected(self) -> None:
+        """The same address could otherwise have two owners."""
         assert_that(
-            self.wrong("a", ["b", "a"], {"id": "x", "members": ["c", "b"]}, {"id": "c"}),
+            self.errors("a", ["b", "a"], {"id": "x", "members": ["c", "b"]}, {"id": "c"}),
             contains_inanyorder(
                 f'{DATA}[1][1]: "a" is already listed at {DATA}[0]',
                 f'{DATA}[2].members[1]: "b" is already listed at {DATA}[1][0]',
@@ -148,10 +138,9 @@ class UniqueTests(PointsCase):
             ),
         )
 
-    def test_ids(self) -> None:
-        """An id is neither another's nor a member of another, wherever that stands."""
+    def test_id_used_by_another_data_point_is_rejected(self) -> None:
         assert_that(
-            self.wrong(
+            self.errors(
                 {"id": "b", "members": ["a"]},
                 ["b", "c"],
                 {"id": "web", "members": ["d"]},
@@ -163,8 +152,7 @@ class UniqueTests(PointsCase):
             ),
         )
 
-    def test_other_system(self) -> None:
-        """What another system has is its own affair, with a warning for addresses."""
+    def test_address_in_two_systems_is_only_a_warning(self) -> None:
         self.systems["job"] = {**self.ip, "data": [["x", "192.168.0.1"]]}
         self.servers["flip"]["systems"].append("job")
         self.servers["flip1"]["systems"].append("job")
@@ -174,32 +162,28 @@ class UniqueTests(PointsCase):
 
 
 class PreferenceTests(PointsCase):
-    """A preferred server is one that can have it."""
+    """A preferred server must be able to own the data point."""
 
-    def test_unknown(self) -> None:
-        """A server that is none is perhaps another one."""
+    def test_unknown_preferred_server_gets_a_suggestion(self) -> None:
         assert_that(
-            self.wrong({"id": "a", "prefer": "flip3"}),
+            self.errors({"id": "a", "prefer": "flip3"}),
             equal_to([f'{DATA}[0].prefer: unknown server "flip3"; did you mean "flip"?']),
         )
 
-    def test_not_listed(self) -> None:
-        """A server that does not list the system never has its data."""
-        (problem,) = self.wrong({"id": "a", "prefer": "flip2"})
-        cure = "add it to that server's systems, or prefer a different server"
-        expected = f'{DATA}[0].prefer: server "flip2" does not list the system "ip"; {cure}'
+    def test_preferred_server_must_list_the_system(self) -> None:
+        (problem,) = self.errors({"id": "a", "prefer": "flip2"})
+        remedy = "add it to that server's systems, or prefer a different server"
+        expected = f'{DATA}[0].prefer: server "flip2" does not list the system "ip"; {remedy}'
         assert_that(problem, equal_to(expected))
 
-    def test_not_divided(self) -> None:
-        """Where nothing is divided there is nothing to prefer."""
+    def test_prefer_requires_a_sharded_system(self) -> None:
         for type in ("replicated", "failover"):
             self.ip["type"] = type
-            (problem,) = self.wrong({"id": "a", "prefer": "flip"})
+            (problem,) = self.errors({"id": "a", "prefer": "flip"})
             expected = f"requires type shard, but the system's type is {type}"
             assert_that(problem, equal_to(f"{DATA}[0].prefer: {expected}"))
 
-    def test_too_many(self) -> None:
-        """More than a fair share unbalance the division: a warning."""
+    def test_preferences_beyond_a_fair_share_warn(self) -> None:
         self.ip["data"] = ["a", *({"id": id, "prefer": "flip"} for id in "bcde")]
         message = (
             "4 of 5 data points prefer flip, whose fair share is 3, so placement will be uneven"
@@ -210,16 +194,14 @@ class PreferenceTests(PointsCase):
 
 
 class WeightTests(PointsCase):
-    """A weight is a whole number from 1 on."""
+    """The `weight` of a server."""
 
-    def test_default(self) -> None:
-        """All servers weigh the same, 1."""
+    def test_weight_defaults_to_one(self) -> None:
         self.servers["flip1"]["weight"] = 3
         servers = self.load().servers
         assert_that([servers[id].weight for id in ("flip", "flip1")], equal_to([1, 3]))
 
-    def test_nothing(self) -> None:
-        """Whoever shall hold nothing lists no system."""
+    def test_weight_must_be_an_integer_from_1_to_10000(self) -> None:
         for weight in (0, 1.5, 10_001):
             self.servers["flip"]["weight"] = weight
             expected = "expected an integer from 1 to 10000 (to give a server no share of a system,"
@@ -228,22 +210,20 @@ class WeightTests(PointsCase):
 
 
 class LimitTests(PointsCase):
-    """What hooks and packets can carry."""
+    """Limits that hooks and packets impose."""
 
-    def test_config(self) -> None:
-        """The config of one data point has to fit an argument, too."""
-        (problem,) = self.wrong({"id": "a", "config": {"x": "y" * 100_000}})
+    def test_data_point_config_must_fit_a_hook_argument(self) -> None:
+        (problem,) = self.errors({"id": "a", "config": {"x": "y" * 100_000}})
         assert_that(problem.startswith(f"{DATA}[0].config: is 1000"), equal_to(True))
 
-    def test_exclusive(self) -> None:
-        """An id has to fit a question to the voters; members do not travel."""
+    def test_exclusive_size_limit_applies_to_ids_but_not_members(self) -> None:
+        """Only the ID is sent to the lease voters."""
         self.ip["exclusive"] = True
-        assert_that(self.wrong(["a", "b" * 300]), empty())
-        (problem,) = self.wrong(["b" * 300, "a"])
+        assert_that(self.errors(["a", "b" * 300]), empty())
+        (problem,) = self.errors(["b" * 300, "a"])
         assert_that(problem.startswith(f"{DATA}[0]: is 300 bytes"), equal_to(True))
 
-    def test_time(self) -> None:
-        """A large group with a short timeout leaves little for each hook: a warning."""
+    def test_large_group_with_a_short_hook_timeout_warns(self) -> None:
         self.ip["hook_timeout"] = 500
         self.ip["data"] = ["z", [f"10.0.0.{n}" for n in range(6)]]
         message = "each of the 6 hooks of group 10.0.0.0 gets only 83 ms; increase hook_timeout"
@@ -251,10 +231,9 @@ class LimitTests(PointsCase):
 
 
 class DigestTests(PointsCase):
-    """The digest names what is divided how; without news it is that of earlier versions."""
+    """The digest covers placement, and is unchanged for files that earlier releases accept."""
 
-    def test_as_before(self) -> None:
-        """What says no more than a text has the digest of the text."""
+    def test_forms_equivalent_to_a_string_keep_the_digest(self) -> None:
         for data in (
             ["192.168.0.2", "192.168.0.1"],
             [["192.168.0.2"], "192.168.0.1"],
@@ -264,8 +243,7 @@ class DigestTests(PointsCase):
         self.servers["flip"]["weight"] = 1
         assert_that(self.digest(), equal_to(GOOD_DIGEST))
 
-    def test_news(self) -> None:
-        """Members, their order, preferences and weights are part of it."""
+    def test_members_preferences_and_weights_change_the_digest(self) -> None:
         one, two = "192.168.0.2", "192.168.0.1"
         digests = [
             self.digest(one, two),
@@ -291,12 +269,11 @@ groups = st.lists(texts, min_size=1, max_size=4, unique=True)
 written = texts | groups | st.fixed_dictionaries({"id": texts}, optional={"members": groups})
 
 
-class LawTests(SynchronousTestCase):
-    """Whatever is written."""
+class PropertyTests(SynchronousTestCase):
+    """Properties of generated data points."""
 
     @given(written)
-    def test_json(self, one: Any) -> None:
-        """A data point has an id and one or more members, also when it comes from JSON."""
+    def test_id_and_members_survive_a_json_round_trip(self, one: Any) -> None:
         again = json.loads(json.dumps(one))
         assert_that([id_of(again), members_of(again)], equal_to([id_of(one), members_of(one)]))
         assert_that(len(members_of(one)) > 0, equal_to(True))

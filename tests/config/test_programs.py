@@ -15,7 +15,7 @@ SECRET = "Zq81"
 
 
 class ArgumentListTests(ConfigurationCase):
-    def test_every_setting(self):
+    def test_every_program_setting_accepts_an_argument_list(self):
         """Lists do not affect placement."""
         before, words = self.load(), ["run me", "", "a  b", "$HOME"]
         self.description["notify"] = words
@@ -26,12 +26,11 @@ class ArgumentListTests(ConfigurationCase):
         assert_that(found, equal_to({tuple(words)}))
         assert_that(config.digest, equal_to(before.digest))
 
-    def test_list_of_one(self):
-        """Unlike a string, it gets no arguments."""
+    def test_list_of_one_word_gets_no_implicit_arguments(self):
         self.systems["ip"]["check"] = {"run": ["true"]}
         assert_that(self.load().systems["ip"].check.program, equal_to(("true",)))
 
-    def test_invalid(self):
+    def test_invalid_argument_lists_are_rejected(self):
         for value, problem in (
             ([], ": expected a program and its arguments, as a non-empty list"),
             (["", "x"], '[0]: expected a program name or path, not ""'),
@@ -43,14 +42,13 @@ class ArgumentListTests(ConfigurationCase):
             self.systems["ip"]["down"] = value
             assert_that(self.problems(), contains_exactly(contains_string(f"down{problem}")))
 
-    def test_variable(self):
+    def test_unexpanded_variable_warns_except_in_a_shell_command(self):
         self.systems["ip"]["alive"] = ["start", "$FLIP_DATUM"]
         self.systems["ip"]["down"] = ["sh", "-c", 'stop "$FLIP_DATUM" /$HOME/x']
         warnings = [one for one in self.warnings() if "not expanded" in one]
         assert_that(warnings, contains_exactly(contains_string(f"{PLACE}.alive[1]: ")))
 
-    def test_syntax_error(self):
-        """The excerpt masks the arguments."""
+    def test_syntax_error_excerpt_masks_the_arguments(self):
         for line in (
             f'"run": ["redis-cli", "-a", "]{SECRET}"] "rise": 1',
             f'"notify_master": ["redis-cli" "-a", "{SECRET}"]',
@@ -61,7 +59,7 @@ class ArgumentListTests(ConfigurationCase):
             assert_that(error, contains_string("redis-cli"))
             assert_that(error, not_(contains_string(SECRET)))
 
-    def test_merge_conflict(self):
+    def test_merge_conflict_masks_the_arguments(self):
         edited, committed = copy.deepcopy(self.description), copy.deepcopy(self.description)
         for file, name in ((edited, "a"), (committed, "b")):
             words = [name, SECRET]
@@ -72,7 +70,7 @@ class ArgumentListTests(ConfigurationCase):
 
 
 class KeepalivedNotifyTests(ConfigurationCase):
-    def test_invalid(self):
+    def test_invalid_entries_are_rejected(self):
         good = {"name": "VI_1", "notify": "n"}
         for entry, problem in (
             ({"name": "VI_1"}, ": expected at least one of notify_master"),

@@ -15,8 +15,7 @@ class RedactionTests(CommandCase):
         assert_that(self.flip("check", "-c", str(self.path), "--id", "flip"), equal_to(2))
         assert_that(self.out.getvalue() + self.err.getvalue(), not_(contains_string(TOKEN)))
 
-    def test_parts(self):
-        """Only the scheme, host and port remain."""
+    def test_only_scheme_host_and_port_remain(self):
         for url, redacted in (
             ("http://a:81", "http://a:81"),
             ("http://a/", "http://a/"),
@@ -28,8 +27,7 @@ class RedactionTests(CommandCase):
         ):
             assert_that(redact_urls(url), equal_to(redacted))
 
-    def test_invalid_check(self):
-        """A URL that is malformed, or in the wrong setting, is not quoted."""
+    def test_malformed_or_misplaced_url_is_not_quoted(self):
         url = f"http://a/?t={TOKEN}"
         for check in (
             url,
@@ -46,8 +44,7 @@ class RedactionTests(CommandCase):
             self.write()
             self.assert_refused_without_token()
 
-    def test_syntax_error(self):
-        """The excerpt of a line with invalid JSON masks the URL, and shows what follows it."""
+    def test_syntax_error_excerpt_masks_only_the_url(self):
         for url in (f"http://a/x y?t={TOKEN}", rf"http:\/\/a\/{TOKEN}"):
             self.path.write_text(f'{{"http":"{url}","rise":2,,}}')
             self.assert_refused_without_token()

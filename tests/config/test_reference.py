@@ -20,33 +20,29 @@ PAGE = Path(flip.__file__).parent.parent / "docs" / "reference" / "configuration
 
 
 class ReferenceTests(SynchronousTestCase):
-    """docs/reference/configuration.md is made from the declarations."""
+    """docs/reference/configuration.md is generated from the declarations."""
 
-    def test_up_to_date(self) -> None:
-        """Cure: python -m flip.config.reference > docs/reference/configuration.md"""
+    def test_page_matches_the_generated_reference(self) -> None:
+        """To update: python -m flip.config.reference > docs/reference/configuration.md"""
         assert_that(PAGE.read_text(), equal_to(reference()))
 
-    def test_complete(self) -> None:
-        """Every setting has its line."""
+    def test_every_setting_has_a_row(self) -> None:
         for setting in (*TOP, *SERVER, *SYSTEM):
             assert_that(reference(), contains_string(f"\n| `{setting.name}` | "))
 
-    def test_tables(self) -> None:
-        """No text breaks its table."""
+    def test_every_table_row_has_the_right_number_of_columns(self) -> None:
         for text, bars in (reference().replace(RULES, ""), 5), (RULES, 3):
             rows = [line for line in text.splitlines() if line.startswith("|")]
             assert_that({row.count("|") for row in rows}, only_contains(bars))
 
-    def test_warnings(self) -> None:
-        """There is one line per kind of warning."""
+    def test_each_kind_of_warning_has_one_line(self) -> None:
         assert_that(RULES.count("\n- "), equal_to(len(DOUBTS)))
 
-    def test_example(self) -> None:
-        """The example is a good configuration, but for its key, which everybody can read."""
+    def test_example_warns_only_about_its_key_and_interface(self) -> None:
         description = json.loads(EXAMPLE.split("```json\n")[1].split("```")[0])
         path = Path(self.mktemp())
         path.write_text(json.dumps(description))
         path.chmod(0o600)
         config = load(path, id="a", environ={"HOME": "/home/op"})
-        doubts = {warning.place for warning in config.warnings}
-        assert_that(doubts - {"key", "cluster.system.ip.config.interface"}, empty())
+        places = {warning.place for warning in config.warnings}
+        assert_that(places - {"key", "cluster.system.ip.config.interface"}, empty())

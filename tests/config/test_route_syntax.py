@@ -7,13 +7,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.sections.route_syntax import READERS, ROUTE, RULE, unsupported
 from flip.config.sections.routes import extensions, outliving
-from tests.config.test_routes import CompanionCase
+from tests.config.test_routes import RouteCase
 
 VALUES = "default default6 all inet inet6 lock type 0 7 0x 1/0 / 10.0.0.1 10.0.0.0/8 ::/0 ::1 ² a"
 
 
 class SyntaxTests(SynchronousTestCase):
-    def test_values(self):
+    def test_keywords_are_parsed_into_values(self):
         for setting, text, expected in (
             ("routes", "blackhole fd09::/64", {"kind": "blackhole", "dev": None, "metric": 1}),
             ("routes", "default scope site", {"scope": 200}),
@@ -25,7 +25,7 @@ class SyntaxTests(SynchronousTestCase):
         ):
             assert_that(READERS[setting](text), has_entries(expected), text)
 
-    def test_synonyms(self):
+    def test_synonyms_parse_like_the_canonical_form(self):
         for setting, text, plain in (
             ("routes", "to blackhole 10.0.0.0/8", "blackhole 10.0.0.0/8"),
             ("routes", "unicast any oif a priority 0x10", "0.0.0.0/0 dev a metric 16"),
@@ -36,7 +36,7 @@ class SyntaxTests(SynchronousTestCase):
         ):
             assert_that(READERS[setting](text), equal_to(READERS[setting](plain)), text)
 
-    def test_unsupported(self):
+    def test_unsupported_input_is_explained(self):
         assert_that(unsupported("routes", "prohibit default"), none())
         for setting, text, reason in (
             ("routes", "blackhole default dev a", "blackhole discards packets, so dev has no"),
@@ -57,20 +57,19 @@ class SyntaxTests(SynchronousTestCase):
             assert_that(unsupported(setting, text), contains_string(reason), text)
 
     @given(st.lists(st.sampled_from([*ROUTE, *RULE, *VALUES.split()]), max_size=7))
-    def test_any_words(self, words):
-        """Any sequence of words is either accepted or explained."""
+    def test_arbitrary_words_never_raise(self, words):
         for setting in READERS:
             unsupported(setting, " ".join(words))
 
 
-class ExtensionTests(CompanionCase):
-    def test_released(self):
+class ExtensionTests(RouteCase):
+    def test_released_syntax_is_not_an_extension(self):
         self.config["routes"] = ["src 192.0.2.10 default gw 192.0.2.1 lookup main metric 1 onlink"]
         self.config["rules"] = ["from all to 10.0.0.0/8 lookup 5 pref 7", "from ::/0 table 1"]
         assert_that([*extensions(self.system, self.config)], empty())
 
-    def test_newer(self):
-        """Other spellings count too, because an older node would reject them."""
+    def test_newer_keywords_and_spellings_are_extensions(self):
+        """An older node would reject them."""
         for setting, text, words in (
             ("routes", "blackhole default", "blackhole"),
             ("routes", "default table uplink", "table uplink"),
@@ -85,8 +84,8 @@ class ExtensionTests(CompanionCase):
             assert_that([*found], equal_to([(setting, 0, words)]))
 
 
-class HostSourceTests(CompanionCase):
-    def test_follows_all_addresses(self):
+class HostSourceTests(RouteCase):
+    def test_route_with_a_host_source_follows_all_vips(self):
         """The route belongs to no single VIP, and its source does not expire with a lease."""
         self.config["rules"] = ["fwmark 1 table 1"]
         self.config["routes"] = ["default src 192.0.2.2 table 1"]

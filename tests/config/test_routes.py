@@ -1,4 +1,4 @@
-"""The settings `routes` and `rules`, in the words of `ip route` and `ip rule`."""
+"""The settings `routes` and `rules`, in the syntax of `ip route` and `ip rule`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.config.test_address_provider import PLACE, ProviderCase
 DATA = ["192.0.2.10", "FD00:0::10", {"id": "192.0.2.11/24", "config": {"interface": "eth1"}}]
 
 
-class CompanionCase(ProviderCase):
+class RouteCase(ProviderCase):
     """The system "ip" has addresses on two interfaces."""
 
     def setUp(self) -> None:
@@ -22,13 +22,13 @@ class CompanionCase(ProviderCase):
         self.config["interface"] = "eth0"
 
     def read(self, setting: str, text: str) -> RouteOrRule:
-        """What a good one comes to."""
+        """Return a valid route or rule as parsed."""
         self.config[setting] = [text]
         (found,) = self.addressing().companions
         return found
 
-    def complaint(self, setting: str, text: str) -> str:
-        """What is wrong with a bad one."""
+    def error(self, setting: str, text: str) -> str:
+        """Return the error for an invalid route or rule."""
         self.config[setting] = [text]
         (problem,) = self.problems()
         begin = f'{PLACE}.config.{setting}[0]: "{text}": '
@@ -36,15 +36,14 @@ class CompanionCase(ProviderCase):
         return problem[len(begin) :]
 
 
-class CompanionTests(CompanionCase):
-    """Good ones."""
+class ValidRouteTests(RouteCase):
+    """Valid routes and rules."""
 
-    def test_none(self) -> None:
-        """Nothing is there by itself."""
+    def test_no_routes_or_rules_by_default(self) -> None:
         assert_that(self.addressing().companions, empty())
 
-    def test_route(self) -> None:
-        """It is where its source is, on that interface, and comes before the host's own."""
+    def test_route_follows_its_source_vip_and_uses_its_interface(self) -> None:
+        """Metric 0 gives it precedence over the host's own routes."""
         found = self.read("routes", "default via 192.0.2.1 src 192.0.2.11")
         words = {
             "to": "0.0.0.0/0",
@@ -59,8 +58,7 @@ class CompanionTests(CompanionCase):
             found, equal_to(RouteOrRule("routes", words, frozenset({("eth1", "192.0.2.11")})))
         )
 
-    def test_shared(self) -> None:
-        """Without an address of the system it is where any of them is."""
+    def test_route_without_a_source_follows_all_vips(self) -> None:
         self.system["data"] = [*DATA, "10.0.0.1"]
         assert_that(self.read("routes", "10.0.0.1").spots, has_length(4))
         self.system["data"] = DATA
@@ -71,18 +69,16 @@ class CompanionTests(CompanionCase):
         spots = {("eth0", "192.0.2.10"), ("eth0", "fd00::10"), ("eth1", "192.0.2.11")}
         assert_that(found.spots, equal_to(spots))
 
-    def test_ipv6(self) -> None:
-        """A gateway says what "default" is; 1 is the first metric that IPv6 has."""
+    def test_ipv6_gateway_makes_the_default_route_ipv6(self) -> None:
+        """The lowest IPv6 metric is 1."""
         found = self.read("routes", "default via fe80::1")
         assert_that(found.words, has_entries({"to": "::/0", "dev": "eth0", "metric": 1}))
 
-    def test_of_keepalived(self) -> None:
-        """Its files have the destination anywhere."""
+    def test_destination_may_be_anywhere_as_in_keepalived(self) -> None:
         found = self.read("routes", "src 192.0.2.10 10.0.0.0/8 gw 192.0.2.1 dev eth0")
         assert_that(found, equal_to(self.read("routes", "10.0.0.0/8 via 192.0.2.1 src 192.0.2.10")))
 
-    def test_rule(self) -> None:
-        """It is where the address is that it names; `ip rule` has other words for some."""
+    def test_rule_follows_the_vip_that_it_names(self) -> None:
         found = self.read("rules", "from fd00::10 lookup 100")
         words = {"from": "fd00::10/128", "table": 100, "priority": 32765}
         assert_that(found, equal_to(RouteOrRule("rules", words, frozenset({("eth0", "fd00::10")}))))
@@ -92,8 +88,7 @@ class CompanionTests(CompanionCase):
             found, equal_to(RouteOrRule("rules", words, frozenset({("eth0", "192.0.2.10")})))
         )
 
-    def test_outliving(self) -> None:
-        """A route with `src` outside table main matters only if other traffic can reach it."""
+    def test_route_outlives_its_source_only_if_other_traffic_reaches_its_table(self) -> None:
         self.config["routes"] = [f"default src 192.0.2.10 table {one}" for one in ("main", 1, 2)]
         self.config["rules"] = [
             "to 10.0.0.0/8 table main",
@@ -102,20 +97,18 @@ class CompanionTests(CompanionCase):
         ]
         assert_that(list(outliving(self.addressing().companions)), equal_to([2]))
 
-    def test_former(self) -> None:
-        """Of what the journal has, that is read which can be."""
+    def test_invalid_stored_routes_are_skipped(self) -> None:
         text = '{"interface": "eth0", "routes": ["default", "x"], "rules": ["from me"]}'
         (found,) = former(text)
         assert_that([found.words["dev"], *found.spots], contains_exactly("eth0"))
         assert_that([*former('{"interface": "eth0"}')], empty())
 
 
-class CompanionFaultTests(CompanionCase):
-    """Bad ones, each with what is wrong."""
+class InvalidRouteTests(RouteCase):
+    """Invalid routes and rules."""
 
-    def test_routes(self) -> None:
-        """Of routes."""
-        for text, complaint in (
+    def test_invalid_routes_are_explained(self) -> None:
+        for text, error in (
             (
                 "default gateway 10.0.0.1",
                 'unknown keyword "gateway"; available: to, via, dev, src, table, metric, onlink,'
@@ -137,13 +130,12 @@ class CompanionFaultTests(CompanionCase):
             ),
             ("default table 0", 'expected a number from 1 to 4294967295 after table, not "0"'),
         ):
-            assert_that(self.complaint("routes", text), equal_to(complaint))
+            assert_that(self.error("routes", text), equal_to(error))
 
-    def test_rules(self) -> None:
-        """Of rules."""
+    def test_invalid_rules_and_a_missing_interface_are_explained(self) -> None:
         del self.config["interface"]
         self.system["data"] = [{"id": "192.0.2.10", "config": {"interface": "eth1"}}]
-        for text, complaint in (
+        for text, error in (
             ("from 192.0.2.10", "the table is missing; add table NUMBER"),
             (
                 "from 192.168.100./24 table 2",
@@ -154,13 +146,13 @@ class CompanionFaultTests(CompanionCase):
                 "the rule matches every packet; add from, to, fwmark, iif or oif",
             ),
         ):
-            assert_that(self.complaint("rules", text), equal_to(complaint))
+            assert_that(self.error("rules", text), equal_to(error))
         del self.config["rules"]
         missing = "the interface is missing; add dev NAME"
-        assert_that(self.complaint("routes", "10.0.0.0/8"), equal_to(missing))
+        assert_that(self.error("routes", "10.0.0.0/8"), equal_to(missing))
 
-    def test_same_metric(self) -> None:
-        """Of two routes of IPv6 the kernel would refuse the second one; IPv4 can have both."""
+    def test_ipv6_routes_to_one_destination_need_different_metrics(self) -> None:
+        """The kernel would refuse the second route; it accepts both for IPv4."""
         default = ["default via 192.0.2.1 src 192.0.2.10", "default via 192.0.2.1 src 192.0.2.11"]
         self.config["routes"] = [*default, "::/0 dev a", "::/0 dev b metric 1", "::/0 metric 2"]
         message = f"{PLACE}.config.routes[2] has the same IPv6 destination, table and metric"
@@ -168,8 +160,7 @@ class CompanionFaultTests(CompanionCase):
             f'{PLACE}.config.routes[3]: "::/0 dev b metric 1": {message}; set a different metric'
         )
 
-    def test_no_list(self) -> None:
-        """One alone is in a list, too."""
+    def test_routes_and_rules_must_be_lists_of_strings(self) -> None:
         values: dict[str, Any] = {"routes": "default", "rules": [3]}
         self.config |= values
         self.expect(

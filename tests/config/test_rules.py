@@ -1,4 +1,4 @@
-"""Tests for `flip.config.validation.rules`: what the settings must be to one another."""
+"""Tests for `flip.config.validation.rules`: the constraints between settings."""
 
 from __future__ import annotations
 
@@ -10,22 +10,19 @@ from tests.config.case import ConfigurationCase
 
 
 class QuorumTests(ConfigurationCase):
-    """A quorum is at least 1 and at most all servers."""
+    """The quorum is between 1 and the number of servers."""
 
-    def test_too_many(self) -> None:
-        """More servers than there are can never agree."""
+    def test_quorum_above_the_number_of_servers_is_rejected(self) -> None:
         self.description["quorum"] = 4
         expected = "quorum: expected at most 3, the number of servers, not 4"
         assert_that(self.problems(), equal_to([expected]))
 
-    def test_too_few(self) -> None:
-        """Nobody alone agrees."""
+    def test_quorum_of_zero_is_rejected(self) -> None:
         self.description["quorum"] = 0
         expected = "quorum: expected an integer from 1 to 65535, not 0"
         assert_that(self.problems(), equal_to([expected]))
 
-    def test_default(self) -> None:
-        """Without one it is a majority."""
+    def test_quorum_defaults_to_a_majority(self) -> None:
         del self.description["quorum"]
         assert_that(self.load().quorum, equal_to(2))
         del self.servers["flip2"]
@@ -37,8 +34,7 @@ class QuorumTests(ConfigurationCase):
 class SystemsTests(ConfigurationCase):
     """Servers list systems that exist, and every system is listed."""
 
-    def test_unknown(self) -> None:
-        """A system that does not exist is perhaps another one."""
+    def test_unknown_system_gets_a_suggestion(self) -> None:
         self.servers["flip2"]["systems"] = ["ipp", "jobs"]
         self.servers["flip"]["systems"] = ["ip", "IP"]
         assert_that(
@@ -50,8 +46,7 @@ class SystemsTests(ConfigurationCase):
             ),
         )
 
-    def test_unused(self) -> None:
-        """A system that nobody can hold is a mistake."""
+    def test_system_that_no_server_lists_is_rejected(self) -> None:
         self.systems["job"] = self.systems["ip"] | {"data": ["a"]}
         expected = (
             'cluster.system.job: no server lists this system; add it to the "systems" of at'
@@ -59,37 +54,32 @@ class SystemsTests(ConfigurationCase):
         )
         assert_that(self.problems(), equal_to([expected]))
 
-    def test_other_spelling(self) -> None:
-        """`system` is accepted for `systems`."""
+    def test_system_is_an_alias_of_systems(self) -> None:
         self.servers["flip"]["system"] = self.servers["flip"].pop("systems")
         assert_that(self.load().servers["flip"].systems, equal_to(("ip",)))
 
-    def test_both_spellings(self) -> None:
-        """But not both."""
+    def test_system_and_systems_together_are_rejected(self) -> None:
         self.servers["flip"]["system"] = ["ip"]
         expected = (
             'servers.flip.system: an alias of "systems", which is also set; remove one of them'
         )
         assert_that(self.problems(), equal_to([expected]))
 
-    def test_twice(self) -> None:
-        """A system twice in a list is a slip."""
+    def test_system_listed_twice_is_rejected(self) -> None:
         self.servers["flip"]["systems"] = ["ip", "ip"]
         expected = 'servers.flip.systems[1]: "ip" is already listed at servers.flip.systems[0]'
         assert_that(self.problems(), equal_to([expected]))
 
 
-class ConsequencesTests(ConfigurationCase):
-    """A mistake is reported once, and what follows from it is not."""
+class CascadingErrorTests(ConfigurationCase):
+    """An error is reported once, without the errors that follow from it."""
 
-    def test_broken_system(self) -> None:
-        """A system that cannot be read still exists."""
+    def test_malformed_system_is_not_also_unknown(self) -> None:
         self.systems["ip"] = "shard"
         expected = 'cluster.system.ip: expected an object with alive, down and data, not "shard"'
         assert_that(self.problems(), equal_to([expected]))
 
-    def test_broken_systems(self) -> None:
-        """Without any system to be read, none is missed."""
+    def test_missing_system_section_does_not_make_systems_unknown(self) -> None:
         self.description["cluster"]["systm"] = self.description["cluster"].pop("system")
         assert_that(
             self.problems(),
@@ -101,8 +91,7 @@ class ConsequencesTests(ConfigurationCase):
             ),
         )
 
-    def test_broken_list(self) -> None:
-        """Whoever lists a system where nobody can read it may be the one."""
+    def test_malformed_systems_list_does_not_make_a_system_unlisted(self) -> None:
         del self.servers["flip1"]
         for settings in (
             {"sistems": ["ip"]},
@@ -114,23 +103,20 @@ class ConsequencesTests(ConfigurationCase):
         self.servers["flip"] = "ip"
         assert_that(len(self.problems()), equal_to(1))
 
-    def test_broken_server(self) -> None:
-        """A server that cannot be read is one of the servers."""
+    def test_malformed_server_still_counts_for_id_and_quorum(self) -> None:
         self.servers["flip2"] = None
         self.description |= {"id": "flip2", "quorum": 3}
         expected = "servers.flip2: expected an object with ip and port, not null"
         assert_that(self.problems(), equal_to([expected]))
 
-    def test_no_servers(self) -> None:
-        """Nor is anything else compared with servers that are not there."""
+    def test_malformed_servers_section_causes_no_further_errors(self) -> None:
         self.description["servers"] = []
         expected = "servers: expected an object with at least one server, by ID, not a list"
         assert_that(self.problems(), equal_to([expected]))
         self.description["servers"] = {}
         assert_that(self.problems()[0], equal_to(expected.replace("a list", "an object")))
 
-    def test_several(self) -> None:
-        """Mistakes of all kinds come in one report."""
+    def test_independent_errors_are_reported_together(self) -> None:
         self.description["quorum"] = 9
         self.servers["flip1"]["port"] = "x"
         self.servers["flip2"] |= {"ip": "::1", "prt": 5}
@@ -140,16 +126,15 @@ class ConsequencesTests(ConfigurationCase):
 
 
 class SizeTests(ConfigurationCase):
-    """What has to fit somewhere later is measured now."""
+    """Size limits are enforced when the file is loaded."""
 
-    def test_names(self) -> None:
-        """Names travel in packets, in UTF-8."""
+    def test_server_id_is_limited_to_64_bytes(self) -> None:
+        """IDs are sent in packets, as UTF-8."""
         self.servers["ö" * 33] = {"ip": "127.0.0.1", "port": 2300}
         expected = "the name is 66 bytes long in UTF-8; the limit is 64"
         assert_that(self.problems(), equal_to([f"servers.{'ö' * 33}: {expected}"]))
 
-    def test_config(self) -> None:
-        """A hook gets its config as an argument, and the system limits those."""
+    def test_merged_config_must_fit_a_hook_argument(self) -> None:
         self.systems["ip"]["config"]["table"] = "x" * 60_000
         assert_that(self.problems(), empty())
         self.description["cluster"]["config"]["more"] = "x" * 60_000
@@ -162,14 +147,13 @@ class SizeTests(ConfigurationCase):
 
 
 class JoiningTests(ConfigurationCase):
-    """A file without what the cluster holds."""
+    """A file without the `cluster` section."""
 
     def setUp(self) -> None:
         super().setUp()
         del self.description["cluster"]
 
-    def test_enough(self) -> None:
-        """It is enough for who can ask others for all else."""
+    def test_file_without_systems_is_valid_for_joining(self) -> None:
         for server in self.servers.values():
             server.pop("systems", None)
         assert_that(self.load().joining, equal_to(True))
@@ -177,8 +161,8 @@ class JoiningTests(ConfigurationCase):
         assert_that(self.warnings(), empty())
         assert_that(calling(load_cluster).with_args(self.path), raises(ConfigError, "flip config"))
 
-    def test_forgotten(self) -> None:
-        """Who lists systems has to say what they are, and a single server knows nobody to ask."""
+    def test_cluster_is_required_with_listed_systems_or_a_single_server(self) -> None:
+        """A single server has no peer to fetch the configuration from."""
         expected = ["cluster: missing; expected an object with the systems"]
         assert_that(self.problems(), equal_to(expected))
         for id in ("flip1", "flip2"):

@@ -17,15 +17,14 @@ KEYS = "a non-empty string or a list of unique non-empty strings"
 
 
 class ValueTests(ConfigurationCase):
-    """A value of the wrong kind: its place, what was expected, and the value."""
+    """The error for an invalid value gives its location, the expectation and the value."""
 
-    def test_good(self) -> None:
-        """Nothing is wrong with the description that these tests start from."""
+    def test_base_configuration_has_no_errors_or_warnings(self) -> None:
         assert_that(self.problems(), empty())
         assert_that(self.warnings(), empty())
 
     def expect(self, settings: dict[str, Any], setting: str, value: Any, problem: str) -> None:
-        """Try one wrong value."""
+        """Assert the error for one invalid value, then restore the setting."""
         before = settings.get(setting, KeyError)
         settings[setting] = value
         assert_that(self.problems(), equal_to([problem]))
@@ -33,8 +32,7 @@ class ValueTests(ConfigurationCase):
         if before is not KeyError:
             settings[setting] = before
 
-    def test_whole_numbers(self) -> None:
-        """A port is a whole number in its range: no text, no fraction, no truth value."""
+    def test_port_must_be_an_integer_in_range(self) -> None:
         place = "servers.flip1.port: expected an integer from 1 to 65535, not"
         for value, shown in (
             (0, "0"), (65536, "65536"), (-1, "-1"), (2200.5, "2200.5"), ("2200", '"2200"'),
@@ -42,22 +40,19 @@ class ValueTests(ConfigurationCase):
         ):  # fmt: skip
             self.expect(self.servers["flip1"], "port", value, f"{place} {shown}")
 
-    def test_whole_number_with_a_point(self) -> None:
-        """2200.0 is a whole number to JSON, and an int to us."""
+    def test_integral_float_is_loaded_as_an_int(self) -> None:
         self.servers["flip"]["port"] = 2200.0
         port = self.load().servers["flip"].port
         assert_that((port, type(port)), equal_to((2200, int)))
 
-    def test_milliseconds(self) -> None:
-        """Times have a range too."""
+    def test_durations_must_be_numbers_in_range(self) -> None:
         for setting, least in (("gossip_interval", 10), ("ping_timeout", 10)):
             expected = f"expected a number of milliseconds from {least} to 86400000"
             for value in (9, 86400001, "1000", False):
                 shown = {"1000": '"1000"', False: "false"}.get(value, value)
                 self.expect(self.description, setting, value, f"{setting}: {expected}, not {shown}")
 
-    def test_choices(self) -> None:
-        """Where there is a choice, all of it is told."""
+    def test_invalid_choice_lists_all_choices(self) -> None:
         self.expect(
             self.description,
             "log_level",
@@ -77,8 +72,7 @@ class ValueTests(ConfigurationCase):
             "cluster.system.ip.on_isolation: expected one of hold, release, not true",
         )
 
-    def test_other_types(self) -> None:
-        """Texts, lists, objects and truth values."""
+    def test_wrong_type_error_names_the_expected_type(self) -> None:
         wrong: tuple[tuple[dict[str, Any], str, object, str], ...] = (
             (self.systems["ip"], "cluster.system.ip.alive", "", "a program name or path"),
             (self.systems["ip"], "cluster.system.ip.down", "a\0b", "a program name or path"),
@@ -94,8 +88,7 @@ class ValueTests(ConfigurationCase):
             setting = place.rpartition(".")[2]
             self.expect(settings, setting, value, f"{place}: expected {expected}, not {shown}")
 
-    def test_addresses(self) -> None:
-        """An ip is an address, not a name, and has no port or mask."""
+    def test_ip_must_be_a_plain_address(self) -> None:
         for value in ("localhost", "10.0.0.256", "10.0.0.1/24", "10.0.0.01", "::1:", "", " ::1"):
             self.expect(
                 self.servers["flip"],
@@ -104,8 +97,7 @@ class ValueTests(ConfigurationCase):
                 f'servers.flip.ip: expected an IPv4 or IPv6 address, not "{value}"',
             )
 
-    def test_data(self) -> None:
-        """Data points are texts, each once, without NUL, and not too long for a hook."""
+    def test_invalid_duplicate_or_overlong_data_points_are_rejected(self) -> None:
         data = self.systems["ip"]["data"]
         data += [7, "192.168.0.2", "a\0", "x" * 5000]
         place = "cluster.system.ip.data"
@@ -121,19 +113,17 @@ class ValueTests(ConfigurationCase):
             ),
         )
 
-    def test_no_data(self) -> None:
-        """A system may have no data yet."""
+    def test_data_may_be_empty(self) -> None:
         self.systems["ip"]["data"] = []
         assert_that(self.load().systems["ip"].data, equal_to(()))
 
-    def test_large_wrong_data(self) -> None:
-        """A number among many texts costs no quadratic time."""
+    def test_one_bad_entry_among_20000_is_a_single_error(self) -> None:
+        """The test would time out if validation took quadratic time."""
         data = [f"10.{n // 65536}.{n // 256 % 256}.{n % 256}" for n in range(20_000)]
         self.systems["ip"]["data"] = [*data, 7]
         assert_that(len(self.problems()), equal_to(1))
 
-    def test_names(self) -> None:
-        """Ids stand in paths and lists, so not everything is one."""
+    def test_server_ids_must_be_safe_in_paths_and_lists(self) -> None:
         for id in ("", "..", ".", "a/b", "a,b", " a", "a\n", "a\x85", "x" * 65):
             self.servers[id] = {"ip": "127.0.0.1", "port": 2300}
             (problem,) = self.problems()
@@ -152,16 +142,14 @@ class ValueTests(ConfigurationCase):
 
 
 class KeyTests(ConfigurationCase):
-    """The key is a text or a list of texts; what is wrong with it is told without it."""
+    """The key is a string or a list of strings, and errors never show it."""
 
-    def test_good(self) -> None:
-        """One key, or several of which the first seals."""
+    def test_one_key_or_a_list_is_accepted(self) -> None:
         assert_that(self.load().keys, equal_to(("correct horse battery staple",)))
         self.description["key"] = ["a" * 20, "b" * 20]
         assert_that(self.load().keys, equal_to(("a" * 20, "b" * 20)))
 
-    def test_wrong(self) -> None:
-        """No number, no empty text, no empty list."""
+    def test_invalid_key_is_rejected_without_being_shown(self) -> None:
         for value, shown in (
             ("", '""'), (271828, "this value"), ([], "this value"),
             (["a" * 20, 271828], "this value"),
@@ -170,36 +158,33 @@ class KeyTests(ConfigurationCase):
             self.description["key"] = value
             assert_that(self.problems(), equal_to([f"key: expected {KEYS}, not {shown}"]))
 
-    def test_missing(self) -> None:
-        """There is no cluster without one."""
+    def test_key_is_required(self) -> None:
         del self.description["key"]
         assert_that(self.problems(), equal_to([f'key: missing; expected {KEYS}, or "key_file"']))
 
 
 class NameTests(ConfigurationCase):
-    """Settings that are unknown, or missing."""
+    """Unknown and missing settings."""
 
-    def test_did_you_mean(self) -> None:
-        """An unknown setting is perhaps another one, misspelt."""
+    def test_misspelled_setting_gets_a_suggestion(self) -> None:
         self.description["gosip_interval"] = 100
         self.description["Quorum"] = 2
         self.servers["flip"]["prio"] = 1
         self.systems["ip"]["hooktimeout"] = 100
         self.description["cluster"]["systems"] = {}
-        there_is = "unknown setting; did you mean"
+        hint = "unknown setting; did you mean"
         assert_that(
             self.problems(),
             contains_inanyorder(
-                f'gosip_interval: {there_is} "gossip_interval"?',
-                f'Quorum: {there_is} "quorum"?',
-                f'servers.flip.prio: {there_is} "priority"?',
-                f'cluster.system.ip.hooktimeout: {there_is} "hook_timeout"?',
-                f'cluster.systems: {there_is} "system"?',
+                f'gosip_interval: {hint} "gossip_interval"?',
+                f'Quorum: {hint} "quorum"?',
+                f'servers.flip.prio: {hint} "priority"?',
+                f'cluster.system.ip.hooktimeout: {hint} "hook_timeout"?',
+                f'cluster.systems: {hint} "system"?',
             ),
         )
 
-    def test_elsewhere(self) -> None:
-        """Or one that belongs to another place."""
+    def test_misplaced_setting_error_names_the_right_section(self) -> None:
         self.description["hook_timeout"] = 100
         self.systems["ip"]["key"] = "secret"
         self.description["cluster"]["port"] = 1
@@ -213,14 +198,12 @@ class NameTests(ConfigurationCase):
             ),
         )
 
-    def test_nothing_like_it(self) -> None:
-        """Else all that there are."""
+    def test_available_settings_are_listed_if_none_is_similar(self) -> None:
         self.description["cluster"]["zzz"] = 1
         expected = "cluster.zzz: unknown setting; available: config, system"
         assert_that(self.problems(), equal_to([expected]))
 
-    def test_missing(self) -> None:
-        """Each missing setting is named once, with what it should be."""
+    def test_each_missing_setting_is_reported_once(self) -> None:
         self.systems["ip"] = {}
         self.servers["flip1"] = {"systems": ["ip"]}
         place, provider = "cluster.system.ip", '"provider": "address"'
@@ -236,8 +219,7 @@ class NameTests(ConfigurationCase):
             ),
         )
 
-    def test_quoted_places(self) -> None:
-        """An id with dots in it does not look like a path."""
+    def test_id_with_dots_is_quoted_in_locations(self) -> None:
         self.servers["a.example"] = 5
         expected = 'servers."a.example": expected an object with ip and port, not 5'
         assert_that(self.problems(), equal_to([expected]))
@@ -246,33 +228,28 @@ class NameTests(ConfigurationCase):
 class SchemaTests(SynchronousTestCase):
     """The schema itself."""
 
-    def test_valid(self) -> None:
-        """It is one."""
+    def test_schema_is_valid_json_schema(self) -> None:
         from jsonschema import Draft202012Validator
 
         Draft202012Validator.check_schema(schema())
 
-    def test_defaults(self) -> None:
-        """Every default that is a JSON value is one that the file may have."""
+    def test_defaults_conform_to_their_schemas(self) -> None:
         from jsonschema import Draft202012Validator
 
         for setting in (*TOP, *SERVER, *SYSTEM):
             if isinstance(setting.default, bool | int | float | str):
                 Draft202012Validator(setting.schema).validate(setting.default)
 
-    def test_described(self) -> None:
-        """Whatever can be wrong says what was expected, and what it is for."""
+    def test_every_setting_has_a_description(self) -> None:
         for setting in (*TOP, *SERVER, *SYSTEM):
             assert_that(setting.text, ends_with("."))
             if setting.name not in ("servers", "cluster"):
                 assert_that(setting.schema, has_key("description"))
 
-    def test_forms(self) -> None:
-        """What has several forms, as a data point, is held to one of them and to nothing else."""
+    def test_data_point_schema_only_chooses_among_its_forms(self) -> None:
         assert_that(set(DATA["items"]), equal_to({"anyOf", "description"}))
 
-    def test_any_root(self) -> None:
-        """Anything at all can be checked."""
+    def test_invalid_root_of_any_type_is_reported(self) -> None:
         values: tuple[object, ...] = (None, True, 5, "text", [], [[]], {})
         for value in values:
             assert_that(list(faults(value)) != [], equal_to(True))

@@ -52,8 +52,8 @@ class RestrictedTests(SynchronousTestCase):
     def system(self, *servers):
         return restricted(FILE, servers)["cluster"]["system"]["s"]
 
-    def test_every_setting(self):
-        """The example uses each setting that names servers, and all of them follow a removal."""
+    def test_removed_server_disappears_from_every_setting(self):
+        """The example must use each setting that names servers."""
         for name, form in declarations(schema()):
             if names_servers(form) and name != "id":
                 assert_that(json.dumps(SYSTEM), contains_string(f'"{name}"'))
@@ -61,8 +61,8 @@ class RestrictedTests(SynchronousTestCase):
         assert_that(json.dumps(file), is_not(contains_string("gamma")))
         assemble("/flip.json", file, id="alpha", environ={})
 
-    def test_declared_with_the_schema(self):
-        """A setting that expects server IDs must say so in the way that `restricted` looks for."""
+    def test_settings_that_name_servers_use_the_id_schema(self):
+        """`restricted` finds them by that schema."""
         forgotten = [
             name
             for name, form in declarations(schema())
@@ -70,19 +70,19 @@ class RestrictedTests(SynchronousTestCase):
         ]
         assert_that(forgotten, empty())
 
-    def test_nothing_removed(self):
+    def test_file_is_unchanged_if_no_server_is_removed(self):
         assert_that(restricted(FILE, IDS), equal_to(FILE))
 
-    def test_scope(self):
+    def test_notify_entry_of_only_removed_servers_is_dropped(self):
         """Programs for a removed server do not become programs for all servers."""
         entries = self.system("alpha")["keepalived_notify"]
         assert_that([one["name"] for one in entries], equal_to(["all"]))
 
-    def test_last_voter(self):
-        """All voters are never replaced by the default."""
+    def test_voters_are_kept_if_none_would_remain(self):
+        """The default must not replace them."""
         assert_that(self.system()["voters"], equal_to([*IDS]))
 
-    def test_released_form(self):
+    def test_released_restrict_order_still_drops_removed_servers(self):
         system = {"order": [*IDS]}
         per_server.restrict_order(system, ("beta",))
         assert_that(system, equal_to({"order": ["beta"]}))

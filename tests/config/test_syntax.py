@@ -1,4 +1,4 @@
-"""Tests for `flip.config.parsing.syntax`: what is told of broken JSON."""
+"""Tests for `flip.config.parsing.syntax`: the messages for invalid JSON."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.config.test_document import problem_in
 from tests.matchers import is_not
 
-# What people write, the place that is shown, and words of the cure.
+# The input, the reported line and column, and part of the hint.
 CAUSES = (
-    # signs that look right
+    # look-alike characters
     ("{“id”: 1}", 1, 2, 'U+201C (LEFT DOUBLE QUOTATION MARK) only looks like "'),
     ('{"id”: 1,\n "a": 2}', 1, 10, "U+201D (RIGHT DOUBLE QUOTATION MARK), which does not close it"),
     ('{"id”: "a"}', 1, 9, "U+201D"),
@@ -50,7 +50,7 @@ CAUSES = (
     ('{"a": 1; "b": 2}', 1, 8, "write a comma"),
     ('{"a": "C:\\dir"}', 1, 10, r"write a backslash in a string as \\"),
     ('{"a": "b\tc"}', 1, 9, r"write a tab in a string as \t"),
-    # what is left over
+    # leftovers of other tools
     ('{"a": ${PORT}}', 1, 7, "an unexpanded placeholder"),
     ('{"a": {{ port }}}', 1, 8, "an unexpanded placeholder"),
     ('{"a": 1,\n<<<<<<< HEAD\n"b": 2}', 2, 1, "a git merge conflict marker"),
@@ -76,44 +76,38 @@ CAUSES = (
 
 
 class CauseTests(SynchronousTestCase):
-    """The place, and the cure."""
+    """The position and the remedy."""
 
-    def test_causes(self) -> None:
-        """What people do who think of another language, or whose editor does, has its name."""
+    def test_common_mistakes_are_located_and_explained(self) -> None:
         for text, line, column, cause in CAUSES:
-            told = problem_in(text).splitlines()[0]
-            assert_that(told, starts_with(f"line {line}, column {column}: "), text)
-            assert_that(told.partition(" (")[2], contains_string(cause), text)
+            message = problem_in(text).splitlines()[0]
+            assert_that(message, starts_with(f"line {line}, column {column}: "), text)
+            assert_that(message.partition(" (")[2], contains_string(cause), text)
 
     @given(st.text("{}[]\":,'“ a1.-\\\n\t/*#$&\0\x85é", max_size=12))
-    def test_anything(self, text: str) -> None:
-        """Whatever a file holds, it is no reason for a traceback."""
+    def test_arbitrary_text_raises_only_parse_errors(self, text: str) -> None:
         problem_in("{" + text)
         problem_in(text)
 
 
 class ExcerptTests(SynchronousTestCase):
-    """The line that is shown."""
+    """The excerpt of the offending line."""
 
-    def test_excerpt(self) -> None:
-        """With a mark under the place."""
+    def test_caret_marks_the_error_position(self) -> None:
         problem = problem_in('{"a": 1,\n "b": 2 "c": 3\n}')
         assert_that(problem.splitlines()[1:], equal_to(['     "b": 2 "c": 3', "            ^"]))
 
-    def test_long_line(self) -> None:
-        """Of a file in one line, only the neighbourhood of the place is shown."""
+    def test_long_line_is_trimmed_around_the_error(self) -> None:
         text = f'{{"a": "{"x" * 5000}", "b": 2 "c": 3}}'
         shown, mark = problem_in(text).splitlines()[1:]
         assert_that(len(shown) <= 104, equal_to(True))
         assert_that(shown[mark.index("^") :], starts_with('"c"'))
 
-    def test_control_characters(self) -> None:
-        """The line cannot move the cursor, nor the mark."""
+    def test_control_characters_are_replaced_with_spaces(self) -> None:
         shown = problem_in('\t\x1b[2J"a"').splitlines()[1]
         assert_that(shown, equal_to('      [2J"a"'))
 
-    def test_key(self) -> None:
-        """The cluster's secret is not printed, wherever it stands and however it is written."""
+    def test_cluster_key_is_masked_however_it_is_written(self) -> None:
         for text in (
             '{"key": "tulips" "id": 1}',
             '{"key": "tul\\"ips" "id": 1}',

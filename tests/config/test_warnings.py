@@ -1,4 +1,4 @@
-"""Tests for `flip.config.validation.warnings`."""
+"""Tests for `flip.config.validation.warnings`: problems that still let a node start."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ from tests.matchers import is_not
 
 
 class MemoryTests(ConfigurationCase):
-    """A state directory that does not outlive a restart of the host."""
+    """A state directory that does not survive a reboot."""
 
-    def test_memory(self) -> None:
-        """The innermost file system counts."""
+    def test_state_dir_on_tmpfs_warns(self) -> None:
+        """The innermost mount counts."""
         mounts = Path(self.mktemp())
         mounts.write_text("/dev/vda / ext4 rw 0 0\ntmpfs /run/here tmpfs rw 0 0\n")
         self.patch(loading, "MOUNTS", str(mounts))
@@ -49,10 +49,10 @@ class MemoryTests(ConfigurationCase):
 
 
 class LeaseTests(ConfigurationCase):
-    """Lifetimes that end before the kernel has renewed all of them."""
+    """Leases that expire before the kernel has renewed all addresses."""
 
     def provide(self, count: int, lease: int) -> list[str]:
-        """What is told of so many addresses with a `kernel_lease`."""
+        """Return the renewal warnings for `count` addresses with a `kernel_lease`."""
         system = self.systems["ip"]
         system |= {"provider": "address", "config": {"interface": "lo", "kernel_lease": lease}}
         system["data"] = [f"10.0.{n // 256}.{n % 256}" for n in range(count)]
@@ -60,12 +60,11 @@ class LeaseTests(ConfigurationCase):
             system.pop(hook, None)
         return [one for one in self.warnings() if "renew" in one]
 
-    def test_few(self) -> None:
-        """A thousand are no matter."""
+    def test_short_lease_with_1000_addresses_does_not_warn(self) -> None:
         assert_that(self.provide(1000, 3000), empty())
 
-    def test_many(self) -> None:
-        """Of ten thousand the last ones would end again and again."""
+    def test_short_lease_with_10000_addresses_warns(self) -> None:
+        """The last addresses would expire repeatedly."""
         (warning,) = self.provide(10_000, 3000)
         assert_that(
             warning,
@@ -78,7 +77,7 @@ class LeaseTests(ConfigurationCase):
         assert_that(self.provide(10_000, 15_000), empty())
 
     def share(self, promotes: int, **settings: object) -> str:
-        """What is said of ten thousand with one lifetime."""
+        """Return the lease warnings for 10,000 addresses with a shared lease."""
         self.provide(10_000, 3000)
         system = self.systems["ip"]
         system.update(settings)
@@ -89,25 +88,21 @@ class LeaseTests(ConfigurationCase):
         self.patch(loading, "INTERFACES", everywhere.parent)
         return " ".join(one for one in self.warnings() if "lease: " in one)
 
-    def test_shared(self) -> None:
-        """With one lifetime they are no matter, where this host lets them have that."""
+    def test_shared_lease_warns_only_if_the_host_promotes_secondaries(self) -> None:
         assert_that(self.share(0), equal_to(""))
         assert_that(self.share(1), contains_string("net.ipv4.conf.all.promote_secondaries=0"))
 
-    def test_removal(self) -> None:
-        """Exclusive ones have to be gone, all of them, when their grants end."""
+    def test_exclusive_lease_too_short_to_remove_all_addresses_warns(self) -> None:
         assert_that(self.share(0, exclusive=True), contains_string("use at least 10000"))
 
 
 class QuorumTests(ConfigurationCase):
-    """Quorums with which the cluster does not do what it is for."""
+    """Quorums that prevent failover or allow split brain."""
 
-    def test_good(self) -> None:
-        """A majority of three is what there should be."""
+    def test_majority_of_three_does_not_warn(self) -> None:
         assert_that(self.warnings(), empty())
 
-    def test_two_servers(self) -> None:
-        """Two servers can never outvote one another: they need a third voice."""
+    def test_two_servers_without_a_witness_warn(self) -> None:
         del self.servers["flip2"]
         expected = (
             "quorum: 2 of 2 cannot be reached when one node is down, so no failover is possible;"
@@ -117,8 +112,8 @@ class QuorumTests(ConfigurationCase):
         self.description["witness"] = {"ping": ["10.0.0.254"]}
         assert_that(self.warnings(), empty())
 
-    def test_witness_of_more(self) -> None:
-        """More than two do better without one: both sides of a cut could win."""
+    def test_witness_with_more_than_two_servers_warns(self) -> None:
+        """The witness either has no effect or allows split brain."""
         self.description["witness"] = {"ping": ["10.0.0.254"]}
         expected = (
             "witness: with the witness, {} nodes form a quorum, so both sides of a partition can"
@@ -128,22 +123,20 @@ class QuorumTests(ConfigurationCase):
         assert_that(self.warnings(), equal_to([idle.format("3 servers with a quorum of 2")]))
         self.servers["flip3"] = {"ip": "127.0.0.1", "port": 2203}
         self.description["quorum"] = 3
-        cure = "use an arbiter (one more server without systems) instead"
-        assert_that(self.warnings(), equal_to([expected.format("2 of 4", cure)]))
+        remedy = "use an arbiter (one more server without systems) instead"
+        assert_that(self.warnings(), equal_to([expected.format("2 of 4", remedy)]))
         self.description["quorum"] = 4
         unreachable, witness = self.warnings()
-        assert_that("no failover is possible" in unreachable, equal_to(True))
+        assert_that(unreachable, starts_with("quorum: 4 of 4 "))
         assert_that(witness, equal_to(idle.format("4 servers with a quorum of 4")))
 
-    def test_witness_of_one(self) -> None:
-        """A server alone needs no witness."""
+    def test_witness_with_a_single_server_warns(self) -> None:
         self.description |= {"servers": {"flip": self.servers["flip"]}, "quorum": 1}
         self.description["witness"] = {"ping": ["10.0.0.254"]}
         expected = "witness: a single-node cluster needs no witness; remove it"
         assert_that(expected in self.warnings(), equal_to(True))
 
-    def test_all_servers(self) -> None:
-        """Nor can more, when all of them must agree."""
+    def test_quorum_of_all_servers_warns(self) -> None:
         self.description["quorum"] = 3
         expected = (
             "quorum: 3 of 3 cannot be reached when one node is down, so no failover is possible;"
@@ -151,8 +144,7 @@ class QuorumTests(ConfigurationCase):
         )
         assert_that(self.warnings(), equal_to([expected]))
 
-    def test_split_brain(self) -> None:
-        """Half of the servers are no majority."""
+    def test_quorum_below_a_majority_warns_of_split_brain(self) -> None:
         self.servers["flip3"] = {"ip": "127.0.0.1", "port": 2203}
         expected = (
             "quorum: 2 of 4 is not a majority, so both sides of a partition could take over all"
@@ -164,8 +156,7 @@ class QuorumTests(ConfigurationCase):
         del self.description["quorum"]
         assert_that(self.warnings(), empty())
 
-    def test_one_server(self) -> None:
-        """A server alone needs no advice about quorums."""
+    def test_single_server_warns_only_that_it_cannot_fail_over(self) -> None:
         self.description["servers"] = {"flip": self.servers["flip"]}
         self.description["quorum"] = 1
         expected = "servers: there is only one server, so no failover is possible"
@@ -173,12 +164,11 @@ class QuorumTests(ConfigurationCase):
 
 
 class KeyTests(ConfigurationCase):
-    """Keys that others know or can find out."""
+    """Keys that are public or can be guessed."""
 
     short = "a short key can be guessed; use at least 16 characters, preferably from 'flip keygen'"
 
-    def test_short(self) -> None:
-        """A word can be guessed."""
+    def test_key_below_16_characters_warns(self) -> None:
         self.description["key"] = "walrus"
         assert_that(self.warnings(), equal_to([f"key: {self.short}"]))
         self.description["key"] = "fifteen letters"
@@ -186,33 +176,30 @@ class KeyTests(ConfigurationCase):
         self.description["key"] = "sixteen letters!"
         assert_that(self.warnings(), empty())
 
-    def test_short_one_of_several(self) -> None:
-        """Each of several keys opens packets."""
+    def test_each_short_key_in_a_list_warns(self) -> None:
+        """Any of the keys can decrypt packets."""
         self.description["key"] = ["one that is long", "walrus", "another long one", "word"]
         expected = [f"key[1]: {self.short}", f"key[3]: {self.short}"]
         assert_that(self.warnings(), equal_to(expected))
 
-    def test_random(self) -> None:
-        """What flip keygen prints is good."""
+    def test_32_byte_base64_key_does_not_warn(self) -> None:
         self.description["key"] = base64.b64encode(bytes(range(32))).decode()
         assert_that(self.warnings(), empty())
 
-    def test_readable(self) -> None:
-        """A key that every user can read is no secret."""
+    def test_world_readable_key_warns(self) -> None:
         self.mode = 0o644
         expected = f"key: readable by every user of this host; run chmod o-r {self.path.absolute()}"
         assert_that(self.warnings(), equal_to([expected]))
         self.mode = 0o640
         assert_that(self.warnings(), empty())
 
-    def test_one_warning(self) -> None:
-        """One that can be guessed is none in the first place."""
+    def test_short_key_suppresses_the_permission_warning(self) -> None:
         self.mode = 0o644
         self.description["key"] = "walrus"
         assert_that(self.warnings(), equal_to([f"key: {self.short}"]))
 
     def known(self, key: str) -> str | None:
-        """Why everybody knows a key."""
+        """Return the reason why a key is reported as insecure, or None."""
         self.description["key"] = key
         for warning in self.warnings():
             assert_that(warning, is_not(contains_string(key)))
@@ -220,8 +207,7 @@ class KeyTests(ConfigurationCase):
                 return warning.split(": ")[2].partition(";")[0]
         return None
 
-    def test_published(self) -> None:
-        """Every key that flip's own pages and samples show."""
+    def test_keys_from_the_documentation_are_insecure(self) -> None:
         root = Path(flip.__file__).parent.parent
         pages = [root / "README.md", *root.glob("docs/**/*.md"), *root.glob("etc/*.json")]
         keys = {key for page in pages for key in re.findall(r'"key": "([^"]+)"', page.read_text())}
@@ -229,8 +215,7 @@ class KeyTests(ConfigurationCase):
         for key in keys:
             assert_that(self.known(key), equal_to("it appears in flip's documentation"), key)
 
-    def test_not_filled_in(self) -> None:
-        """What a template, a shell or a person was to replace."""
+    def test_placeholders_repetitive_keys_and_paths_are_insecure(self) -> None:
         for key in (
             "${FLIP_CLUSTER_KEY}",
             "$FLIP_KEY",
@@ -251,13 +236,11 @@ class KeyTests(ConfigurationCase):
             )
 
     @given(st.binary(min_size=32, max_size=32).filter(lambda key: len(set(key)) > 20))
-    def test_generated(self, key: bytes) -> None:
-        """Of what flip keygen prints nobody is warned."""
-        for each in (key, b"\xff" + key[1:]):  # that looks like a path
+    def test_generated_keys_are_never_insecure(self, key: bytes) -> None:
+        for each in (key, b"\xff" + key[1:]):  # the second begins with a slash, like a path
             assert_that(everybody_knows(base64.b64encode(each).decode()), none())
 
-    def test_passphrases(self) -> None:
-        """Nor of words that say nothing about keys."""
+    def test_ordinary_passphrases_are_not_insecure(self) -> None:
         for key in (
             "change the insert of a cupboard",
             "my cat's name is Walrus",
@@ -273,8 +256,7 @@ class InterfaceTests(ConfigurationCase):
         super().setUp()
         self.patch(socket, "if_nameindex", lambda: [(1, "lo"), (2, "eth0")])
 
-    def test_lacking(self) -> None:
-        """An interface that this host does not have, from wherever the config has it."""
+    def test_missing_interface_warns_even_if_inherited(self) -> None:
         expected = 'this host has no interface "lo0"; available: lo, eth0'
         place = "cluster.system.ip.config.interface"
         self.description["cluster"]["config"]["interface"] = "lo0"
@@ -282,8 +264,7 @@ class InterfaceTests(ConfigurationCase):
         self.systems["ip"]["config"]["interface"] = "eth0"
         assert_that(self.warnings(), empty())
 
-    def test_of_routes(self) -> None:
-        """So is the interface of a route, if its addresses are not on it."""
+    def test_missing_route_interface_warns(self) -> None:
         del self.systems["ip"]["alive"], self.systems["ip"]["down"]
         routes = ["default", "10.0.0.0/8 dev eth1", "10.0.0.0/8 dev lo"]
         self.systems["ip"] |= {
@@ -293,23 +274,21 @@ class InterfaceTests(ConfigurationCase):
         expected = 'this host has no interface "eth1"; available: lo, eth0'
         assert_that(self.warnings(), equal_to([f"cluster.system.ip.config.routes[1]: {expected}"]))
 
-    def test_not_ours(self) -> None:
-        """What other servers need is checked there."""
+    def test_interfaces_of_unlisted_systems_are_not_checked(self) -> None:
         self.systems["ip"]["config"]["interface"] = "lo0"
         self.description["id"] = "flip2"
         assert_that(self.warnings(), empty())
 
-    def test_no_name(self) -> None:
-        """Other hooks may mean something else by the word."""
+    def test_non_string_interface_is_not_checked(self) -> None:
+        """Custom hooks may give the key a different meaning."""
         self.systems["ip"]["config"]["interface"] = {"name": "lo0"}
         assert_that(self.warnings(), empty())
 
 
 class ReachTests(ConfigurationCase):
-    """Servers that cannot reach each other, or have nobody to take over."""
+    """Servers that are unreachable, or have no peer to fail over to."""
 
-    def test_loopback(self) -> None:
-        """An address of the host itself among others."""
+    def test_loopback_address_among_remote_servers_warns(self) -> None:
         self.servers["flip1"]["ip"] = self.servers["flip2"]["ip"] = "10.0.0.1"
         expected = (
             "servers.flip.ip: 127.0.0.1 is a loopback address, which nodes on other hosts cannot"
@@ -317,8 +296,7 @@ class ReachTests(ConfigurationCase):
         )
         assert_that(self.warnings(), equal_to([expected]))
 
-    def test_lone_holder(self) -> None:
-        """A system on one server does not fail over, unless it is meant for every one."""
+    def test_system_on_one_server_warns_unless_replicated(self) -> None:
         del self.servers["flip1"]["systems"]
         expected = (
             "cluster.system.ip: only server flip lists this system, so no failover is possible"
@@ -327,8 +305,7 @@ class ReachTests(ConfigurationCase):
         self.systems["ip"]["type"] = "replicate"
         assert_that(self.warnings(), empty())
 
-    def test_no_system(self) -> None:
-        """A cluster may hold nothing yet."""
+    def test_cluster_without_systems_warns(self) -> None:
         self.systems.clear()
         self.servers["flip"]["systems"] = self.servers["flip1"]["systems"] = []
         expected = "cluster.system: no systems are defined, so this cluster manages no resources"
@@ -336,22 +313,20 @@ class ReachTests(ConfigurationCase):
 
 
 class DataTests(ConfigurationCase):
-    """Data points that are probably not meant so."""
+    """Data points that are probably mistakes."""
 
     place = "cluster.system.ip.data"
 
-    def test_blanks(self) -> None:
-        """Blanks around a text are hard to see."""
+    def test_empty_or_padded_data_point_warns(self) -> None:
         self.systems["ip"]["data"] = ["", " a", "b\n", "c d"]
-        doubtful = "is empty or has leading or trailing whitespace"
+        reason = "is empty or has leading or trailing whitespace"
         expected = [
-            f"{self.place}[{at}]: {text} {doubtful}"
+            f"{self.place}[{at}]: {text} {reason}"
             for at, text in enumerate(('""', '" a"', '"b\\n"'))
         ]
         assert_that(self.warnings(), equal_to(expected))
 
-    def test_own_address(self) -> None:
-        """A server that lets go of its own address is gone."""
+    def test_vip_that_is_a_server_address_warns(self) -> None:
         self.servers["flip1"]["ip"] = "127.0.0.9"
         self.systems["ip"]["data"] = ["127.0.0.9/8", "127.0.0.90", "::ffff:127.0.0.9"]
         expected = (
@@ -363,8 +338,7 @@ class DataTests(ConfigurationCase):
             self.warnings()[1], starts_with(f"{self.place}[2]: ::ffff:127.0.0.9 is also servers")
         )
 
-    def test_same_address(self) -> None:
-        """The same address twice in a system, in whatever way it is written."""
+    def test_same_address_in_two_spellings_warns(self) -> None:
         for first, second in (
             ("192.0.2.10", "192.0.2.10/24"),
             ("192.0.2.10/25", "192.0.2.10/255.255.255.0"),
@@ -381,16 +355,14 @@ class DataTests(ConfigurationCase):
             self.systems["ip"]["data"] = [["a", first], {"id": "b", "members": [second]}]
             assert_that(self.warnings(), equal_to([expected]))
 
-    def test_one_per_link(self) -> None:
-        """An address that is valid on one link may be on another one, too."""
+    def test_link_local_address_may_repeat_on_different_interfaces(self) -> None:
         other = {"id": "b", "members": ["fe80::1/64"], "config": {"interface": "lo"}}
         self.systems["ip"]["data"] = ["fe80::1", other]
         assert_that(self.warnings(), empty())
         del other["config"]
         assert_that(self.warnings(), has_length(1))
 
-    def test_never_meant(self) -> None:
-        """Addresses that no single host can have."""
+    def test_non_host_addresses_and_placeholders_warn(self) -> None:
         self.servers["flip1"]["ip"] = self.servers["flip2"]["ip"] = "10.0.0.1"
         for text, reason in (
             ("192.0.2.0/24", "is the network address of a /24 subnet, not a host address"),
@@ -409,31 +381,28 @@ class DataTests(ConfigurationCase):
             ("XXX.XXX.XXX.XXX", '"XXX.XXX.XXX.XXX" is an unexpanded placeholder'),
         ):
             self.systems["ip"]["data"] = [text]
-            told = [warning for warning in self.warnings() if warning.startswith(self.place)]
-            assert_that(len(told), equal_to(1), text)
-            assert_that(told[0], contains_string(reason))
+            reported = [warning for warning in self.warnings() if warning.startswith(self.place)]
+            assert_that(len(reported), equal_to(1), text)
+            assert_that(reported[0], contains_string(reason))
 
-    def test_meant(self) -> None:
-        """Those that look like it, and are what they are."""
+    def test_unusual_but_valid_data_points_do_not_warn(self) -> None:
         data = ["192.0.2.0", "192.0.2.4/31", "192.0.2.1/24", "2001:db8::/127", "1.2.3", "job-17"]
         self.systems["ip"]["data"] = [*data, "größe", "C:\\{x}", "a b"]
         assert_that(self.warnings(), empty())
 
-    def test_prefix_of_provider(self) -> None:
-        """The provider's prefix makes an address one of a network, too."""
+    def test_network_address_under_the_provider_prefix_warns(self) -> None:
         self.systems["ip"] |= {"provider": "address", "data": ["192.0.2.0", "192.0.2.1"]}
         self.systems["ip"]["config"] = {"interface": "lo", "prefix": 24}
         del self.systems["ip"]["alive"], self.systems["ip"]["down"]
         assert_that(self.warnings(), has_length(1))
 
-    def test_look_alike(self) -> None:
-        """Names that nobody can tell apart."""
+    def test_look_alike_data_points_and_system_names_warn(self) -> None:
         composed, apart = "gr\u00f6\u00dfe", "gro\u0308\u00dfe"
         self.systems["ip"]["data"] = [composed, apart]
         expected = "looks identical to {} but uses different Unicode code points: "
         expected += '"gro\\u0308\\u00dfe", not "gr\\u00f6\\u00dfe"'
-        told = f"{self.place}[1]: {expected.format(self.place + '[0]')}"
-        assert_that(self.warnings(), equal_to([told]))
+        reported = f"{self.place}[1]: {expected.format(self.place + '[0]')}"
+        assert_that(self.warnings(), equal_to([reported]))
         self.systems["ip"]["data"] = []
         for name in (composed, apart):
             self.systems[name] = self.systems["ip"]
@@ -441,8 +410,7 @@ class DataTests(ConfigurationCase):
             self.servers["flip1"]["systems"].append(name)
         assert_that(self.warnings(), has_length(1))
 
-    def test_asked(self) -> None:
-        """A check, or a witness, that asks whoever has a data point."""
+    def test_check_or_witness_that_targets_a_vip_warns(self) -> None:
         self.systems["ip"]["data"] = ["192.0.2.10/24", "192.0.2.11"]
         self.systems["ip"]["check"] = {"http": "http://192.0.2.10:80/"}
         self.description["witness"] = {"ping": ["192.0.2.11"]}
@@ -455,8 +423,7 @@ class DataTests(ConfigurationCase):
         ]
         assert_that(self.warnings(), equal_to(expected))
 
-    def test_two_systems(self) -> None:
-        """The same address in two systems, in whatever way it is written."""
+    def test_same_address_in_two_systems_warns(self) -> None:
         self.systems["ip"]["data"] = ["fd00::1", "a", "10.0.0.1"]
         self.systems["more"] = self.systems["ip"] | {"data": ["a", "fd00:0::1/64"]}
         self.servers["flip"]["systems"] = self.servers["flip1"]["systems"] = ["ip", "more"]
@@ -467,11 +434,10 @@ class DataTests(ConfigurationCase):
         assert_that(self.warnings(), equal_to([expected]))
 
 
-class ResultTests(ConfigurationCase):
-    """What can never be as it says."""
+class IneffectiveSettingTests(ConfigurationCase):
+    """Settings that cannot work as intended."""
 
-    def test_status(self) -> None:
-        """No answer ends with a status of 1xx."""
+    def test_http_status_that_a_plain_get_never_has_warns(self) -> None:
         self.systems["ip"]["check"] = {"http": "http://127.0.0.1/", "expect": 101}
         expected = (
             "cluster.system.ip.check.expect: a plain GET never has the final status 101, so this"
@@ -481,14 +447,12 @@ class ResultTests(ConfigurationCase):
         self.systems["ip"]["check"]["expect"] = 304
         assert_that(self.warnings(), has_length(1))
 
-    def test_seconds(self) -> None:
-        """Who thinks of seconds gives a hook no time at all."""
+    def test_hook_timeout_that_looks_like_seconds_warns(self) -> None:
         self.systems["ip"]["hook_timeout"] = 30
         expected = "30 ms is too short for most hooks to start; increase it"
         assert_that(self.warnings(), equal_to([f"cluster.system.ip.hook_timeout: {expected}"]))
 
-    def test_hanging(self) -> None:
-        """A connection alone says nothing of who is to answer it."""
+    def test_tcp_check_that_only_connects_warns(self) -> None:
         self.systems["ip"]["check"] = {"tcp": "127.0.0.1:5432"}
         expected = (
             "cluster.system.ip.check.tcp: a hung service passes this check, because the kernel"
@@ -496,18 +460,16 @@ class ResultTests(ConfigurationCase):
             " or use an http check"
         )
         assert_that(self.warnings(), equal_to([expected]))
-        for said in ({"expect": ""}, {"expect": "220"}, {"send": "PING\r\n"}, {"send": "\0"}):
-            self.systems["ip"]["check"] = {"tcp": "127.0.0.1:5432"} | said
+        for settings in ({"expect": ""}, {"expect": "220"}, {"send": "PING\r\n"}, {"send": "\0"}):
+            self.systems["ip"]["check"] = {"tcp": "127.0.0.1:5432"} | settings
             assert_that(self.warnings(), empty())
 
-    def test_half_a_line(self) -> None:
-        """Who waits for the end of a line never answers."""
+    def test_tcp_send_without_a_line_ending_warns(self) -> None:
         self.systems["ip"]["check"] = {"tcp": "127.0.0.1:6379", "send": "PING"}
         expected = r"most services respond only to a complete line; is \r\n missing?"
         assert_that(self.warnings(), equal_to([f"cluster.system.ip.check.send: {expected}"]))
 
-    def test_paths(self) -> None:
-        """Variables of a shell or of systemd are not replaced."""
+    def test_shell_and_systemd_variables_in_paths_warn(self) -> None:
         for path, what in (
             ("$HOME/flip", "$HOME"),
             ("/srv/a$NAME/x", "a$NAME"),
@@ -520,8 +482,8 @@ class ResultTests(ConfigurationCase):
             assert_that(warning, starts_with(expected))
         for path in ("~/flip", "/srv/{id}/a$", "100%/~a~/b~"):
             self.description["state_dir"] = path
-            told = [warning for warning in self.warnings() if "~a~" not in warning]
-            assert_that(told, empty())
+            reported = [warning for warning in self.warnings() if "~a~" not in warning]
+            assert_that(reported, empty())
         self.systems["ip"] |= {"alive": "~/up", "down": "$HOME/down", "check": {"run": "a/b"}}
         places = [warning.partition(":")[0] for warning in self.warnings() if "expanded" in warning]
         expected = ["state_dir", "cluster.system.ip.alive", "cluster.system.ip.down"]
@@ -535,8 +497,7 @@ class LocaleTests(ConfigurationCase):
         super().setUp()
         self.systems["ip"]["data"] = ["a", "größe"]
 
-    def test_other_bytes(self) -> None:
-        """Its hooks get other bytes than those of the other servers."""
+    def test_non_ascii_data_point_warns_in_a_latin1_locale(self) -> None:
         assert_that(self.warnings(), empty())
         self.patch(sys, "getfilesystemencoding", lambda: "iso8859-1")
         expected = (
@@ -545,8 +506,7 @@ class LocaleTests(ConfigurationCase):
         )
         assert_that(self.warnings(), equal_to([expected]))
 
-    def test_no_name(self) -> None:
-        """ASCII has no name for some directories."""
+    def test_non_ascii_state_dir_is_reported_in_an_ascii_locale(self) -> None:
         self.description["id"] = "köln"
         self.servers["köln"] = self.servers.pop("flip")
         self.path.write_text(json.dumps(self.description))
@@ -554,16 +514,15 @@ class LocaleTests(ConfigurationCase):
         environ |= {"PYTHONPATH": str(Path(flip.__file__).parent.parent), "HOME": "/home/op"}
         code = "import sys; from flip.config import load; load(sys.argv[1])"
         command = [sys.executable, "-c", code, str(self.path)]
-        told = subprocess.run(command, env=environ, capture_output=True, text=True).stderr
-        assert_that(told, contains_string("state_dir: "))
-        assert_that(told, contains_string("cannot be encoded in ascii"))
+        reported = subprocess.run(command, env=environ, capture_output=True, text=True).stderr
+        assert_that(reported, contains_string("state_dir: "))
+        assert_that(reported, contains_string("cannot be encoded in ascii"))
 
 
 class SizeTests(ConfigurationCase):
-    """Numbers that are allowed, and too small."""
+    """Values that are allowed but too small."""
 
-    def test_timeout(self) -> None:
-        """Six pings in a few milliseconds fail for no reason."""
+    def test_ping_timeout_below_60_ms_warns(self) -> None:
         self.description["ping_timeout"] = 30
         expected = (
             "ping_timeout: each of the six pings of a probe gets only 5.0 ms, which a busy host"
@@ -573,8 +532,8 @@ class SizeTests(ConfigurationCase):
         self.description["ping_timeout"] = 60
         assert_that(self.warnings(), empty())
 
-    def test_packet(self) -> None:
-        """A member's record has to fit a packet, with the names of all that it gave up."""
+    def test_max_packet_too_small_for_the_system_names_warns(self) -> None:
+        """A member's record must fit a packet even if it lists every system as failing."""
         names = [f"system{n:02}" for n in range(50)]
         for name in names:
             self.systems[name] = self.systems["ip"] | {"data": []}
@@ -587,15 +546,13 @@ class SizeTests(ConfigurationCase):
         )
         assert_that(self.warnings(), equal_to([expected]))
 
-    def test_many(self) -> None:
-        """A log is no place for a thousand times the same."""
+    def test_similar_warnings_are_limited_to_50(self) -> None:
         self.systems["ip"]["data"] = [f" {number}" for number in range(1000)]
-        told = self.warnings()
-        assert_that(told, has_length(51))
-        assert_that(told[-1], equal_to("cluster.system.ip.data: 950 similar warnings omitted"))
+        reported = self.warnings()
+        assert_that(reported, has_length(51))
+        assert_that(reported[-1], equal_to("cluster.system.ip.data: 950 similar warnings omitted"))
 
-    def test_several(self) -> None:
-        """Warnings come together, too."""
+    def test_independent_warnings_are_reported_together(self) -> None:
         self.description |= {"ping_timeout": 30, "key": "secret", "quorum": 1}
         places = [warning.partition(":")[0] for warning in self.warnings()]
         assert_that(places, contains_inanyorder("ping_timeout", "key", "quorum"))

@@ -1,4 +1,4 @@
-"""Tests for `flip.config.sections.witness` and `realtime`: the witness, and being real-time."""
+"""Tests for `flip.config.sections.witness` and the setting `realtime`."""
 
 from __future__ import annotations
 
@@ -22,36 +22,32 @@ class WitnessTests(ConfigurationCase):
         self.witness: dict[str, Any] = {"ping": [GATEWAY]}
         self.description["witness"] = self.witness
 
-    def test_none(self) -> None:
-        """There is none where none is named."""
+    def test_no_witness_by_default(self) -> None:
         del self.description["witness"]
         assert_that(self.load().witness, none())
 
-    def test_defaults(self) -> None:
-        """Three pings in a `ping_timeout`, and six may be lost but one."""
+    def test_default_timing_derives_from_ping_timeout(self) -> None:
+        """Three pings per `ping_timeout`; one reply in six is enough."""
         assert_that(self.load().witness, equal_to(Witness((GATEWAY,), 0.5, 3.0)))
 
-    def test_fast(self) -> None:
-        """A gateway is not asked more often than every 50 ms, unless somebody says so."""
+    def test_default_interval_is_at_least_50_ms(self) -> None:
         self.description["ping_timeout"] = 100
         assert_that(self.load().witness, equal_to(Witness((GATEWAY,), 0.05, 0.2)))
         self.description["ping_timeout"] = 20
         assert_that(self.load().witness, equal_to(Witness((GATEWAY,), 0.05, 0.1)))
 
-    def test_given(self) -> None:
-        """What is said stands; addresses are in their normal form."""
+    def test_explicit_timing_is_kept_and_addresses_are_normalized(self) -> None:
         self.witness |= {"ping": ["FD00:0::1", GATEWAY], "interval": 1000, "timeout": 2000}
         expected = Witness(("fd00::1", GATEWAY), 1.0, 2.0)
         assert_that(self.load().witness, equal_to(expected))
 
-    def test_short_timeout(self) -> None:
-        """One lost packet must not be all."""
+    def test_timeout_must_cover_two_intervals(self) -> None:
+        """One lost packet must not make the witness unreachable."""
         self.witness |= {"interval": 1000, "timeout": 1999}
         expected = "witness.timeout: expected at least 2 times the interval (1000), not 1999"
         assert_that(self.problems(), equal_to([expected]))
 
-    def test_exclusive(self) -> None:
-        """Both sides of a cut can reach it, which exclusive systems must not bear."""
+    def test_witness_is_rejected_with_exclusive_systems(self) -> None:
         self.systems["ip"]["exclusive"] = True
         (problem,) = self.problems()
         expected = (
@@ -60,15 +56,13 @@ class WitnessTests(ConfigurationCase):
         )
         assert_that(problem.partition(";")[0], equal_to(expected))
 
-    def test_member(self) -> None:
-        """A member is no witness."""
+    def test_server_cannot_be_the_witness(self) -> None:
         self.servers["flip"]["ip"] = self.servers["flip1"]["ip"] = "10.0.0.1"
         self.witness["ping"] = ["10.0.0.1"]
         expected = "is also servers.flip.ip; a witness must be outside the cluster"
         assert_that(self.problems(), has_item(f"witness.ping[0]: 10.0.0.1 {expected}"))
 
-    def test_addresses(self) -> None:
-        """It has to be the address of one other host."""
+    def test_witness_must_be_the_unicast_address_of_another_host(self) -> None:
         for address, message in (
             ("224.0.0.1", "is not a unicast address"),
             ("0.0.0.0", "is not a unicast address"),
@@ -84,8 +78,7 @@ class WitnessTests(ConfigurationCase):
         loaded = self.load().witness
         assert_that(loaded and loaded.addresses, equal_to(("fe80::1%eth0",)))
 
-    def test_malformed(self) -> None:
-        """Nothing, too much, and something else."""
+    def test_ping_must_list_1_to_8_unique_addresses(self) -> None:
         for ping in ([], [GATEWAY, GATEWAY], ["gateway"], [f"10.1.0.{n}" for n in range(9)], 7):
             self.witness["ping"] = ping
             assert_that(len(self.problems()), equal_to(1))
@@ -95,25 +88,23 @@ class WitnessTests(ConfigurationCase):
             'witness.ping: missing; expected a list of 1 to 8 unique IP addresses'
         ))  # fmt: skip
 
-    def test_no_digest(self) -> None:
-        """It changes nothing about the division: nodes may name different ones."""
+    def test_witness_does_not_affect_the_digest(self) -> None:
+        """Nodes may use different witnesses."""
         digest = self.load().digest
         self.witness["ping"] = ["10.0.0.253"]
         assert_that(self.load().digest, equal_to(digest))
 
 
 class RealtimeTests(ConfigurationCase):
-    """The priority that is asked for."""
+    """The requested real-time priority."""
 
-    def test_values(self) -> None:
-        """None by default, 10 for true, or what is said."""
+    def test_priority_is_off_by_default_10_for_true_or_as_given(self) -> None:
         assert_that(self.load().realtime, equal_to(0))
         for given, priority in ((True, 10), (False, 0), (1, 1), (99, 99)):
             self.description["realtime"] = given
             assert_that(self.load().realtime, equal_to(priority))
 
-    def test_malformed(self) -> None:
-        """Anything else is an error."""
+    def test_other_values_are_rejected(self) -> None:
         for given in (0, 100, -1, 1.5, "yes", None):
             self.description["realtime"] = given
             (problem,) = self.problems()

@@ -121,7 +121,7 @@ def time_limit():
 
 
 def is_imported(arguments):
-    """Run a command of `prepare`, verify its outcome, and tell whether it wrote a configuration."""
+    """Run a command of `prepare`, verify its outcome, and return whether it wrote files."""
     output, result = io.StringIO(), Path(arguments[-1]) / "flip.json"
     with time_limit(), redirect_stdout(output), redirect_stderr(output):
         status = cli.main(arguments)

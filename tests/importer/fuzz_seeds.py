@@ -1,4 +1,4 @@
-"""What the fuzzer starts from: valid clusters, and words to insert into them."""
+"""The fuzzer's seed corpus: valid clusters, and words to insert into them."""
 
 _PAIR = """\
 ! The edge routers.

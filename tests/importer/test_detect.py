@@ -29,21 +29,21 @@ SAMPLES = {
 
 
 class DetectTests(FileTestCase):
-    def test_formats(self):
+    def test_each_sample_is_detected_as_its_format(self):
         for expected, texts in SAMPLES.items():
             for text in texts:
                 assert_that(detect(text), equal_to(expected), text)
 
-    def test_importable(self):
+    def test_keepalived_and_vippy_files_are_importable(self):
         for expected in (FileFormat.KEEPALIVED, FileFormat.VIPPY):
             path = self.write(SAMPLES[expected][0].encode("utf-16"))
             assert_that(importable_format(path), equal_to(expected))
 
-    def test_all_others_point_to_flip_init(self):
+    def test_other_formats_are_refused_with_a_pointer_to_flip_init(self):
         for other in SAMPLES.keys() - {FileFormat.KEEPALIVED, FileFormat.VIPPY}:
             found = self.refusal(importable_format, self.write(SAMPLES[other][0]))
             assert_that(found, contains_exactly(contains_string("'flip init'")))
 
-    def test_empty(self):
+    def test_comment_only_file_is_refused(self):
         found = self.refusal(importable_format, self.write("! nothing\n\n"))
         assert_that(found, contains_exactly(contains_string("is empty or has only comments")))

@@ -27,7 +27,7 @@ class FuzzTests(FileTestCase):
             assert_that(fuzz.is_imported(fuzz.prepare(files, NODES + WITNESS, directory)), files)
 
     @sampled(60, small=20)
-    def test_sample(self, cases):
+    def test_sampled_cases_are_imported_or_refused_without_failure(self, cases):
         outcomes, output = self.run_cases(cases)
         expected = has_entries(imported=greater_than(0), refused=greater_than(0), failed=0)
         assert_that(outcomes, expected, output)

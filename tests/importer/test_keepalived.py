@@ -78,7 +78,7 @@ class ConversionCase(SynchronousTestCase):
 class ElectionTests(ConversionCase):
     """Priorities and preemption."""
 
-    def test_order(self):
+    def test_order_follows_priority_then_address(self):
         for a, b, order in (
             ("priority 101", "", "ab"),
             ("state MASTER;priority 90", "state BACKUP", "ba"),
@@ -96,7 +96,7 @@ class ElectionTests(ConversionCase):
             assert_that(self.system(instance(lines))["order"], equal_to([*order]))
             self.assert_reported("Confirm the order (a.conf:1) No file gives the priority of b")
 
-    def test_failback(self):
+    def test_preemption_settings_determine_failback(self):
         for a, failback in (
             ("priority 110", None),
             ("priority 110;nopreempt", "manual"),
@@ -125,29 +125,29 @@ class CheckTests(ConversionCase):
         (check,) = self.system(*halves("track_script { chk }", top=top))["check"]
         return check
 
-    def test_script(self):
+    def test_tracked_script_becomes_a_run_check(self):
         check = self.check("\"/bin/probe -u 'a b'\"", "interval 2;fall 3")
         timing = {"interval": 2000, "timeout": 2000, "rise": 1, "fall": 3}
         assert_that(check, equal_to({"name": "chk", "run": ["/bin/probe", "-u", "a b"], **timing}))
         assert_that(self.only.settings, has_entries(all_unfit="release"))
         self.assert_reported("Script user (a.conf:2; b.conf:2) These ran as root")
 
-    def test_user(self):
+    def test_script_user_is_reported(self):
         self.check("/bin/true", "user nagios")
         self.assert_reported("These ran as nagios,")
 
-    def test_killall_needs_no_root(self):
+    def test_killall_becomes_pgrep_which_needs_no_root(self):
         assert_that(self.check('"killall -0 a.b"'), has_entries(run=["pgrep", "-x", r"a\.b"]))
         self.assert_reported("ProtectProc=default")
 
-    def test_dev_tcp(self):
+    def test_dev_tcp_redirection_becomes_a_tcp_check(self):
         assert_that(self.check('"</dev/tcp/127.0.0.1/80"'), has_entries(tcp="127.0.0.1:80"))
 
     def test_a_pipe_is_reported(self):
         assert_that(self.check('"ps ax | grep x"')["run"], has_item("|"))
         self.assert_reported("Shell syntax")
 
-    def test_content_of_a_script(self):
+    def test_script_content_is_scanned_for_privileged_commands(self):
         script = Path(self.mktemp()).absolute()
         script.write_text("#!/bin/sh\n# not ps\nkill -0 1 || systemctl stop keepalived\n")
         self.check(script)
@@ -158,7 +158,7 @@ class CheckTests(ConversionCase):
         top = 'vrrp_script chk {;script "killall -0 keepalived";};'
         assert_that(self.system(*halves("track_script { chk }", top=top)), not_(has_key("check")))
 
-    def test_process(self):
+    def test_tracked_process_becomes_a_pgrep_check(self):
         for lines, run in (
             ("process haproxy", ["pgrep", "-x", "haproxy"]),
             ("process /bin/d -c x;param_match initial", ["pgrep", "-f", "^/bin/d -c x( |$)"]),
@@ -167,13 +167,13 @@ class CheckTests(ConversionCase):
             (check,) = self.system(*halves("track_process { p }", top=top))["check"]
             assert_that(check, has_entries(run=run))
 
-    def test_links_that_hold_no_address(self):
+    def test_only_links_without_a_vip_become_link_checks(self):
         lines = "track_interface {;eth1;eth2;};virtual_routes {;blackhole 10.0.0.0/8;}"
         settings = self.system(*halves(lines, vips="192.0.2.10 dev eth1"))
         assert_that([check["link"] for check in settings["check"]], equal_to(["eth2", "eth0"]))
 
-    def test_weights(self):
-        """With a difference of 10, a check is kept if it can decide an election."""
+    def test_weight_becomes_a_penalty_only_if_it_can_decide_an_election(self):
+        """The priorities differ by 10."""
         for weights, penalties in (
             ([-11], [11]),
             ([11], [11]),
@@ -197,14 +197,13 @@ class CheckTests(ConversionCase):
         self.system(*weighted(-6, -6))
         self.assert_reported("If s0 fails on a, flip prefers b and keepalived a")
 
-    def test_weights_without_preemption(self):
+    def test_weights_are_dropped_if_no_node_preempts(self):
         settings = self.system(*weighted(-20, a="priority 110;nopreempt", b="nopreempt"))
         assert_that(settings, not_(has_key("check")))
         self.system(*weighted(-20, a="priority 110;nopreempt"))
         self.assert_reported("In flip, a takes over at once", "the same penalty as a standby")
 
-    def test_weights_that_keepalived_ignores(self):
-        """In a sync group, a script with a weight does not count, but a link does."""
+    def test_sync_group_ignores_script_weights_but_not_link_weights(self):
         top = f"{SCRIPT}vrrp_sync_group G {{;group {{ V }};}};"
         lines = "track_script { chk weight -20 };track_interface { eth1 weight -20 }"
         settings = self.system(*halves(lines, top=top))
@@ -230,7 +229,7 @@ class CheckTests(ConversionCase):
 class AddressTests(ConversionCase):
     """Addresses and what moves with them."""
 
-    def test_addresses(self):
+    def test_addresses_are_normalized_and_keep_their_label_and_interface(self):
         vips = "192.0.2.10/24 label eth0:web;192.0.2.11/32 dev eth1;192.0.2.10/24"
         settings = self.system(*halves("virtual_ipaddress_excluded { 2001:DB8::1/64 }", vips=vips))
         data = contains_exactly(
@@ -241,17 +240,17 @@ class AddressTests(ConversionCase):
         assert_that(settings, has_entries(data=data, config=has_entries(interface="eth0")))
         assert_that(settings["config"], has_entries(label=False))
 
-    def test_labelled_on_one_node(self):
+    def test_label_on_one_node_becomes_a_server_override(self):
         first, second = halves(vips="192.0.2.10 label eth0:web")
         (system,) = self.convert(first, second.replace(" label eth0:web", "")).systems.values()
         labels = [own["label"] for own in system.overrides.values()]
         assert_that(labels, contains_exactly("web", False))
 
-    def test_an_option_that_is_lost(self):
+    def test_dropped_address_option_is_reported(self):
         self.system(instance(vips="192.0.2.10/24 brd 192.0.2.7 scope global"))
         self.assert_reported("flip adds the address without brd.")
 
-    def test_virtual_mac(self):
+    def test_use_vmac_becomes_a_virtual_mac(self):
         for lines, vips, mac in (
             ("use_vmac", "192.0.2.10 dev vrrp.51", "00:00:5e:00:01:33"),
             ("use_vmac v6", "2001:db8::1", "00:00:5e:00:02:33"),
@@ -260,19 +259,19 @@ class AddressTests(ConversionCase):
             config = self.system(instance(lines, router=51, vips=vips))["config"]
             assert_that(config, has_entries(virtual_mac=mac, interface="eth0"))
 
-    def test_routes_and_rules(self):
+    def test_routes_and_rules_are_converted_or_reported_as_unsupported(self):
         lines = "virtual_routes {;10.0.0.0/8 via 192.0.2.9 no_track;10.1.0.0/16 hoplimit 3;}"
         config = self.system(instance(f"{lines};virtual_rules {{ fwmark 1 table 2 }}"))["config"]
         rules = ["fwmark 1 table 2 priority 16384"]
         assert_that(config, has_entries(routes=["10.0.0.0/8 via 192.0.2.9"], rules=rules))
         self.assert_reported("Confirm the route (a.conf:8)", "Unsupported: 10.1.0.0/16 hoplimit 3")
 
-    def test_announcements(self):
+    def test_garp_settings_become_announce_settings(self):
         top = "global_defs {;vrrp_garp_master_refresh 60;vrrp_garp_master_delay 3;};"
         config = self.system(top + instance("garp_master_delay 10"))["config"]
         assert_that(config, has_entries(announce={"interval": 10000, "repeat": 60000}))
 
-    def test_per_server(self):
+    def test_differences_between_nodes_become_server_overrides(self):
         settings = self.system(
             instance("virtual_routes { default src 192.0.2.1 }", vips="192.0.2.10;10.0.0.1 dev lo"),
             instance(vips="10.0.0.1 dev lo;192.0.2.10", interface="ens3"),
@@ -295,20 +294,20 @@ class MatchingTests(ConversionCase):
     def second(self, lines=""):
         return instance(lines, name="W", router=2, vips="192.0.2.11")
 
-    def test_names_do_not_matter_but_scripts_get_them(self):
+    def test_instances_match_despite_names_and_scripts_get_the_local_name(self):
         files = (instance("notify /bin/n", name=name) for name in ("one", "two"))
         entries = self.system(*files)["keepalived_notify"]
         found = [(entry["name"], entry["servers"]) for entry in entries]
         assert_that(found, equal_to([("one", ["a"]), ("two", ["b"])]))
 
-    def test_group(self):
+    def test_sync_group_becomes_one_system(self):
         file = self.GROUP + instance("notify /bin/n") + self.second()
         settings = self.system(file, file)
         assert_that(settings["data"], equal_to(["192.0.2.10", "192.0.2.11"]))
         scripts = contains_exactly(has_entries(name="V"), has_entries(name="G", type="group"))
         assert_that(settings["keepalived_notify"], scripts)
 
-    def test_an_instance_of_one_node(self):
+    def test_instance_in_one_file_is_limited_to_that_node(self):
         systems = self.convert(instance() + self.second(), instance()).systems
         assert_that(systems["W"].servers, equal_to(("a",)))
         self.assert_reported("The file of b lacks this instance")
@@ -340,7 +339,7 @@ class NodeTests(ConversionCase):
     def unicast(self, peer, lines=""):
         return instance(f"unicast_peer {{ {peer} }};{lines}")
 
-    def test_all_missing_flags_and_mistakes_at_once(self):
+    def test_missing_flags_and_errors_are_reported_together(self):
         message = self.refusal(instance("priority high"), options=ImportOptions())
         for part in ("a.conf:7: expected an integer", "--node ID=IP is missing for 2", "--witness"):
             assert_that(message, contains_string(part))
@@ -361,17 +360,17 @@ class NodeTests(ConversionCase):
             message = self.refusal(self.unicast("192.0.2.2"), options=ImportOptions(nodes, WITNESS))
             assert_that(message, contains_string("--node ID=IP is missing for 1 node:"))
 
-    def test_own_address_from_a_flag_and_peers_from_the_file(self):
+    def test_address_from_a_flag_combines_with_peers_from_the_file(self):
         file = self.unicast("192.0.2.2;192.0.2.3")
         nodes = self.convert(file, options=ImportOptions({"a": "192.0.2.1"})).nodes
         assert_that([*nodes], equal_to(["a", "192.0.2.2", "192.0.2.3"]))
 
-    def test_a_vip_is_no_node(self):
+    def test_vip_among_the_peers_is_not_a_node(self):
         nodes = self.convert(self.unicast("192.0.2.10;192.0.2.2")).nodes
         assert_that(nodes, equal_to(NODES))
         self.assert_reported("This is a VIP")
 
-    def test_position_is_reported(self):
+    def test_matching_files_to_nodes_by_position_is_reported(self):
         self.convert(*halves())
         self.assert_reported("Going by the order of --node, a.conf is for a, and b.conf is for b")
 
@@ -381,17 +380,17 @@ class NodeTests(ConversionCase):
         )
         assert_that(settings["order"], equal_to(["b", "a"]))
 
-    def test_conditional_lines(self):
+    def test_conditional_lines_apply_to_their_node(self):
         for lines in ("@b priority 200;@a priority 50", "@b priority 200;@^b priority 50"):
             assert_that(self.system(instance(lines))["order"], equal_to(["b", "a"]))
 
-    def test_the_same_node_twice(self):
+    def test_two_files_for_the_same_node_are_refused(self):
         file = self.unicast("192.0.2.2", "unicast_src_ip 192.0.2.1")
         assert_that(self.refusal(file, file), contains_string("and so does a.conf:8"))
 
 
-class AccountTests(ConversionCase):
-    """The account of the directives."""
+class ReportTests(ConversionCase):
+    """The report on each directive."""
 
     def test_every_directive_has_an_entry(self):
         text = (
@@ -417,7 +416,7 @@ class AccountTests(ConversionCase):
         ):
             assert_that(repr(self.convert(instance(lines))), not_(contains_string("hunter2")))
 
-    def test_mistakes(self):
+    def test_errors_are_refused_with_their_location(self):
         for text, message in (
             (instance("priority 100 nopreempt"), "a.conf:7: keepalived ignores nopreempt here"),
             (instance("priority"), "a.conf:7: priority needs a value"),

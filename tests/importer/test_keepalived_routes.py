@@ -28,8 +28,7 @@ class RouteTests(ConversionCase):
             ),
         )
 
-    def test_host_bits(self):
-        """They are dropped where keepalived's entry took effect."""
+    def test_host_bits_are_cleared_only_where_keepalived_accepted_them(self):
         rules = self.entries("rules", "from 10.0.0.1/24 fwmark 8/8 table 1 priority 5")
         assert_that(rules, equal_to(["from 10.0.0.0/24 fwmark 8/8 table 1 priority 5"]))
         assert_that(
@@ -37,33 +36,32 @@ class RouteTests(ConversionCase):
         )
         self.assert_reported("Unsupported: 10.0.0.1/24")
 
-    def test_ipv6_metric(self):
-        """An IPv6 route keeps the kernel's default, where flip would choose 1."""
+    def test_ipv6_route_keeps_the_kernel_default_metric(self):
+        """flip would otherwise choose 1."""
         lines = "fd01::/64;fd02::/64 metric 5;fd03::/64 priority 6;10.0.0.0/8"
         routes = ["fd01::/64 metric 1024", *lines.split(";")[1:]]
         assert_that(self.entries("routes", lines), equal_to(routes))
 
-    def test_protocol(self):
+    def test_route_protocol_is_dropped_and_reported(self):
         routes = self.entries("routes", "blackhole default protocol static")
         assert_that(routes, equal_to(["blackhole default"]))
         self.assert_reported("with protocol 241")
 
-    def test_macvlan(self):
-        """A route can use the parent interface, but a rule would match other packets."""
+    def test_macvlan_route_uses_the_parent_but_a_rule_is_dropped(self):
+        """A rule on the parent interface would match other packets."""
         routes = self.entries("routes", "default dev vrrp.1", own="use_vmac")
         assert_that(routes, equal_to(["default dev eth0"]))
         assert_that(self.entries("rules", "iif vrrp.1 table 1", own="use_vmac"), equal_to(None))
         self.assert_reported("flip's macvlan is not named vrrp.1")
 
-    def test_interface_of_gateway(self):
-        """keepalived leaves it to the kernel, so it follows from the gateway's subnet."""
+    def test_route_interface_follows_from_the_gateway_subnet(self):
+        """keepalived leaves the choice to the kernel."""
         vips = "192.0.2.10/24;10.0.0.1/24 dev eth1"
         routes = self.entries("routes", "default via 10.0.0.9", vips=vips)
         assert_that(routes, equal_to(["default via 10.0.0.9 dev eth1"]))
         assert_that(self.report, not_(contains_string("Confirm the route")))
 
-    def test_source_on_node_without_file(self):
-        """One node's own address cannot be the source on another."""
+    def test_node_without_a_file_gets_its_own_address_as_source(self):
         lines = "virtual_routes {;10.1.0.0/16 src 192.0.2.1;10.2.0.0/16 src 192.0.2.10;}"
         assert_that(self.system(instance(lines))["config"], not_(has_key("routes")))
         routes = ["10.1.0.0/16 src 192.0.2.2", "10.2.0.0/16 src 192.0.2.10"]

@@ -16,11 +16,10 @@ class SettingsTests(SynchronousTestCase):
     def expect(self, found, *entries):
         assert_that(found, equal_to({"keepalived_notify": list(entries)}))
 
-    def test_no_scripts(self):
+    def test_no_scripts_give_no_setting(self):
         assert_that(settings([Scripts("VI_1", everywhere(), PRIORITIES)]), equal_to({}))
 
-    def test_instance_and_group(self):
-        """Only an instance's `notify` receives a priority."""
+    def test_only_the_notify_script_of_an_instance_gets_a_priority(self):
         parts = [
             Scripts("VI_1", everywhere(notify=("/n", "a b")), PRIORITIES),
             Scripts("VI_2", everywhere(notify_stop=("/s",)), PRIORITIES),
@@ -33,7 +32,7 @@ class SettingsTests(SynchronousTestCase):
             {"name": "G", "type": "group", "notify": ["/n"]},
         )
 
-    def test_nodes_differ(self):
+    def test_different_commands_give_one_entry_per_server(self):
         commands = {"a": {"notify": ("/n", "b")}, "b": {"notify": ("/n", "a")}, "c": {}}
         self.expect(
             settings([Scripts("VI_1", commands, PRIORITIES)]),
@@ -41,6 +40,6 @@ class SettingsTests(SynchronousTestCase):
             {"name": "VI_1", "servers": ["b"], "priority": {"b": 100}, "notify": ["/n", "a"]},
         )
 
-    def test_server_without_the_instance(self):
+    def test_entry_excludes_servers_without_the_instance(self):
         found = settings([Scripts("VI_1", {"a": {"notify_master": ("/m",)}})], servers="ab")
         self.expect(found, {"name": "VI_1", "servers": ["a"], "notify_master": ["/m"]})

@@ -63,7 +63,7 @@ class PropertyTests(FileTestCase):
 
     @settings(seeded, max_examples=examples(100))
     @given(TREES, st.randoms(use_true_random=False), st.sampled_from(("utf-8-sig", "utf-16")))
-    def test_layout_changes_neither_the_tree_nor_the_truth_of_locations(self, tree, random, code):
+    def test_any_layout_gives_the_same_tree_and_correct_line_numbers(self, tree, random, code):
         text, numbers, previous = "", [], "{"
         for line in lines_of(tree):
             at_brace = {line, previous} & {"{", "}"}

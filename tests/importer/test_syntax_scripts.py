@@ -12,7 +12,7 @@ def split(value):
 
 
 class SplitTests(SynchronousTestCase):
-    def test_arguments(self):
+    def test_quotes_and_escapes_are_resolved_into_arguments(self):
         for value, argv in {
             "/bin/a": ("/bin/a",),
             "\"a  'b c' ''\"": ("a", "b c", ""),
@@ -26,15 +26,15 @@ class SplitTests(SynchronousTestCase):
         script = split("/bin/a user group")
         assert_that((script.argv, script.rest), equal_to((("/bin/a",), ("user", "group"))))
 
-    def test_needs_shell(self):
+    def test_shell_syntax_and_builtins_need_a_shell(self):
         for command in ("a | b", "a && b", "</dev/tcp/::1/80", "a $B", "a `b`", "exit 0", "A=1 b"):
             assert_that(split(f'"{command}"').needs_shell, command)
 
-    def test_needs_no_shell(self):
+    def test_plain_commands_need_no_shell(self):
         for command in ("killall -0 a", "sh -c 'a | b $C'", "a --b=c", "ifup a", "[ -f /a ]"):
             assert_that(not split(f'"{command}"').needs_shell, command)
 
-    def test_invalid(self):
+    def test_empty_or_malformed_commands_are_refused(self):
         for value, message in {
             "": "is empty",
             '" "': "is empty",

@@ -58,7 +58,7 @@ class VippyTestCase(FileTestCase):
 
 
 class ConversionTests(VippyTestCase):
-    def test_settings(self):
+    def test_settings_and_vips_are_converted_without_the_secret(self):
         result = convert([self.write(EVERYTHING)], OPTIONS)
         expected = {"gossip_interval": 250, "ping_timeout": 2000, "log_level": "warning"}
         assert_that(result.settings, equal_to(expected))
@@ -89,7 +89,7 @@ class ConversionTests(VippyTestCase):
         }
         assert_that(lines, equal_to(expected))
 
-    def test_groups_on_different_interfaces(self):
+    def test_group_on_a_different_interface_gets_an_override(self):
         system = convert([self.file([[vip(8)], [vip(9, "net1")]])], OPTIONS).systems["vips"]
         expected = {"id": "10.0.0.9", "config": {"interface": "net1"}}
         assert_that(system.settings["data"], has_item(expected))
@@ -99,7 +99,7 @@ class ConversionTests(VippyTestCase):
         assert_that(list(systems), equal_to(["group1"]))
         assert_that(systems["group1"].settings, has_entries(type="failover", order=["blue"]))
 
-    def test_preferred_node_that_is_not_listed(self):
+    def test_unlisted_preferred_node_is_reported_as_unsupported(self):
         result = convert([self.file([["green", vip(8)]])], OPTIONS)
         assert_that(result.systems["vips"].settings["data"], equal_to(["10.0.0.8"]))
         assert_that([entry.outcome for entry in result.entries], has_item(Disposition.UNSUPPORTED))
@@ -127,7 +127,7 @@ class SeveralFilesTests(VippyTestCase):
         found = self.refusal(convert, paths, OPTIONS)
         assert_that(found, contains_exactly(starts_with("b:1: vips differs from a:1")))
 
-    def test_interfaces_may_differ(self):
+    def test_differing_interfaces_are_omitted_and_reported(self):
         result = convert([self.file([[vip(8)]], "a"), self.file([[vip(8, "em0")]], "b")], OPTIONS)
         assert_that(result.systems["vips"].settings["config"], is_not(has_item("interface")))
         assert_that([note.topic for note in result.actions], has_item("interface"))
@@ -138,7 +138,7 @@ class RefusalTests(VippyTestCase):
         found = self.refusal(convert, [path], OPTIONS)
         assert_that(found, contains_exactly(starts_with(start)))
 
-    def test_syntax(self):
+    def test_syntax_errors_are_refused_with_their_line(self):
         for text, start in {
             "{a: 1\nb: 2}": "2: syntax error; expected a comma or }",
             "{a: [\n": "1: the file ends",
@@ -154,7 +154,7 @@ class RefusalTests(VippyTestCase):
         }.items():
             self.assert_refused(self.write(text, "v"), f"v:{start}")
 
-    def test_values(self):
+    def test_invalid_values_are_refused(self):
         for vips, keys, start in (
             ([], {}, "vips is missing or empty"),
             ([vip(8)], {}, "expected a group"),

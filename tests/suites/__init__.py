@@ -20,7 +20,7 @@ SLOW = (
     "tests.simulation",
     # Tools and sizes, rather than rules of the daemon.
     "tests.cli.test_init.KernelTests",
-    "tests.cli.test_main.ProcessTests.test_simulated_alarms",
+    "tests.cli.test_main.ProcessTests.test_simulated_alarms_stay_off_stderr",
     "tests.cli.test_simulate",
     "tests.cluster.test_crowd",
     "tests.cluster.test_story.LargerTests",
