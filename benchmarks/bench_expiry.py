@@ -37,7 +37,7 @@ class SingleNode(AddressLan):
     def start(self, *ids: str, path: object = None) -> None:
         super().start(NODE)
 
-    def is_home(self) -> bool:
+    def has_converged(self) -> bool:
         return {event.ip for event in self.events()} == self.data
 
     def late(self, ip: str) -> float:
@@ -46,7 +46,7 @@ class SingleNode(AddressLan):
         return gone.time - renewed.time - self.lease
 
     def is_over(self) -> bool:
-        return {event.ip for event in self.events() if not event.there} == self.data
+        return {event.ip for event in self.events() if not event.present} == self.data
 
 
 def run(trials: int, stack: ExitStack) -> Iterator[SingleNode]:

@@ -24,7 +24,7 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-from tests.network.lan import HOME, LanCluster
+from tests.network.lan import DEFAULT_VIP, LanCluster
 from tests.network.namespaces import unavailable
 
 OWNER = "flip1"
@@ -75,7 +75,7 @@ CASES = (
 def heal(case: Case) -> tuple[float, float]:
     """One partition; the seconds of silence and until settled."""
     with LanCluster() as cluster:
-        with cluster.asking(HOME[OWNER]) as answers:
+        with cluster.probing(DEFAULT_VIP[OWNER]) as answers:
             case.cut(cluster, True)
             time.sleep(CUT + random.random())
             if case.forgets:
@@ -84,7 +84,7 @@ def heal(case: Case) -> tuple[float, float]:
             healed = time.monotonic()
             case.cut(cluster, False)
             time.sleep(REST)
-        return answers.silence(healed), answers.settled(healed, OWNER)
+        return answers.longest_outage(healed), answers.convergence_time(healed, OWNER)
 
 
 def main() -> int:

@@ -24,7 +24,7 @@ from multiprocessing import Process
 
 from benchmarks.bench_idle import cpu, rss
 from flip.demo.scenario import ALL_ACTIVE, IDS
-from tests.end_to_end.processes import LOOPBACK, Cluster, prepare
+from tests.end_to_end.processes import LOOPBACK, Cluster, tie_to_parent
 from tests.ports import free_ports
 
 BESET = IDS[0]
@@ -90,7 +90,7 @@ def send(port: int) -> None:
 
 def client(work: Callable[..., None], *args: object) -> None:
     """A process of its own, which ends with this one."""
-    prepare()
+    tie_to_parent()
     work(*args)
 
 

@@ -35,11 +35,11 @@ def takeover(program: str) -> tuple[float, float]:
         if program:
             cluster.configuration["notify"] = cluster.hook("tell", program)
         cluster.start()
-        cluster.wait(lambda: cluster.workplace.files(OWNER) == {*data}, 20, "one has everything")
+        cluster.wait(lambda: cluster.workspace.files(OWNER) == {*data}, 20, "one has everything")
         time.sleep(REST)
         at = cluster.kill(OWNER)
-        cluster.wait(lambda: cluster.workplace.files(HEIR) == {*data}, 20, "the other one has it")
-        taken = [cluster.took(HEIR, datum, at) for datum in data]
+        cluster.wait(lambda: cluster.workspace.files(HEIR) == {*data}, 20, "the other one has it")
+        taken = [cluster.acquired_after(HEIR, datum, at) for datum in data]
     seconds = [each for each in taken if each is not None]
     return min(seconds), max(seconds)
 

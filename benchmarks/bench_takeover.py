@@ -59,8 +59,8 @@ def takeovers(promise: Promise, rounds: int) -> list[float]:
 
 def takeover(cluster: Cluster, at: int) -> float:
     """Wait for the heir's hook; the seconds since `at` (nanoseconds)."""
-    cluster.wait(lambda: cluster.took(HEIR, DATUM, at), LIMIT, "the takeover")
-    took = cluster.took(HEIR, DATUM, at)
+    cluster.wait(lambda: cluster.acquired_after(HEIR, DATUM, at), LIMIT, "the takeover")
+    took = cluster.acquired_after(HEIR, DATUM, at)
     assert took is not None
     return took
 

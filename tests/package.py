@@ -49,8 +49,7 @@ def run(*command):
 class PolicyTests(SynchronousTestCase):
     """Debian's rules."""
 
-    def test_lintian(self):
-        """lintian finds no error."""
+    def test_lintian_finds_no_error(self):
         require("lintian")
         run("lintian", "--allow-root", "--fail-on=error", built_package())
 
@@ -64,8 +63,7 @@ class ContentTests(SynchronousTestCase):
         self.python = self.bin / "python3"
         (self.site,) = self.root.glob("usr/lib/flip-ha/lib/*/site-packages")
 
-    def test_node(self):
-        """A node acquires its resource, and needs to write neither bytecode nor plugin cache."""
+    def test_node_serves_without_writing_bytecode_or_a_plugin_cache(self):
         before = {path: path.lstat().st_mtime for path in self.site.rglob("*")}
         directory = Path(self.enterContext(TemporaryDirectory()))
         system = {"type": "failover", "alive": "/bin/true", "down": "/bin/true", "data": ["job"]}
@@ -102,22 +100,19 @@ class ContentTests(SynchronousTestCase):
         after = {path: path.lstat().st_mtime for path in self.site.rglob("*")}
         assert_that(after.items() - before.items(), empty())
 
-    def test_libraries(self):
-        """TLS works with the system's Python, and no installer or test suite is bundled."""
+    def test_tls_works_and_no_installer_or_test_suite_is_bundled(self):
         assert_that(self.python.resolve(), equal_to(Path("/usr/bin/python3").resolve()))
         run(self.python, "-IB", "-c", "import flip.web.tls")
         names = {path.name for path in self.site.rglob("*/")}
         assert_that(names & {"pip", "setuptools", "test", "tests"}, empty())
 
-    def test_copyright(self):
-        """The copyright file covers every bundled library."""
+    def test_copyright_file_covers_every_bundled_library(self):
         text = (self.root / "usr/share/doc/flip-ha/copyright").read_text()
         libraries = [path.name for path in self.site.glob("*.dist-info")]
         missing = [name.partition("-")[0] for name in libraries if name not in text]
         assert_that(missing, equal_to(["flip"]))
 
-    def test_paths(self):
-        """The commands and units name the installed environment."""
+    def test_commands_and_units_name_the_installed_environment(self):
         for name in ("flip", "twistd"):
             lines = (self.bin / name).read_text().splitlines()
             assert_that(lines[0], equal_to("#!/usr/lib/flip-ha/bin/python3"))
@@ -126,8 +121,7 @@ class ContentTests(SynchronousTestCase):
             assert_that(text, contains_string("ExecStart=/usr/lib/flip-ha/bin/"))
             assert_that(text, is_not(contains_string("/opt/flip/bin")))
 
-    def test_manual_pages(self):
-        """The manual pages have every command and every top-level setting."""
+    def test_manual_pages_have_every_command_and_top_level_setting(self):
         require("man")
         page = run("man", "-l", self.root / "usr/share/man/man1/flip.1.gz")
         commands = " ".join(page.split())
@@ -135,8 +129,7 @@ class ContentTests(SynchronousTestCase):
         settings = run("man", "-l", self.root / "usr/share/man/man5/flip.json.5.gz").split()
         assert_that([one.name for one in TOP if one.name not in settings], empty())
 
-    def test_completion(self):
-        """bash completes commands and their options, and zsh accepts its script."""
+    def test_bash_completes_commands_and_zsh_accepts_its_script(self):
         require("bash", "zsh")
         script = self.root / "usr/share/bash-completion/completions/flip"
         complete = (

@@ -1,4 +1,4 @@
-"""Ports for the nodes of tests that run beside each other."""
+"""Ports for the nodes of tests that run in parallel."""
 
 from __future__ import annotations
 
@@ -8,34 +8,34 @@ import socket
 import tempfile
 from pathlib import Path
 
-# Below what a kernel gives to those who do not ask for a number (Linux: from 32768 on). So
-# nobody takes a node's port before it has started, or while the test has it down.
+# Below the ephemeral range (from 32768 on Linux), so that no other socket takes a node's port
+# before it starts, or while it is down.
 FIRST, LAST = 20000, 32000
 
 
 def free_ports(host: str, count: int) -> list[int]:
-    """Port numbers that are free for UDP and TCP, and that no other test is given soon."""
+    """Return ports that are free for UDP and TCP, and that no other test gets soon."""
     ports: list[int] = []
-    with turn_file().open("a+") as turns:
-        fcntl.flock(turns, fcntl.LOCK_EX)
-        turns.seek(0)
-        port = int(turns.read() or LAST)
+    with counter_file().open("a+") as counter:
+        fcntl.flock(counter, fcntl.LOCK_EX)
+        counter.seek(0)
+        port = int(counter.read() or LAST)
         while len(ports) < count:
             port = port + 1 if port < LAST else FIRST
             if is_free(host, port):
                 ports.append(port)
-        turns.truncate(0)
-        turns.write(str(port))
+        counter.truncate(0)
+        counter.write(str(port))
     return ports
 
 
-def turn_file() -> Path:
-    """Where this user's tests note the last port that one of them was given."""
+def counter_file() -> Path:
+    """Return the file that holds the last port given to one of this user's tests."""
     return Path(tempfile.gettempdir()) / f"flip-test-ports-{os.getuid()}"
 
 
 def is_free(host: str, port: int) -> bool:
-    """Whether a node could listen there."""
+    """Return whether a node could listen on this port."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with (
         socket.socket(family, socket.SOCK_DGRAM) as udp,

@@ -81,8 +81,7 @@ class MasqueradeTests(SynchronousTestCase):
         self.patch(ct, "BlockingRequests", lambda sockets: kernel)
         ct.keep_masqueraded([VIP], attend, seconds)
 
-    def test_translation(self):
-        """The new entry has the untranslated reply, and a translation to the same port."""
+    def test_new_entry_has_the_untranslated_reply_and_the_same_port(self):
         self.keep(kernel := Conntrack(entry(1000)))
         (new,) = kernel.replaced()
         assert_that(kernel.entries, has_length(1))
@@ -91,7 +90,7 @@ class MasqueradeTests(SynchronousTestCase):
         port = int.from_bytes(attributes(nat[ct.NAT_PORTS])[ct.LOWEST_PORT], "big")
         assert_that((bytes(nat[1]), port), equal_to((pack(VIP), 1001)))
 
-    def test_other_entries(self):
+    def test_unrelated_and_special_entries_are_left_alone(self):
         kernel = Conntrack(
             entry(1, to="198.51.100.11"),
             entry(2, status=0),
@@ -102,22 +101,20 @@ class MasqueradeTests(SynchronousTestCase):
         self.keep(kernel)
         assert_that(tuple(kernel.entries.values()), equal_to(kernel.dumped))
 
-    def test_refusal(self):
-        """A refused entry stays as it is, and the others are still replaced."""
+    def test_refused_entry_stays_and_the_others_are_replaced(self):
         marked = entry(1, more=attribute(ct.MARK, bytes(4)))
         self.assertRaises(AddressError, self.keep, kernel := Conntrack(marked, entry(2)))
         assert_that(kernel.entries[key(marked)], equal_to(marked))
         assert_that(kernel.replaced(), has_length(1))
 
-    def test_changes_since_the_dump(self):
+    def test_changes_since_the_dump_are_respected(self):
         kernel = Conntrack(entry(1), entry(2))
         kernel.entries = {key(entry(2)): entry(2, status=ct.TRANSLATED_SOURCE | ASSURED)}
         self.keep(kernel)
         (new,) = kernel.replaced()
         assert_that(new[ct.STATUS][-1], equal_to(ct.TRANSLATED_SOURCE | ASSURED))
 
-    def test_time_limit(self):
-        """The other hosts hear from this one meanwhile, and no entry is lost at the end."""
+    def test_time_limit_loses_no_entry_and_peers_are_kept_informed(self):
         self.patch(ct, "time", type("Time", (), {"monotonic": count().__next__}))
         kernel, calls = Conntrack(*map(entry, range(20))), []
         error = self.assertRaises(AddressError, self.keep, kernel, 60, lambda: calls.append(1))

@@ -55,8 +55,7 @@ class PeersTests(SynchronousTestCase):
         self.patch(socket, "socket", MemorySocket)
         self.a, self.b = command("a"), command("b")
 
-    def test_reordered(self):
-        """The latest state counts, in whatever order the datagrams arrive."""
+    def test_latest_state_counts_in_any_order_of_arrival(self):
         meet(self.a, self.b)
         self.b.tell(1)
         self.b.tell(2, "it failed")
@@ -64,21 +63,18 @@ class PeersTests(SynchronousTestCase):
         state = self.a.states["b"]
         assert_that([state.step, state.failure, self.a.silent()], equal_to([2, "it failed", []]))
 
-    def test_other_key(self):
-        """A command with another key is not heard, and neither is garbage."""
+    def test_garbage_and_datagrams_with_a_different_key_are_ignored(self):
         meet(self.a, command("b", ["other"]))
         deliver([b"", b"x" * 100], self.a)
         assert_that(self.a.silent(), equal_to(["b"]))
 
-    def test_replayed(self):
-        """The datagrams of an earlier cutover mean nothing to a later one."""
+    def test_datagrams_of_an_earlier_cutover_are_ignored(self):
         meet(self.a, self.b)
         later = command("a")
         deliver(self.b.sock.sent, later)
         assert_that(later.states, empty())
 
-    def test_started_again(self):
-        """A peer's command can be replaced until the cutover begins, but not afterwards."""
+    def test_peer_command_is_replaceable_only_before_the_cutover_begins(self):
         meet(self.a, self.b)
         second = command("b")
         meet(self.a, second)

@@ -43,7 +43,7 @@ def virtual_mac(link: int) -> str:
 
 
 def vips(link: int, host: int) -> list[str]:
-    """The VIPs of a link: .10 is plain, and .11 has a virtual MAC."""
+    """Return the VIPs of a link: .10 is plain, and .11 has a virtual MAC."""
     return [f"10.77.{link}.{host}", f"fd77:{link}::{host}"]
 
 
@@ -98,9 +98,9 @@ class DriverTests(SynchronousTestCase):
         return [f"addr add {four}/24 dev {name}", f"addr add {six}/64 dev {name} nodad"]
 
     def ip(self, namespace: str, *lines: str) -> str:
-        words = ["ip", "-n", namespace, "-batch", "-"]
+        args = ["ip", "-n", namespace, "-batch", "-"]
         done = subprocess.run(
-            words, input="\n".join(lines), text=True, capture_output=True, check=False
+            args, input="\n".join(lines), text=True, capture_output=True, check=False
         )
         if done.returncode:
             self.fail(f"does this kernel have the drivers bonding, 8021q and vrf? {done.stderr}")
@@ -123,9 +123,9 @@ class DriverTests(SynchronousTestCase):
         }
         (self.directory / "flip.json").write_text(json.dumps(config))
         twistd = (sys.executable, "-c", "from twisted.scripts.twistd import run; run()")
-        words = (*twistd, "-n", "--pidfile=", "flip", "-c", f"{self.directory}/flip.json")
+        args = (*twistd, "-n", "--pidfile=", "flip", "-c", f"{self.directory}/flip.json")
         with (self.directory / "log").open("w") as log:
-            self.daemon = self.node.popen(*words, "--id", "a", stdout=log, stderr=log)
+            self.daemon = self.node.popen(*args, "--id", "a", stdout=log, stderr=log)
 
     def await_answer(self, ip: str, *options: str) -> None:
         ping = ("ping", "-c1", "-W2", *options, ip)
@@ -138,7 +138,7 @@ class DriverTests(SynchronousTestCase):
         assert_that(macs, equal_to([virtual_mac(link)] * 2))
 
     def network(self) -> list[str]:
-        """The node's own addresses and routes."""
+        """Return the node's addresses and routes."""
         listing = self.ip(self.node.namespace, "addr show scope global", "route show table all")
         return sorted(re.findall(r"inet6? \S+|^\S+ (?:via|dev) .*", listing, re.MULTILINE))
 
@@ -148,10 +148,10 @@ class DriverTests(SynchronousTestCase):
         assert_that(process.stdout.readline(), equal_to("connected\n"))
         return process
 
-    def test_bond_vlan_and_vrf(self) -> None:
+    def test_vips_work_on_a_bond_a_vlan_and_in_a_vrf(self) -> None:
         before = self.network()
         self.start()
-        self.gateway_is_asked()
+        self.gateway_learns()
         for link in LINKS:
             self.await_served(link)
         self.await_answer(vips(VRF, 11)[0], "-I", REMOTE)  # needs the route in the VRF's table
@@ -161,7 +161,7 @@ class DriverTests(SynchronousTestCase):
         assert_that(self.network(), equal_to(before))
         assert_that((self.directory / "log").read_text(), not_(contains_string("Traceback")))
 
-    def gateway_is_asked(self) -> None:
+    def gateway_learns(self) -> None:
         """The gateway of the VRF learns the VIPs, although it ignores gratuitous ARP."""
         ips = [vips(VRF, host)[0] for host in (10, 11)]
         self.until(lambda: all(map(self.client.neighbour, ips)), "the gateway knows the VIPs")

@@ -1,4 +1,4 @@
-"""A real browser without a window, for tests of pages: Chromium, told what to do over a pipe.
+"""Headless Chromium, controlled over a pipe, for tests of web pages.
 
 https://chromedevtools.github.io/devtools-protocol/
 """
@@ -13,11 +13,11 @@ import subprocess
 import tempfile
 from typing import Any
 
-from tests.end_to_end.processes import LOOPBACK, prepare
+from tests.end_to_end.processes import LOOPBACK, tie_to_parent
 
 PROGRAM = "chromium"
-# It asks nobody for anything but this host.
-QUIET = (
+# Keeps Chromium from contacting any other host.
+OFFLINE = (
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-extensions",
@@ -26,28 +26,28 @@ QUIET = (
     "--no-first-run",
     f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {LOOPBACK}",
 )
-READS, WRITES = 3, 4  # the files that it takes commands from, and answers to
+COMMAND_FD, RESPONSE_FD = 3, 4  # the descriptors on which Chromium expects its pipes
 
 
 class Browser:
-    """One page in a browser of its own."""
+    """One page in its own browser process."""
 
     def __init__(self, url: str, *options: str) -> None:
         self._folder = tempfile.mkdtemp(prefix="flip-browser-")
-        theirs, self._commands = os.pipe()
-        answers, answering = os.pipe()
+        child_reads, self._commands = os.pipe()
+        answers, child_writes = os.pipe()
 
         def connect() -> None:
-            prepare()
-            for mine, known in ((theirs, READS), (answering, WRITES)):
-                os.dup2(mine, known)
-                os.set_inheritable(known, True)
+            tie_to_parent()
+            for descriptor, target in ((child_reads, COMMAND_FD), (child_writes, RESPONSE_FD)):
+                os.dup2(descriptor, target)
+                os.set_inheritable(target, True)
 
-        words = [PROGRAM, "--headless", "--disable-gpu", "--remote-debugging-pipe", *QUIET]
+        args = [PROGRAM, "--headless", "--disable-gpu", "--remote-debugging-pipe", *OFFLINE]
         if os.geteuid() == 0:
-            words.append("--no-sandbox")  # it does not start as root otherwise
+            args.append("--no-sandbox")  # required as root
         self._process = subprocess.Popen(
-            [*words, *options, f"--user-data-dir={self._folder}", "about:blank"],
+            [*args, *options, f"--user-data-dir={self._folder}", "about:blank"],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
@@ -55,18 +55,18 @@ class Browser:
             preexec_fn=connect,
             process_group=0,
         )
-        os.close(theirs)
-        os.close(answering)
+        os.close(child_reads)
+        os.close(child_writes)
         self._answers = os.fdopen(answers, "rb")
         self._unread = b""
         self._number = 0
         self._session: str | None = None
-        page = self.tell("Target.createTarget", url=url)["targetId"]
-        attached = self.tell("Target.attachToTarget", targetId=page, flatten=True)
+        page = self.send("Target.createTarget", url=url)["targetId"]
+        attached = self.send("Target.attachToTarget", targetId=page, flatten=True)
         self._session = attached["sessionId"]
 
-    def tell(self, method: str, **parameters: Any) -> dict[str, Any]:
-        """Have it do something; returns what came of that."""
+    def send(self, method: str, **parameters: Any) -> dict[str, Any]:
+        """Send a DevTools command and return its result."""
         self._number += 1
         command = {"id": self._number, "method": method, "params": parameters}
         if self._session is not None:
@@ -81,23 +81,23 @@ class Browser:
                 return result
 
     def value(self, expression: str) -> Any:
-        """What a piece of JavaScript comes to in the page."""
-        answer = self.tell("Runtime.evaluate", expression=expression, returnByValue=True)
+        """Evaluate a JavaScript expression in the page."""
+        answer = self.send("Runtime.evaluate", expression=expression, returnByValue=True)
         if "exceptionDetails" in answer:
             raise AssertionError(f"{expression}: {answer['exceptionDetails']}")
         return answer["result"].get("value")
 
     def close(self) -> None:
-        """End it, and remove what it wrote."""
+        """Kill the browser and remove its profile."""
         os.killpg(self._process.pid, signal.SIGKILL)
         self._process.wait()
         os.close(self._commands)
         self._answers.close()
-        while os.path.exists(self._folder):  # its helpers may write there until they have ended
+        while os.path.exists(self._folder):  # its child processes may still be writing
             shutil.rmtree(self._folder, ignore_errors=True)
 
     def _read(self) -> bytes:
-        """The next message, which ends with a zero."""
+        """Return the next zero-terminated message."""
         while b"\0" not in self._unread:
             more = self._answers.read1()
             if not more:

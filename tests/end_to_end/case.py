@@ -1,4 +1,4 @@
-"""What the tests with real processes share."""
+"""The base class of tests with real nodes."""
 
 from __future__ import annotations
 
@@ -12,37 +12,38 @@ from flip.demo.scenario import ALL_ACTIVE, IDS
 from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.processes import FAST, LOOPBACK, Cluster
 
-UNNOTICED = 60_000  # milliseconds of `ping_timeout`: nobody is down because the machine is busy
+LONG_TIMEOUT = 60_000  # a `ping_timeout` in milliseconds that a busy machine never reaches
 
 
 class DaemonTestCase(SynchronousTestCase):
-    """Clusters that are ended and removed, whatever happens, and must not log tracebacks."""
+    """Creates clusters, cleans them up, and fails if a node logs a traceback."""
 
     def cluster(self, host: str = LOOPBACK, **settings: Any) -> Cluster:
-        """The story's cluster with short timers; nothing runs yet."""
+        """Return the demo's cluster with short timers, not yet started."""
         cluster = Cluster(host, **FAST | settings)
         self.addCleanup(cluster.close)
         self.addCleanup(self._look_for_tracebacks, cluster)
         return cluster
 
-    def story(self, **settings: Any) -> Cluster:
-        """The story's cluster, all active."""
+    def start_cluster(self, **settings: Any) -> Cluster:
+        """Start the demo's cluster, and wait until all nodes are active."""
         cluster = self.cluster(**settings)
         cluster.start()
         cluster.await_row(ALL_ACTIVE)
         return cluster
 
     def assert_one_owner(self, cluster: Cluster) -> None:
-        """No data point was ever held by two nodes, by the hooks' own timestamps.
+        """Assert from the hooks' timestamps that no data point ever had two owners.
 
-        Where a busy machine made a living node look dead others rightly take over what it has.
+        The check is skipped if a busy machine made a live node look down, because its peers then
+        take over correctly.
         """
-        mistaken = any(
+        false_failover = any(
             cluster.logged(id).count(f"{other} is down: ") > len(cluster.deaths[other])
             for id in IDS
             for other in IDS
         )
-        if not mistaken:
+        if not false_failover:
             assert_that(overlaps(cluster.runs(), cluster.deaths), empty())
 
     def _look_for_tracebacks(self, cluster: Cluster) -> None:

@@ -1,4 +1,4 @@
-"""A cluster with an exclusive system, and what its hooks wrote down about who held what."""
+"""A cluster with an exclusive system, whose hooks record the owner of each data point."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ from typing import Any, NamedTuple
 from flip.demo.scenario import IDS, SYSTEM
 from tests.end_to_end.processes import FAST, LOOPBACK, Cluster, NotInTime
 
-# Milliseconds. So long before its lease ends a node that hears nobody lets go; a busy machine
-# must not take longer than that for the hook.
+# Milliseconds. An isolated node releases this long before its lease ends, so the hook must not take
+# longer on a busy machine.
 HOOK_TIMEOUT = 3000
 DATA = ("a", "b", "c")
-# One clock for all processes of this host, and one write for each line.
+# All processes of a host share this clock, and each line is a single write.
 CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 HOOK = """\
 #!{python} -IS
 import os, sys, time
 event, node, datum = os.environ["FLIP_EVENT"], os.environ["FLIP_NODE"], sys.argv[1]
 log = os.open({log!r}, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
-def note(what):
-    line = f"{{time.clock_gettime_ns({clock})}} {{node}} {{event}} {{datum}} {{what}}\\n"
+def note(phase):
+    line = f"{{time.clock_gettime_ns({clock})}} {{node}} {{event}} {{datum}} {{phase}}\\n"
     os.write(log, line.encode())
 note("begin")
 try:
@@ -40,22 +40,22 @@ note("end")
 
 
 def now() -> int:
-    """Nanoseconds of the clock that the hooks use."""
+    """Return the time of the hooks' clock, in nanoseconds."""
     return time.clock_gettime_ns(CLOCK)
 
 
-class Line(NamedTuple):
-    """What a hook wrote down: it began, or it ends well now; `at` in nanoseconds."""
+class Record(NamedTuple):
+    """A hook's record that it began or succeeded; `at` is in nanoseconds."""
 
     at: int
     node: str
     event: str
     datum: str
-    what: str
+    phase: str
 
 
 class Span(NamedTuple):
-    """A time in which a node held a data point: from the first of `alive` to the end of `down`."""
+    """A period of ownership, from the start of `alive` to the end of `down`."""
 
     began: float
     ended: float
@@ -63,22 +63,22 @@ class Span(NamedTuple):
     datum: str
 
 
-def spans(lines: Sequence[Line]) -> list[Span]:
-    """Who held what and when, in nanoseconds; longer than it was, never shorter."""
+def spans(lines: Sequence[Record]) -> list[Span]:
+    """Return the periods of ownership in nanoseconds; they may be too long, never too short."""
     found: list[Span] = []
     began: dict[tuple[str, str], int] = {}
     for line in sorted(lines):
         held = line.node, line.datum
-        if (line.event, line.what) == ("alive", "begin"):
+        if (line.event, line.phase) == ("alive", "begin"):
             began.setdefault(held, line.at)
-        elif (line.event, line.what) == ("down", "end") and held in began:
+        elif (line.event, line.phase) == ("down", "end") and held in began:
             found.append(Span(began.pop(held), line.at, *held))
     found += [Span(at, float("inf"), *held) for held, at in began.items()]
     return sorted(found)
 
 
 def overlaps(found: Sequence[Span]) -> list[str]:
-    """Every pair of nodes that held the same data point at the same time, in words."""
+    """Describe every pair of nodes that held the same data point at the same time."""
     return [
         f"{one.datum}: {one.node} until {one.ended / 1e9:.3f},"
         f" {two.node} from {two.began / 1e9:.3f}"
@@ -112,28 +112,28 @@ class ExclusiveCluster(Cluster):
             down=str(hook),
             exclusive=True,
             hook_timeout=HOOK_TIMEOUT,
-            alive_attempts=100,  # a busy machine is no reason to let others serve
+            alive_attempts=100,  # a busy machine must not cause a failover
             data=list(DATA),
             config={},
         )
 
     @property
     def lease(self) -> float:
-        """Seconds."""
+        """The lease in seconds."""
         return 2 * (float(self.configuration["ping_timeout"]) + HOOK_TIMEOUT) / 1000
 
-    def lines(self) -> list[Line]:
-        """What the hooks have written down so far."""
+    def lines(self) -> list[Record]:
+        """Return the hooks' records so far."""
         with suppress(FileNotFoundError):
             words = (line.split() for line in self.log.read_text().splitlines())
-            return [Line(int(at), *rest) for at, *rest in words]
+            return [Record(int(at), *rest) for at, *rest in words]
         return []
 
     def spans(self) -> list[Span]:
         return spans(self.lines())
 
     def holders(self) -> dict[str, set[str]]:
-        """Who holds each data point now, by the hooks."""
+        """Return the current owners of each data point, according to the hooks."""
         held: dict[str, set[str]] = {datum: set() for datum in DATA}
         for span in self.spans():
             if span.ended == float("inf"):
@@ -141,11 +141,11 @@ class ExclusiveCluster(Cluster):
         return held
 
     def served(self) -> bool:
-        """Whether each data point has a node whose `alive` hook has ended."""
+        """Return whether each data point has one owner, whose `alive` hook has ended."""
         done = {
             (line.node, line.datum)
             for line in self.lines()
-            if (line.event, line.what) == ("alive", "end")
+            if (line.event, line.phase) == ("alive", "end")
         }
         return all(
             len(ids) == 1 and (next(iter(ids)), datum) in done
@@ -157,10 +157,10 @@ class ExclusiveCluster(Cluster):
         self.wait(
             lambda: self.served() and not any(without in ids for ids in self.holders().values()),
             limit,
-            lambda: f"one holder each, but {self.holders()}",
+            lambda: f"one owner each, but {self.holders()}",
         )
 
-    def await_home(self, limit: float = 30) -> None:
+    def await_default_placement(self, limit: float = 30) -> None:
         """Wait until each node holds one data point."""
         self.wait(
             lambda: self.served() and set().union(*self.holders().values()) == set(IDS),
@@ -169,32 +169,35 @@ class ExclusiveCluster(Cluster):
         )
 
     def held_by(self, id: str) -> str:
-        """The data point that a node holds."""
+        """Return the data point that a node holds."""
         (datum,) = (datum for datum, ids in self.holders().items() if id in ids)
         return datum
 
-    def wrote(self, since: int, node: str, event: str, what: str) -> list[Line]:
-        """What a node's hooks of one kind have written since then."""
+    def records_since(self, since: int, node: str, event: str, phase: str) -> list[Record]:
+        """Return the matching records of a node's hooks after `since`."""
         return [
             line
             for line in sorted(self.lines())
-            if line.at > since and (line.node, line.event, line.what) == (node, event, what)
+            if line.at > since and (line.node, line.event, line.phase) == (node, event, phase)
         ]
 
-    def first(self, since: int, *, node: str | None, event: str, datum: str, what: str) -> float:
-        """Seconds from `since` until a hook wrote this; `node` None means another than its holder.
+    def seconds_until(
+        self, since: int, *, node: str | None, event: str, datum: str, phase: str
+    ) -> float:
+        """Return the seconds from `since` to the first matching record.
 
-        :raises NotInTime: it has not.
+        :param node: None matches any node except the owner at `since`.
+        :raises NotInTime: there is no such record.
         """
         holders = {s.node for s in self.spans() if s.datum == datum and s.began <= since < s.ended}
         for line in sorted(self.lines()):
             right = line.node not in holders if node is None else line.node == node
-            if line.at > since and right and line[2:] == (event, datum, what):
+            if line.at > since and right and line[2:] == (event, datum, phase):
                 return (line.at - since) / 1e9
-        raise NotInTime(f"no {event} {datum} {what} of {node} since {since}: {self.lines()}")
+        raise NotInTime(f"no {event} {datum} {phase} of {node} since {since}: {self.lines()}")
 
     def delay(self, event: str, id: str, seconds: float) -> None:
-        """Let a node's hooks of one kind take longer from now on; 0 is as before."""
+        """Delay a node's hooks for one event from now on; 0 removes the delay."""
         path = self.root / f"delay-{event}-{id}"
         if seconds:
             path.write_text(str(seconds))
@@ -202,7 +205,7 @@ class ExclusiveCluster(Cluster):
             path.unlink()
 
     def guards(self, id: str | None = None) -> list[int]:
-        """The process ids of the guards that run, of one node or of all."""
+        """Return the PIDs of the running guards, of one node or of all."""
         return [
             pid
             for pid, words in _processes()
@@ -213,14 +216,14 @@ class ExclusiveCluster(Cluster):
         ]
 
     def guard(self, id: str) -> int:
-        """The process id of a node's guard."""
+        """Return the PID of a node's guard."""
         (pid,) = self.guards(id)
         return pid
 
     def close(self) -> None:
         for node in self.nodes.values():
             node.close()
-        # They let go now; hooks that hang keep them, and what they run would be removed.
+        # The guards now release, and need their hooks until then. A hanging hook delays them.
         deadline = time.monotonic() + 3
         while (left := self.guards()) and time.monotonic() < deadline:
             time.sleep(0.02)
@@ -231,7 +234,7 @@ class ExclusiveCluster(Cluster):
 
 
 def _processes() -> Iterator[tuple[int, list[str]]]:
-    """All processes of this host, and their command lines."""
+    """Yield the PID and command line of every process on this host."""
     for entry in Path("/proc").iterdir():
         if entry.name.isdecimal():
             with suppress(OSError):
@@ -239,7 +242,7 @@ def _processes() -> Iterator[tuple[int, list[str]]]:
                 yield int(entry.name), [os.fsdecode(word) for word in words]
 
 
-def numbers(**values: float | int | str) -> str:
-    """Measured values as one line of JSON, times in seconds."""
+def format_measurements(**values: float | int | str) -> str:
+    """Format measurements as one line of JSON; times are in seconds."""
     rounded = {name: round(v, 3) if isinstance(v, float) else v for name, v in values.items()}
     return json.dumps(rounded)

@@ -1,7 +1,6 @@
 """Real nodes for tests and benchmarks: ``twistd`` children on loopback, always cleaned up.
 
-Everything blocks: nothing here needs a reactor. The hooks are those of the demo,
-which write down when they ran.
+Everything blocks, so no reactor is needed. The hooks are the demo's, which record their runs.
 """
 
 from __future__ import annotations
@@ -31,46 +30,46 @@ BIN = Path(sys.executable).parent  # where pip puts twistd and flip
 LOOPBACK = "127.0.0.1"
 FAST = {"gossip_interval": 100, "ping_timeout": 300}  # milliseconds
 POLL = 0.02  # seconds
-STRETCH = 10  # times as long as on an idle machine may things take where others want it, too
+SLOWDOWN = 10  # how many times slower a busy machine may be than an idle one
 PR_SET_PDEATHSIG = 1
 
 _prctl = getattr(ctypes.CDLL(None), "prctl", None)
 
 
 class NotInTime(AssertionError):
-    """What was waited for did not happen; says what the nodes logged."""
+    """A wait timed out; the message includes the nodes' logs."""
 
 
 class NodeProcess:
-    """One life of a node.
+    """One run of a node.
 
-    :ivar log: the file that its output goes to.
-    :ivar began: when it was started, in nanoseconds of the wall clock.
+    :ivar log: the file that receives its output.
+    :ivar began: its start time, in nanoseconds of the wall clock.
     """
 
     def __init__(
         self,
-        words: Sequence[str],
+        args: Sequence[str],
         log: Path,
         *,
         environ: Mapping[str, str] | None = None,
         group: bool = False,
     ) -> None:
         """
-        :param words: the command.
+        :param args: the command.
         :param group: start it in a process group of its own, as a shell does with a job.
         """
         self.log = log
         self.began = time.time_ns()
         with log.open("ab") as output:
             self.process = subprocess.Popen(
-                words,
+                args,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
                 cwd=log.parent,
                 env=environment(os.environ) | dict(environ or {}),
-                preexec_fn=prepare,
+                preexec_fn=tie_to_parent,
                 process_group=0 if group else None,
             )
         self.pid = self.process.pid
@@ -80,44 +79,43 @@ class NodeProcess:
         return self.process.poll() is None
 
     def send(self, number: int) -> None:
-        """Send a signal, unless it has ended already."""
+        """Send a signal, unless the process has exited."""
         self.process.send_signal(number)
 
     def wait(self, limit: float) -> int:
-        """Its exit status, negative for a signal, within `limit` seconds of an idle machine.
+        """Return the exit status, negative for a signal; `limit` is for an idle machine.
 
-        :raises NotInTime: it runs on.
+        :raises NotInTime: the process is still running.
         """
         try:
-            return self.process.wait(limit * STRETCH)
+            return self.process.wait(limit * SLOWDOWN)
         except subprocess.TimeoutExpired:
-            raise NotInTime(f"no end within {limit * STRETCH} s\n{tail(self.log)}") from None
+            raise NotInTime(f"no exit within {limit * SLOWDOWN} s\n{tail(self.log)}") from None
 
     def close(self) -> None:
-        """End it, whatever state it is in."""
+        """Kill the process."""
         self.process.kill()
         self.process.wait()
 
 
 class Cluster:
-    """The story's three nodes: a directory, a configuration, and processes; a context manager.
+    """The demo's three nodes: a directory, a configuration and processes; a context manager.
 
     :ivar configuration: the file's content; change it before `start`.
-    :ivar workplace: the directory, with what the hooks wrote.
-    :ivar nodes: the last life of each node.
+    :ivar workspace: the directory, with the hooks' records.
+    :ivar nodes: the latest process of each node.
     :ivar deaths: when nodes were killed, in nanoseconds of the wall clock.
     """
 
     def __init__(self, host: str = LOOPBACK, **settings: Any) -> None:
+        """:param host: the address of all three nodes.
+        :param settings: top-level settings that override the demo's.
         """
-        :param host: the address of all three.
-        :param settings: of the configuration's top level, in place of the story's.
-        """
-        self.workplace = Workspace.make()
-        self.root = self.workplace.root
+        self.workspace = Workspace.make()
+        self.root = self.workspace.root
         self.nodes: dict[str, NodeProcess] = {}
         self.deaths: dict[str, list[int]] = {id: [] for id in IDS}
-        self._others: list[NodeProcess] = []
+        self._processes: list[NodeProcess] = []
         self.configuration: dict[str, Any] = copy.deepcopy(CONFIGURATION) | settings
         self.configuration["state_dir"] = str(self.root / "{id}" / "state")
         self.configuration["control"] = str(self.root / "{id}" / "control")
@@ -144,7 +142,7 @@ class Cluster:
         return system
 
     def write(self, name: str = "flip.json", **changes: Any) -> Path:
-        """Write the configuration with some settings of its top level changed."""
+        """Write the configuration, with `changes` to its top-level settings."""
         path = self.root / name
         path.write_text(json.dumps(self.configuration | changes))
         return path
@@ -160,71 +158,76 @@ class Cluster:
         """Start nodes, all of them when none is named."""
         path = path or self.write()
         for id in ids or IDS:
-            words = self.command(id, path)
-            self.nodes[id] = self.spawn(words, log=self.workplace.log(id))
+            args = self.command(id, path)
+            self.nodes[id] = self.spawn(args, log=self.workspace.log(id))
 
     def command(self, id: str, path: Path, *options: str) -> list[str]:
-        """The command line of a node; `options` are twistd's."""
-        words = [str(BIN / "twistd"), "-n", "--pidfile=", *options, "flip"]
-        return [*words, "-c", str(path), "--id", id]
+        """Return the command line of a node; `options` are twistd's."""
+        args = [str(BIN / "twistd"), "-n", "--pidfile=", *options, "flip"]
+        return [*args, "-c", str(path), "--id", id]
 
-    def spawn(self, words: Sequence[str], log: Path, **options: Any) -> NodeProcess:
-        """Start any process; it ends with the cluster."""
-        process = NodeProcess(words, log, **options)
-        self._others.append(process)
+    def spawn(self, args: Sequence[str], log: Path, **options: Any) -> NodeProcess:
+        """Start any process; it is killed when the cluster is closed."""
+        process = NodeProcess(args, log, **options)
+        self._processes.append(process)
         return process
 
     def flip(
         self,
-        *words: str,
+        *args: str,
         limit: float = 20,
         input: str = "",
         environ: Mapping[str, str] | None = None,
     ) -> subprocess.CompletedProcess[str]:
-        """Run the command ``flip`` to its end."""
+        """Run the command ``flip`` to completion."""
         return subprocess.run(
-            [str(BIN / "flip"), *words],
+            [str(BIN / "flip"), *args],
             capture_output=True,
             text=True,
             input=input,
             env=environment(os.environ) | dict(environ or {}),
-            timeout=limit * STRETCH,
+            timeout=limit * SLOWDOWN,
             check=False,
         )
 
     def kill(self, id: str) -> int:
-        """SIGKILL; returns when, in nanoseconds of the wall clock."""
+        """Kill a node with SIGKILL; return the time, in nanoseconds of the wall clock."""
         at = time.time_ns()
         self.deaths[id].append(at)
         self.nodes[id].close()
         return at
 
     def status(self, id: str) -> dict[str, Any] | None:
-        """What a node answers to ``flip status``; None if it does not."""
+        """Return a node's status, or None if it does not respond."""
         node = self.nodes.get(id)
         if node is None or not node.running:
             return None
         try:
-            answer: dict[str, Any] = request(self.workplace.control(id), "status")
+            answer: dict[str, Any] = request(self.workspace.control(id), "status")
         except ControlUnavailable:
             return None
         return answer
 
+    def alarms(self, id: str) -> list[str] | None:
+        """Return the codes of a node's active alarms, or None if it does not respond."""
+        status = self.status(id)
+        return None if status is None else [alarm["code"] for alarm in status["active_alarms"]]
+
     def observe(self) -> Observation:
-        """What all three show now."""
+        """Return the current status and the hooks' files of all nodes."""
         return Observation(
-            {id: self.status(id) for id in IDS}, {id: self.workplace.files(id) for id in IDS}
+            {id: self.status(id) for id in IDS}, {id: self.workspace.files(id) for id in IDS}
         )
 
     def await_row(self, row: Row, limit: float = 20) -> None:
-        """Wait until everybody says, and every hook did, what a row of the story demands."""
+        """Wait until all statuses and hook files match a row of the demo's table."""
         found: list[str] = []
 
-        def fits() -> bool:
+        def matches() -> bool:
             found[:] = row.differences(self.observe())
             return not found
 
-        self.wait(fits, limit, lambda: f"{row.name}: {'; '.join(found)}")
+        self.wait(matches, limit, lambda: f"{row.name}: {'; '.join(found)}")
 
     def wait(
         self, condition: Callable[[], Any], limit: float, what: str | Callable[[], str]
@@ -236,17 +239,17 @@ class Cluster:
         """
         began = time.monotonic()
         while not condition():
-            if time.monotonic() - began > limit * STRETCH:
+            if time.monotonic() - began > limit * SLOWDOWN:
                 text = what if isinstance(what, str) else what()
-                logs = "\n".join(f"--- {id}\n{tail(self.workplace.log(id))}" for id in IDS)
-                raise NotInTime(f"not within {limit * STRETCH} s: {text}\n{logs}")
+                logs = "\n".join(f"--- {id}\n{tail(self.workspace.log(id))}" for id in IDS)
+                raise NotInTime(f"not within {limit * SLOWDOWN} s: {text}\n{logs}")
             time.sleep(POLL)
         return time.monotonic() - began
 
     def logged(self, id: str) -> str:
-        """All that a node has logged in all its lives."""
+        """Return the log of all runs of a node."""
         try:
-            return self.workplace.log(id).read_text(errors="replace")
+            return self.workspace.log(id).read_text(errors="replace")
         except FileNotFoundError:
             return ""
 
@@ -255,14 +258,14 @@ class Cluster:
         self.wait(lambda: text in self.logged(id), limit, f"{id} logs {text!r}")
 
     def runs(self) -> list[HookRun]:
-        """All runs of hooks so far, in the order in which they ended."""
-        return self.workplace.runs()
+        """Return all hook runs so far, in the order in which they ended."""
+        return self.workspace.runs()
 
-    def took(self, id: str, datum: str, since: int) -> float | None:
-        """The seconds from `since` to the end of a node's first `alive` for a data point.
+    def acquired_after(self, id: str, datum: str, since: int) -> float | None:
+        """Return the seconds from `since` to the end of a node's first `alive` for a data point.
 
         :param since: nanoseconds of the wall clock.
-        :returns: None: it has not taken it since.
+        :returns: None if the node has not acquired it since.
         """
         for run in self.runs():
             if (run.node, run.event, run.datum) == (id, "alive", datum) and run.ended > since:
@@ -270,23 +273,23 @@ class Cluster:
         return None
 
     def close(self) -> None:
-        """Kill what still runs, and remove the directory."""
-        for process in self._others:
+        """Kill all processes and remove the directory."""
+        for process in self._processes:
             process.close()
-        self.workplace.remove()
+        self.workspace.remove()
 
 
 def tail(log: Path, lines: int = 25) -> str:
-    """The end of a log."""
+    """Return the last lines of a log."""
     with suppress(FileNotFoundError):
         return "\n".join(log.read_text(errors="replace").splitlines()[-lines:])
     return "(no log)"
 
 
-def prepare() -> None:
-    """Between fork and exec: what a test starts ends with it, whatever happens (Linux only).
+def tie_to_parent() -> None:
+    """Make a child die with the test process (Linux only); runs between fork and exec.
 
-    It also gets the signals that a test run in the background, or under nohup, ignores.
+    Also restores the signals that a test run in the background, or under nohup, ignores.
     """
     for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
         signal.signal(number, signal.SIG_DFL)

@@ -1,4 +1,4 @@
-"""A real Prometheus for tests: it asks nodes on this host, and judges them by etc/prometheus."""
+"""A real Prometheus that scrapes local nodes and evaluates the rules in etc/prometheus."""
 
 from __future__ import annotations
 
@@ -18,24 +18,22 @@ from tests.ports import free_ports
 
 PROGRAM = "prometheus"
 RULES = Path(__file__).parent.parent.parent / "etc" / "prometheus" / "flip.rules.yml"
-INTERVAL = "500ms"  # between two looks at the nodes, and at the rules; usually 15 s or more
-PATIENCE = 60.0  # seconds for an answer; also on a busy machine
+INTERVAL = "500ms"  # between scrapes and rule evaluations; usually 15 s or more
+TIMEOUT = 60.0  # seconds for a response, even on a busy machine
 
 
 class Prometheus:
-    """Watches nodes that can be read at `ports`; it ends with their cluster."""
+    """Scrapes the nodes at `ports`, and ends with their cluster."""
 
     def __init__(
-        self, cluster: Cluster, ports: Collection[int], lasting: str | None, **job: Any
+        self, cluster: Cluster, ports: Collection[int], pending: str | None, **job: Any
     ) -> None:
-        """
-        :param lasting: for how long something has to be so before there is an alert; None: for as
-            long as each rule says.
+        """:param pending: overrides the `for` duration of every rule, unless it is None.
         :param job: further settings of the scrape job.
         """
         rules = RULES.read_text()
-        if lasting is not None:
-            rules = re.sub(r"(?m)^( *for:) .*", rf"\1 {lasting}", rules)
+        if pending is not None:
+            rules = re.sub(r"(?m)^( *for:) .*", rf"\1 {pending}", rules)
         (cluster.root / "flip.rules.yml").write_text(rules)
         targets = [f"{LOOPBACK}:{port}" for port in ports]
         settings = {
@@ -51,26 +49,28 @@ class Prometheus:
         self._url = f"http://{LOOPBACK}:{port}/api/v1"
         self._cluster = cluster
         self._nodes = len(targets)
-        words = [PROGRAM, "--config.file=prometheus.yml", "--storage.tsdb.path=figures"]
-        words.append(f"--web.listen-address={LOOPBACK}:{port}")
-        cluster.spawn(words, cluster.root / "prometheus.log")
+        args = [PROGRAM, "--config.file=prometheus.yml", "--storage.tsdb.path=figures"]
+        args.append(f"--web.listen-address={LOOPBACK}:{port}")
+        cluster.spawn(args, cluster.root / "prometheus.log")
 
     def await_start(self) -> None:
-        """Wait until it asks all nodes."""
-        self._cluster.wait(lambda: len(self._asked()) == self._nodes, 20, "it asks all nodes")
+        """Wait until all nodes are scrape targets."""
+        self._cluster.wait(
+            lambda: len(self._scrape_times()) == self._nodes, 20, "Prometheus scrapes all nodes"
+        )
 
     def firing(self) -> set[str]:
-        """The alerts that there are."""
+        """Return the names of the firing alerts."""
         return {one["name"] for one in self._group()["rules"] if one["state"] == "firing"}
 
-    def holding(self) -> set[str]:
-        """Those that there are, or will be if everything stays as it is at this moment."""
-        self._await_later(self._asked, "it has asked all nodes again")
-        self._await_later(lambda: [self._group()["lastEvaluation"]], "it has judged them")
+    def pending_or_firing(self) -> set[str]:
+        """Return the alerts that fire now, or will if nothing changes."""
+        self._await_later(self._scrape_times, "all nodes are scraped again")
+        self._await_later(lambda: [self._group()["lastEvaluation"]], "the rules are evaluated")
         return {one["name"] for one in self._group()["rules"] if one["state"] != "inactive"}
 
     def fired(self) -> set[str]:
-        """All alerts that there have been."""
+        """Return all alerts that have ever fired."""
         found = self.query('count_over_time(ALERTS{alertstate="firing"}[1h])')
         return {series["metric"]["alertname"] for series in found}
 
@@ -79,24 +79,24 @@ class Prometheus:
         return self._get(f"query?query={quote(expression)}")["result"]
 
     def _get(self, path: str) -> Any:
-        with urlopen(f"{self._url}/{path}", timeout=PATIENCE) as answer:
+        with urlopen(f"{self._url}/{path}", timeout=TIMEOUT) as answer:
             return json.load(answer)["data"]
 
-    def _asked(self) -> list[str]:
-        """When it has asked each node the last time."""
+    def _scrape_times(self) -> list[str]:
+        """Return the time of each node's last scrape."""
         try:
             return [target["lastScrape"] for target in self._get("targets")["activeTargets"]]
         except URLError:
-            return []  # it has not started yet
+            return []  # Prometheus has not started yet
 
     def _group(self) -> dict[str, Any]:
-        """All rules, and what came of them the last time."""
+        """Return the rule group, with the results of its last evaluation."""
         [group] = self._get("rules")["groups"]
         found: dict[str, Any] = group
         return found
 
     def _await_later(self, times: Callable[[], Iterable[str]], what: str) -> None:
-        """Wait until all of these lie behind this moment."""
+        """Wait until all these timestamps are later than now."""
         now = time.time()
         self._cluster.wait(
             lambda: all(datetime.fromisoformat(at).timestamp() > now for at in times()), 20, what

@@ -1,4 +1,4 @@
-"""Real nodes that agree on another file."""
+"""Real nodes commit configuration changes."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ THREE = "192.168.0.3"
 
 
 class ApplyTests(DaemonTestCase):
-    """`flip apply` on one of three servers."""
+    """`flip apply` on one of three nodes."""
 
-    def changed(self, cluster: Cluster) -> str:
-        """A file with one data point more, which no server has for its own."""
+    def write_changed(self, cluster: Cluster) -> str:
+        """Write a separate file with one more data point, and return its path."""
         cluster.system["data"].insert(0, THREE)
         path = cluster.write("changed.json")
         cluster.system["data"].remove(THREE)
@@ -28,29 +28,29 @@ class ApplyTests(DaemonTestCase):
         return any(run.datum == THREE and run.event == "alive" for run in cluster.runs())
 
     def revisions(self, cluster: Cluster) -> list[int]:
-        """By which each node goes."""
+        """Return the active revision of each node."""
         statuses = [cluster.status(id) for id in IDS]
         return [status["config"]["revision"] if status else -1 for status in statuses]
 
-    def test_apply(self) -> None:
-        """All go by it, also after a restart; no other data point is let go of."""
-        cluster = self.story()
-        path, before = self.changed(cluster), len(cluster.runs())
+    def test_apply_revert_and_reload_reach_all_nodes(self) -> None:
+        """A revision survives a restart, and no other data point is released."""
+        cluster = self.start_cluster()
+        path, before = self.write_changed(cluster), len(cluster.runs())
         shown = cluster.flip("apply", "-c", path, "--id", "flip2", "--dry-run")
         assert_that(shown.stdout, contains_string(f"cluster.system.ip.data: {THREE} added"))
         assert_that(self.revisions(cluster), equal_to([0, 0, 0]))
         done = cluster.flip("apply", "-c", path, "--id", "flip2", "--yes")
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
-        cluster.wait(lambda: self.revisions(cluster) == [2, 2, 2], 5, "all go by revision 2")
+        cluster.wait(lambda: self.revisions(cluster) == [2, 2, 2], 5, "all run revision 2")
         cluster.wait(lambda: self.served(cluster), 5, "the new one is served")
-        # On a busy machine a node that stood still tells its neighbours again what it has.
+        # On a busy machine, a node that stalled runs `alive` again, so only `down` counts.
         released = {run.datum for run in cluster.runs()[before:] if run.event == "down"}
         assert_that(released - {THREE}, empty())
         again = cluster.flip("apply", "-c", path, "--id", "flip1", "--yes")
         assert_that(again.stdout, contains_string("is already committed"))
         cluster.kill("flip1")
-        cluster.start("flip1")  # with the file of the start
-        cluster.wait(lambda: self.revisions(cluster) == [2, 2, 2], 20, "it goes by it again")
+        cluster.start("flip1")  # with the original file
+        cluster.wait(lambda: self.revisions(cluster) == [2, 2, 2], 20, "flip1 runs revision 2")
         config = cluster.flip("config", "-c", path, "--id", "flip1")
         data = json.loads(config.stdout)["cluster"]["system"]["ip"]["data"]
         assert_that(data[0], equal_to(THREE))
@@ -58,78 +58,75 @@ class ApplyTests(DaemonTestCase):
         assert_that(listed.stdout, contains_string(f"cluster.system.ip.data: {THREE} added"))
         done = cluster.flip("revert", "-c", path, "--id", "flip1", "1", "--yes")
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
-        cluster.wait(lambda: self.revisions(cluster) == [3, 3, 3], 5, "all go by the old file")
+        cluster.wait(lambda: self.revisions(cluster) == [3, 3, 3], 5, "all run revision 3")
         cluster.system["data"].append(THREE)
         late = cluster.flip("reload", "-c", str(cluster.write()), "--id", "flip1")
         assert_that(late.stderr, contains_string("revision 3 has undone this edit"))
         cluster.system["data"].remove(THREE)
         edited = str(cluster.write(max_packet=1000))
-        told = cluster.flip("reload", "-c", edited, "--id", "flip1")
-        assert_that(told.stdout, contains_string("committed for all nodes: revision 4"))
-        cluster.wait(lambda: self.revisions(cluster) == [4, 4, 4], 5, "all go by the edited file")
+        reloaded = cluster.flip("reload", "-c", edited, "--id", "flip1")
+        assert_that(reloaded.stdout, contains_string("committed for all nodes: revision 4"))
+        cluster.wait(lambda: self.revisions(cluster) == [4, 4, 4], 5, "all run revision 4")
 
-    def test_key_file(self):
-        """The key stays out of the file, of `flip config`, and of what is applied from that."""
+    def test_key_file_keeps_the_key_out_of_printed_configurations(self):
         cluster = self.cluster()
         key = cluster.root / "key"
         key.write_text(cluster.configuration.pop("key"))
         cluster.configuration["key_file"] = "key"
         cluster.start()
         cluster.await_row(ALL_ACTIVE)
-        asked = ("-c", str(cluster.write()), "--id", "flip1")
+        options = ("-c", str(cluster.write()), "--id", "flip1")
         for step in ("--rotate", "--drop"):
-            done = cluster.flip("key", *asked, step, "--yes")
+            done = cluster.flip("key", *options, step, "--yes")
             assert_that((done.returncode, done.stderr), equal_to((0, "")))
-        printed = json.loads(cluster.flip("config", *asked).stdout)
+        printed = json.loads(cluster.flip("config", *options).stdout)
         assert_that(("key" in printed, printed["key_file"]), equal_to((False, str(key))))
-        changed = cluster.root / "changed.json"
-        changed.write_text(json.dumps(printed | {"ping_timeout": 400}))
-        refused = cluster.flip("apply", *asked, str(changed), "--yes")
+        write_changed = cluster.root / "changed.json"
+        write_changed.write_text(json.dumps(printed | {"ping_timeout": 400}))
+        refused = cluster.flip("apply", *options, str(write_changed), "--yes")
         assert_that(refused.stderr, contains_string("flip key --show"))
-        key.write_text(cluster.flip("key", *asked, "--show").stdout)
-        done = cluster.flip("apply", *asked, str(changed), "--yes")
+        key.write_text(cluster.flip("key", *options, "--show").stdout)
+        done = cluster.flip("apply", *options, str(write_changed), "--yes")
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
 
-    def test_one_is_missing(self) -> None:
-        """A majority commits the first change, and the third node applies it when it returns."""
-        cluster = self.story()
+    def test_majority_commits_and_the_absent_node_catches_up(self) -> None:
+        cluster = self.start_cluster()
         stored = cluster.root / "flip" / "state" / "agreement.json"
         cluster.wait(lambda: json.loads(stored.read_text())["founders"], 10, "all ran one file")
         cluster.kill("flip2")
         cluster.await_log("flip", "flip2 is down")
-        done = cluster.flip("apply", "-c", self.changed(cluster), "--id", "flip", "--yes")
+        done = cluster.flip("apply", "-c", self.write_changed(cluster), "--id", "flip", "--yes")
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
         cluster.start("flip2")
         cluster.wait(lambda: self.revisions(cluster) == [2, 2, 2], 20, "all run revision 2")
 
 
 class JoinTests(DaemonTestCase):
-    """`flip invite` on one of two servers, `flip join` on a third."""
+    """`flip invite` on one of two nodes, and `flip join` on a third."""
 
-    def test_join(self) -> None:
-        """It has its share of the data by that line alone, also after it was taken out once."""
+    def test_invited_node_joins_and_serves_even_after_a_removal(self) -> None:
         cluster = self.cluster()
         cluster.system["data"].append(THREE)
         new = cluster.servers.pop("flip2")
-        asked = ("-c", str(cluster.write()), "--id", "flip")
+        options = ("-c", str(cluster.write()), "--id", "flip")
         cluster.start("flip", "flip1")
         serving = ("flip", "flip1")
-        cluster.wait(lambda: all(map(cluster.workplace.files, serving)), 10, "both serve")
+        cluster.wait(lambda: all(map(cluster.workspace.files, serving)), 10, "both serve")
         path = cluster.root / "joined.json"
         for _ in range(2):
             invited = cluster.flip(
-                "invite", *asked, "flip2", new["ip"], "--port", str(new["port"]), "--systems", "ip",
-                "--yes",
+                "invite", *options, "flip2", new["ip"], "--port", str(new["port"]),
+                "--systems", "ip", "--yes",
             )  # fmt: skip
             joined = cluster.flip("join", "-c", str(path), input=invited.stdout)
             assert_that((joined.returncode, joined.stderr), equal_to((0, "")))
-            here = {name: cluster.configuration[name] for name in ("state_dir", "control")}
+            paths = {name: cluster.configuration[name] for name in ("state_dir", "control")}
             own = cluster.root / "own.json"
-            own.write_text(json.dumps(json.loads(path.read_text()) | here))
+            own.write_text(json.dumps(json.loads(path.read_text()) | paths))
             cluster.start("flip2", path=own)
-            cluster.wait(lambda: cluster.workplace.files("flip2"), 10, "flip2 serves")
-            cluster.flip("server", "remove", *asked, "flip2", "--yes")
-            cluster.wait(lambda: not cluster.workplace.files("flip2"), 10, "flip2 lets go")
-            cluster.await_log("flip2", "was removed from the cluster")
+            cluster.wait(lambda: cluster.workspace.files("flip2"), 10, "flip2 serves")
+            cluster.flip("server", "remove", *options, "flip2", "--yes")
+            cluster.wait(lambda: not cluster.workspace.files("flip2"), 10, "flip2 releases")
+            cluster.await_log("flip2", "[node-removed]")
             cluster.nodes["flip2"].send(SIGTERM)
             cluster.nodes["flip2"].wait(10)

@@ -15,9 +15,9 @@ class ArgumentListTests(DaemonTestCase):
         self.nodes = nodes = self.cluster(quorum=1)
         del nodes.servers["flip1"], nodes.servers["flip2"]
         self.record = nodes.hook("record", RECORD)
-        nodes.system.update(alive=self.words("up"), down=self.words("off"), data=[["a", "b"]])
+        nodes.system.update(alive=self.args("up"), down=self.args("off"), data=[["a", "b"]])
 
-    def words(self, name):
+    def args(self, name):
         return [self.record, name, "", SECRET]
 
     def calls(self):
@@ -33,20 +33,19 @@ class ArgumentListTests(DaemonTestCase):
         (self.nodes.root / "hooks" / "calls").unlink()
         self.nodes.kill("flip")
 
-    def test_every_program(self):
-        """Each gets exactly its arguments, which flip never shows, also after a reload."""
+    def test_programs_get_exact_arguments_that_are_never_shown(self):
         nodes = self.nodes
-        nodes.configuration["notify"] = self.words("all")
+        nodes.configuration["notify"] = self.args("all")
         nodes.system.update(
-            {name: self.words(name) for name in ("verify", "on_acquire", "notify")},
-            check={"run": self.words("run")},
+            {name: self.args(name) for name in ("verify", "on_acquire", "notify")},
+            check={"run": self.args("run")},
             check_interval=100,
             on_release=["false", SECRET],
         )
         nodes.start("flip")
         self.await_calls("alive|b|up", "check|b|verify", "check||run", "acquire||on_acquire")
         self.await_calls("taken||all", "taken||notify")
-        nodes.system.update(alive=self.words("new"), data=["c"])
+        nodes.system.update(alive=self.args("new"), data=["c"])
         file = ("-c", str(nodes.write()), "--id", "flip")
         done = nodes.flip("reload", *file)
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
@@ -56,10 +55,10 @@ class ArgumentListTests(DaemonTestCase):
         shown.append(nodes.flip("check", "--json", *file).stdout)
         assert_that("\n".join(shown), not_(contains_string(SECRET)))
 
-    def test_removed_after_a_crash(self):
+    def test_removed_data_point_is_released_after_a_crash(self):
         """The state database keeps the arguments that release a data point."""
-        self.nodes.system["on_release"] = self.words("gone")
-        self.nodes.system["on_acquire"] = self.words("got")
+        self.nodes.system["on_release"] = self.args("gone")
+        self.nodes.system["on_acquire"] = self.args("got")
         self.nodes.start("flip")
         self.await_calls("acquire||got")
         self.kill()
@@ -68,7 +67,7 @@ class ArgumentListTests(DaemonTestCase):
         self.nodes.start("flip")
         self.await_calls("down|a|off", "down|b|off", "release||gone")
 
-    def test_lease_watchdog(self):
+    def test_lease_watchdog_passes_the_arguments_of_down(self):
         self.nodes.system.update(exclusive=True, hook_timeout=3000)
         self.nodes.start("flip")
         self.kill()

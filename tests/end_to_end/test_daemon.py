@@ -1,4 +1,4 @@
-"""Real ``twistd`` processes in the story's cluster: signals, faults, and what an operator asks."""
+"""Real ``twistd`` processes in the demo's cluster: signals, faults and operator commands."""
 
 from __future__ import annotations
 
@@ -19,21 +19,22 @@ from hamcrest import (
     empty,
     equal_to,
     greater_than,
+    has_item,
     has_length,
 )
 
 from flip.demo.cluster import environment
 from flip.demo.scenario import ALL_ACTIVE, FLIP1_BACK, FLIP1_KILLED, IDS
-from tests.end_to_end.case import UNNOTICED, DaemonTestCase
-from tests.end_to_end.processes import Cluster, prepare
+from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
+from tests.end_to_end.processes import Cluster, tie_to_parent
 from tests.matchers import all_of, has_entries, not_
 
 ONE, TWO = "192.168.0.1", "192.168.0.2"
-LEAVING = 10.0  # seconds that a node may take to leave
+STOP_LIMIT = 10.0  # seconds for a graceful shutdown
 
 
 def events(cluster: Cluster, id: str, datum: str, since: int) -> list[str]:
-    """Which hooks ran on a node for a data point since `since` (nanoseconds)."""
+    """Return the hooks that ran on a node for a data point since `since` (nanoseconds)."""
     return [
         run.event
         for run in cluster.runs()
@@ -41,23 +42,22 @@ def events(cluster: Cluster, id: str, datum: str, since: int) -> list[str]:
     ]
 
 
-class StoryTests(DaemonTestCase):
-    """The story's first three rows, and the signals that a node may get."""
+class FailoverTests(DaemonTestCase):
+    """Crashes, restarts and signals."""
 
-    def test_killed_and_back(self) -> None:
-        """SIGKILL, and a new start: the others take over, then the data is divided again."""
-        cluster = self.story()
+    def test_killed_node_fails_over_and_back(self) -> None:
+        cluster = self.start_cluster()
         at = cluster.kill("flip1")
-        cluster.wait(lambda: cluster.took("flip", TWO, at), 5, "flip takes over")
+        cluster.wait(lambda: cluster.acquired_after("flip", TWO, at), 5, "flip takes over")
         cluster.await_row(FLIP1_KILLED)
-        assert_that(cluster.workplace.files("flip1"), equal_to({TWO}))  # nobody cleaned up yet
+        assert_that(cluster.workspace.files("flip1"), equal_to({TWO}))  # left behind by the crash
         cluster.start("flip1")
         cluster.await_row(FLIP1_BACK)
         self.assert_one_owner(cluster)
 
-    def test_killed_and_back_at_once(self) -> None:
-        """A node that is restarted before anybody has noticed goes on with what it held (R4)."""
-        cluster = self.story(ping_timeout=UNNOTICED)
+    def test_node_restarted_before_detection_keeps_its_resources(self) -> None:
+        """R4."""
+        cluster = self.start_cluster(ping_timeout=LONG_TIMEOUT)
         since = cluster.kill("flip1")
         cluster.start("flip1")
         cluster.await_log("flip", "flip1 restarted (incarnation")
@@ -66,16 +66,16 @@ class StoryTests(DaemonTestCase):
         assert_that(events(cluster, "flip1", TWO, since), equal_to(["alive"]))
         assert_that(events(cluster, "flip", TWO, since), empty())
 
-    def test_leaves_in_order(self) -> None:
-        """SIGTERM: everything is let go of and taken over, then the node says that it left (R5)."""
-        cluster = self.story()
+    def test_sigterm_hands_over_before_the_node_leaves(self) -> None:
+        """R5."""
+        cluster = self.start_cluster()
         node = cluster.nodes["flip1"]
         node.send(signal.SIGTERM)
-        # twistd ends itself with the signal that asked for it; systemd takes that for success.
-        assert_that(node.wait(LEAVING), equal_to(-signal.SIGTERM))
-        assert_that(cluster.workplace.files("flip1"), empty())
-        assert_that(cluster.workplace.files("flip"), equal_to({ONE, TWO}))
-        assert_that(cluster.workplace.control("flip1").exists(), equal_to(False))
+        # twistd re-raises the signal to exit, which systemd counts as success.
+        assert_that(node.wait(STOP_LIMIT), equal_to(-signal.SIGTERM))
+        assert_that(cluster.workspace.files("flip1"), empty())
+        assert_that(cluster.workspace.files("flip"), equal_to({ONE, TWO}))
+        assert_that(cluster.workspace.control("flip1").exists(), equal_to(False))
         cluster.await_log("flip2", "flip1 left")
         for id in ("flip", "flip2"):
             status = cluster.status(id)
@@ -86,11 +86,10 @@ class StoryTests(DaemonTestCase):
         self.assert_one_owner(cluster)
         for id in ("flip1", "flip", "flip2"):
             cluster.nodes[id].send(signal.SIGTERM)
-            cluster.nodes[id].wait(LEAVING)
-        assert_that([cluster.workplace.files(id) for id in IDS], equal_to([frozenset()] * 3))
+            cluster.nodes[id].wait(STOP_LIMIT)
+        assert_that([cluster.workspace.files(id) for id in IDS], equal_to([frozenset()] * 3))
 
-    def test_second_signal(self) -> None:
-        """SIGTERM may come twice; only a later Ctrl-C does not wait for a hook that hangs."""
+    def test_sigint_but_not_a_second_sigterm_skips_a_hanging_hook(self) -> None:
         cluster = self.cluster()
         armed, started = cluster.root / "armed", cluster.root / "started"
         cluster.system["down"] = cluster.hook(
@@ -109,9 +108,8 @@ class StoryTests(DaemonTestCase):
         cluster.wait(lambda: node.send(signal.SIGINT) or not node.running, 6, "Ctrl-C ends it")
         assert_that(node.wait(5), equal_to(128 + signal.SIGINT))
 
-    def test_killed_while_leaving(self) -> None:
-        """A `down` that a killed node left running does not undo what its next process did."""
-        cluster = self.cluster(ping_timeout=UNNOTICED)
+    def test_orphaned_down_hook_does_not_undo_the_next_run(self) -> None:
+        cluster = self.cluster(ping_timeout=LONG_TIMEOUT)
         armed, started, over = (cluster.root / name for name in ("armed", "started", "over"))
         down = cluster.system["down"]
         waits = f"echo $$ >> {started}; while [ ! -e {over} ]; do sleep 0.05; done"
@@ -124,42 +122,43 @@ class StoryTests(DaemonTestCase):
         cluster.nodes["flip1"].send(signal.SIGTERM)
         cluster.wait(started.exists, 5, "the down hook runs")
         self.addCleanup(_kill_each, started)
-        noted = cluster.root / "flip1" / "state" / "hooks"
-        cluster.wait(lambda: started.read_text().strip() in noted.read_text(), 5, "it is noted")
+        recorded = cluster.root / "flip1" / "state" / "hooks"
+        cluster.wait(
+            lambda: started.read_text().strip() in recorded.read_text(), 5, "it is recorded"
+        )
         armed.unlink()
         since = cluster.kill("flip1")
         cluster.start("flip1")
         cluster.await_log("flip1", f"killed process {started.read_text().strip()}, a hook left")
         cluster.wait(lambda: events(cluster, "flip1", TWO, since), 5, "flip1 runs alive again")
         over.touch()
-        time.sleep(0.5)  # it would go on now
+        time.sleep(0.5)  # an orphaned hook would continue now
         cluster.await_row(ALL_ACTIVE)
         assert_that(events(cluster, "flip1", TWO, since), equal_to(["alive"]))
 
-    def test_frozen(self) -> None:
-        """A node that stood still is replaced; when it goes on, it gets its own back (R6)."""
-        cluster = self.story(ping_timeout=1500)
+    def test_stalled_node_is_replaced_and_regains_its_resources(self) -> None:
+        """R6."""
+        cluster = self.start_cluster(ping_timeout=1500)
         node = cluster.nodes["flip1"]
-        node.send(signal.SIGHUP)  # is no reason to end
+        node.send(signal.SIGHUP)  # must not end the process
         cluster.await_log("flip1", "flip.json: no changes")
         node.send(signal.SIGSTOP)
         began = time.time_ns()
-        cluster.wait(lambda: cluster.took("flip", TWO, began), 5, "flip takes over")
+        cluster.wait(lambda: cluster.acquired_after("flip", TWO, began), 5, "flip takes over")
         time.sleep(max(0.0, 3 - (time.time_ns() - began) / 1e9))
-        thawed = time.time_ns()
+        resumed = time.time_ns()
         node.send(signal.SIGCONT)
         cluster.await_row(ALL_ACTIVE)
         cluster.await_log("flip1", "this node stalled for ")
-        # The winner announces what it never lost, at once or when the other has let go.
-        cluster.wait(lambda: events(cluster, "flip1", TWO, thawed), 5, "flip1 announces")
-        assert_that(set(events(cluster, "flip1", TWO, thawed)), equal_to({"alive"}))
-        assert_that(events(cluster, "flip", TWO, thawed)[-1], equal_to("down"))
+        # The winner re-announces what it never released, at once or after its peer's release.
+        cluster.wait(lambda: events(cluster, "flip1", TWO, resumed), 5, "flip1 announces")
+        assert_that(set(events(cluster, "flip1", TWO, resumed)), equal_to({"alive"}))
+        assert_that(events(cluster, "flip", TWO, resumed)[-1], equal_to("down"))
 
-    def test_interrupted(self) -> None:
-        """Ctrl-C at the terminal reaches the node, which leaves, and not its hooks."""
+    def test_sigint_to_the_process_group_does_not_reach_hooks(self) -> None:
         cluster = self.cluster()
         armed, log = cluster.root / "armed", cluster.root / "hooks.log"
-        # A busy machine may have data move before that, and `down` has to do its work.
+        # A busy machine may cause an earlier move, for which `down` must work.
         usual = cluster.system["down"]
         cluster.system["down"] = cluster.hook(
             "slow",
@@ -167,108 +166,102 @@ class StoryTests(DaemonTestCase):
             f"sleep 0.5; echo ended >> {log}",
         )
         path = cluster.write()
-        words = cluster.command("flip1", path)
-        node = cluster.spawn(words, log=cluster.workplace.log("flip1"), group=True)
+        args = cluster.command("flip1", path)
+        node = cluster.spawn(args, log=cluster.workspace.log("flip1"), group=True)
         cluster.nodes["flip1"] = node
         cluster.start("flip", "flip2")
         cluster.await_row(ALL_ACTIVE)
         armed.touch()
         os.killpg(node.pid, signal.SIGINT)
-        assert_that(node.wait(LEAVING), equal_to(-signal.SIGINT))
+        assert_that(node.wait(STOP_LIMIT), equal_to(-signal.SIGINT))
         assert_that(log.read_text().split(), equal_to(["ended"]))
         cluster.await_log("flip", "flip1 left")
 
 
-class RefusalTests(DaemonTestCase):
-    """What keeps a node from starting is said in plain words, with an exit status."""
+class StartupErrorTests(DaemonTestCase):
+    """A node that cannot start prints the reason and exits with a status."""
 
-    def test_configuration(self) -> None:
-        """A wrong configuration: the whole report, no traceback, status 2, also as a daemon."""
+    def test_invalid_configuration_is_fully_reported_with_status_2(self) -> None:
         cluster = self.cluster()
         cluster.configuration["ping_timeuot"] = 300
         cluster.servers["flip1"]["port"] = 0
         path = cluster.write()
-        for words in (cluster.command("flip1", path), cluster.command("flip1", path, "--nodaemon")):
-            if "--nodaemon" in words:
-                words.remove("-n")
+        for args in (cluster.command("flip1", path), cluster.command("flip1", path, "--nodaemon")):
+            if "--nodaemon" in args:
+                args.remove("-n")
             log = cluster.root / "refused.log"
             log.write_text("")
-            assert_that(cluster.spawn(words, log=log).wait(10), equal_to(2))
-            said = log.read_text()
-            assert_that(said, contains_string("ping_timeuot"))
-            assert_that(said, contains_string("servers.flip1.port"))
-            assert_that(said, not_(contains_string("Traceback")))
+            assert_that(cluster.spawn(args, log=log).wait(10), equal_to(2))
+            output = log.read_text()
+            assert_that(output, contains_string("ping_timeuot"))
+            assert_that(output, contains_string("servers.flip1.port"))
+            assert_that(output, not_(contains_string("Traceback")))
 
-    def test_missing_hook(self) -> None:
-        """A hook that cannot be found is an error at start, with the places looked in."""
+    def test_missing_hook_is_reported_with_the_search_path(self) -> None:
         cluster = self.cluster()
         cluster.system["alive"] = "ip_upp"
-        said = self.refused(cluster, "flip1", status=2)
-        assert_that(said, all_of(contains_string("ip_upp"), contains_string(str(cluster.root))))
+        output = self.refused(cluster, "flip1", status=2)
+        assert_that(output, all_of(contains_string("ip_upp"), contains_string(str(cluster.root))))
 
-    def test_port_taken(self) -> None:
-        """Another process has the port: one clear line, status 1, and nothing is left open."""
+    def test_port_in_use_is_reported_with_status_1(self) -> None:
         cluster = self.cluster()
         cluster.start("flip")
         cluster.wait(lambda: cluster.status("flip"), 10, "flip responds")
-        # As if another program had it: a configuration in which the port is flip1's alone.
+        # Simulate another program: in this configuration only flip1 has the port.
         port = cluster.servers.pop("flip")["port"]
         cluster.servers["flip1"]["port"] = port
         cluster.servers["flip"] = {"ip": "127.0.0.2", "port": port}
-        said = self.refused(cluster, "flip1", status=1)
-        assert_that(said, contains_string("in use"))
-        assert_that(said, contains_string(f"port {port}"))
+        output = self.refused(cluster, "flip1", status=1)
+        assert_that(output, contains_string("in use"))
+        assert_that(output, contains_string(f"port {port}"))
 
-    def test_foreign_address(self) -> None:
-        """The server's ip is not this host's: the line says so, and what to do behind NAT."""
+    def test_foreign_address_is_reported_with_the_bind_remedy(self) -> None:
         cluster = self.cluster()
         cluster.servers["flip1"]["ip"] = "192.0.2.1"
-        said = self.refused(cluster, "flip1", status=1)
-        assert_that(said, contains_string("192.0.2.1"))
-        assert_that(said, contains_string("servers.flip1.ip"))
-        assert_that(said, contains_string("bind"))
+        output = self.refused(cluster, "flip1", status=1)
+        assert_that(output, contains_string("192.0.2.1"))
+        assert_that(output, contains_string("servers.flip1.ip"))
+        assert_that(output, contains_string("bind"))
 
-    def test_state_directory_in_use(self) -> None:
-        """Two live nodes never share a state directory; the line names the other process."""
+    def test_state_directory_in_use_is_reported_with_the_pid(self) -> None:
         cluster = self.cluster()
         cluster.start("flip")
         cluster.wait(lambda: cluster.status("flip"), 10, "flip responds")
         state = cluster.root / "flip" / "state"
         path = cluster.write("shared.json", state_dir=str(state))
-        said = self.refused(cluster, "flip1", status=1, path=path)
-        assert_that(said, contains_string(str(state)))
-        assert_that(said, contains_string(f"Process {cluster.nodes['flip'].pid} "))
+        output = self.refused(cluster, "flip1", status=1, path=path)
+        assert_that(output, contains_string(str(state)))
+        assert_that(output, contains_string(f"Process {cluster.nodes['flip'].pid} "))
 
     def refused(self, cluster: Cluster, id: str, *, status: int, path: Path | None = None) -> str:
-        """What a node printed that ended by itself with a status."""
+        """Start a node that must exit with `status`, and return its output."""
         log = cluster.root / "refused.log"
-        words = cluster.command(id, path or cluster.write())
-        assert_that(cluster.spawn(words, log=log).wait(10), equal_to(status))
-        said = log.read_text()
-        assert_that(said, not_(contains_string("Traceback")))
-        return said
+        args = cluster.command(id, path or cluster.write())
+        assert_that(cluster.spawn(args, log=log).wait(10), equal_to(status))
+        output = log.read_text()
+        assert_that(output, not_(contains_string("Traceback")))
+        return output
 
 
-class DoubleTests(DaemonTestCase):
-    """Two processes with one id."""
+class DuplicateIdTests(DaemonTestCase):
+    """Two processes with the same node ID."""
 
-    def test_younger_stops(self) -> None:
-        """The younger one lets go of everything and ends with an error; the elder stays."""
-        cluster = self.story()
+    def test_later_process_exits_and_the_earlier_one_stays(self) -> None:
+        cluster = self.start_cluster()
         state, control = cluster.root / "double", cluster.root / "double.sock"
-        # As on a second machine that was cloned from the first: what it does is done there.
-        elsewhere = copy.deepcopy(cluster.configuration["cluster"])
-        elsewhere["system"]["ip"] |= dict.fromkeys(("alive", "down"), cluster.hook("there", "exit"))
+        # Simulate a cloned host, on which the hooks have no effect here.
+        cloned = copy.deepcopy(cluster.configuration["cluster"])
+        cloned["system"]["ip"] |= dict.fromkeys(("alive", "down"), cluster.hook("noop", "exit"))
         path = cluster.write(
             "double.json",
             bind="127.0.0.2",
             state_dir=str(state),
             control=str(control),
-            cluster=elsewhere,
+            cluster=cloned,
         )
         log = cluster.root / "double.log"
-        double = cluster.spawn(cluster.command("flip1", path), log=log)
-        assert_that(double.wait(20), equal_to(2), log.read_text())
+        duplicate = cluster.spawn(cluster.command("flip1", path), log=log)
+        assert_that(duplicate.wait(20), equal_to(2), log.read_text())
         assert_that(
             log.read_text(), contains_string("duplicate node ID flip1: this process started later")
         )
@@ -279,96 +272,91 @@ class DoubleTests(DaemonTestCase):
 class TwistdTests(DaemonTestCase):
     """The other ways to run a node with twistd."""
 
-    def test_daemon(self) -> None:
-        """``twistd flip`` returns at once, and writes a pidfile and a log."""
+    def test_daemon_detaches_and_writes_a_pidfile_and_a_log(self) -> None:
         cluster = self.cluster()
         path = cluster.write()
         pidfile, log = cluster.root / "flip1.pid", cluster.root / "flip1.log"
-        words = cluster.command("flip1", path, f"--pidfile={pidfile}", f"--logfile={log}")
-        words.remove("-n")
-        launcher = cluster.spawn(words, log=cluster.root / "launcher.log")
+        args = cluster.command("flip1", path, f"--pidfile={pidfile}", f"--logfile={log}")
+        args.remove("-n")
+        launcher = cluster.spawn(args, log=cluster.root / "launcher.log")
         assert_that(launcher.wait(10), equal_to(0))
         pid = int(pidfile.read_text())
         self.addCleanup(_kill, pid)
         cluster.start("flip", "flip2")
-        cluster.wait(lambda: TWO in cluster.workplace.files("flip1"), 10, "flip1 takes its share")
+        cluster.wait(lambda: TWO in cluster.workspace.files("flip1"), 10, "flip1 takes its share")
         assert_that(log.read_text(), contains_string("quorum established"))
         os.kill(pid, signal.SIGTERM)
-        cluster.wait(lambda: not pidfile.exists(), LEAVING, "the daemon removes its pidfile")
-        assert_that(cluster.workplace.files("flip1"), empty())
+        cluster.wait(lambda: not pidfile.exists(), STOP_LIMIT, "the daemon removes its pidfile")
+        assert_that(cluster.workspace.files("flip1"), empty())
 
-    def test_daemon_cannot_start(self) -> None:
-        """``twistd flip`` returns with status 1 and the reason, and leaves no pidfile."""
+    def test_failed_daemon_start_reports_the_reason_and_leaves_no_pidfile(self) -> None:
         cluster = self.cluster()
         cluster.start("flip")
         cluster.wait(lambda: cluster.status("flip"), 10, "flip responds")
         path = cluster.write("shared.json", state_dir=str(cluster.root / "flip" / "state"))
         pidfile, log = cluster.root / "flip1.pid", cluster.root / "flip1.log"
-        words = cluster.command("flip1", path, f"--pidfile={pidfile}", f"--logfile={log}")
-        words.remove("-n")
-        said = cluster.root / "launcher.log"
-        assert_that(cluster.spawn(words, log=said).wait(10), equal_to(1))
-        assert_that(said.read_text(), contains_string("state directory is in use by another"))
+        args = cluster.command("flip1", path, f"--pidfile={pidfile}", f"--logfile={log}")
+        args.remove("-n")
+        output = cluster.root / "launcher.log"
+        assert_that(cluster.spawn(args, log=output).wait(10), equal_to(1))
+        assert_that(output.read_text(), contains_string("state directory is in use by another"))
         cluster.wait(lambda: not pidfile.exists(), 5, "the daemon removes its pidfile")
         reasons = [line for line in log.read_text().splitlines() if "state directory" in line]
         assert_that(reasons, has_length(1))
         assert_that(log.read_text(), not_(contains_string("Traceback")))
 
-    def test_terminal(self) -> None:
-        """A node in a terminal that is closed leaves in order."""
-        cluster = self.cluster(ping_timeout=UNNOTICED)
-        words = cluster.command("flip1", cluster.write())
+    def test_closing_the_terminal_shuts_down_gracefully(self) -> None:
+        cluster = self.cluster(ping_timeout=LONG_TIMEOUT)
+        args = cluster.command("flip1", cluster.write())
         environ = environment(os.environ)
         pid, terminal = pty.fork()
         if pid == 0:
-            prepare()
-            os.execve(words[0], words, environ)
+            tie_to_parent()
+            os.execve(args[0], args, environ)
         self.addCleanup(_kill, pid)
         os.set_blocking(terminal, False)
         cluster.start("flip", "flip2")
 
         def takes_its_share() -> bool:
             with contextlib.suppress(BlockingIOError):
-                os.read(terminal, 65536)  # or it would wait for somebody to read its log
-            return TWO in cluster.workplace.files("flip1")
+                os.read(terminal, 65536)  # or the node would block on its log
+            return TWO in cluster.workspace.files("flip1")
 
         cluster.wait(takes_its_share, 10, "flip1 takes its share")
         os.close(terminal)
         cluster.await_log("flip", "flip1 left")
         cluster.await_log("flip2", "flip1 left")
-        assert_that(cluster.workplace.files("flip1"), empty())
+        assert_that(cluster.workspace.files("flip1"), empty())
         _, status = os.waitpid(pid, 0)
         assert_that(os.waitstatus_to_exitcode(status), equal_to(0))
 
-    def test_tac(self) -> None:
-        """``twistd -y etc/flip.tac`` runs the node that FLIP_CONFIG and FLIP_ID name."""
+    def test_tac_file_runs_the_node_named_in_the_environment(self) -> None:
         cluster = self.cluster()
         tac = Path(__file__).parents[2] / "etc" / "flip.tac"
         cluster.start("flip", "flip2")
-        words = cluster.command("flip1", Path())
-        words = [*words[: words.index("flip")], "-y", str(tac)]
+        args = cluster.command("flip1", Path())
+        args = [*args[: args.index("flip")], "-y", str(tac)]
         environ = {"FLIP_CONFIG": str(cluster.root / "flip.json"), "FLIP_ID": "flip1"}
         cluster.nodes["flip1"] = cluster.spawn(
-            words, log=cluster.workplace.log("flip1"), environ=environ
+            args, log=cluster.workspace.log("flip1"), environ=environ
         )
         cluster.await_row(ALL_ACTIVE)
         cluster.nodes["flip1"].send(signal.SIGTERM)
-        assert_that(cluster.nodes["flip1"].wait(LEAVING), equal_to(-signal.SIGTERM))
-        assert_that(cluster.workplace.files("flip1"), empty())
+        assert_that(cluster.nodes["flip1"].wait(STOP_LIMIT), equal_to(-signal.SIGTERM))
+        assert_that(cluster.workspace.files("flip1"), empty())
 
 
 class ControlTests(DaemonTestCase):
     """``flip status`` and ``flip retry`` against running nodes."""
 
-    def test_status(self) -> None:
-        """For people and for scripts, by configuration or by socket; only its user may ask."""
-        cluster = self.story()
-        path, socket = str(cluster.root / "flip.json"), cluster.workplace.control("flip1")
+    def test_status_is_available_as_text_and_json_on_a_private_socket(self) -> None:
+        cluster = self.start_cluster()
+        path, socket = str(cluster.root / "flip.json"), cluster.workspace.control("flip1")
         assert_that(stat.S_IMODE(socket.stat().st_mode), equal_to(0o600))
         page = cluster.flip("status", "-c", path, "--id", "flip1")
         assert_that(page.returncode, equal_to(0), page.stderr)
-        for words in ("flip1 is active", "has quorum", "flip2", TWO):
-            assert_that(page.stdout, contains_string(words))
+        for text in ("flip1 is active", "has quorum", "flip2", TWO):
+            assert_that(page.stdout, contains_string(text))
         answer = cluster.flip("status", "--socket", str(socket), "--json")
         status = json.loads(answer.stdout)
         assert_that(
@@ -393,8 +381,7 @@ class ControlTests(DaemonTestCase):
         assert_that((gone.returncode, gone.stdout), equal_to((1, "")))
         assert_that(gone.stderr, contains_string("the node was killed"))
 
-    def test_retry(self) -> None:
-        """A node whose `alive` keeps failing gives way; ``flip retry`` brings it back at once."""
+    def test_retry_restores_a_node_whose_alive_hook_failed(self) -> None:
         cluster = self.cluster()
         broken = cluster.root / "broken"
         broken.touch()
@@ -410,9 +397,9 @@ class ControlTests(DaemonTestCase):
             status = cluster.status("flip1") or {"systems": {"ip": {"failed": {}}}}
             return str(status["systems"]["ip"]["failed"].get(TWO, ""))
 
-        cluster.wait(lambda: "no carrier" in failed(), 10, "flip1 says why it fails")
+        cluster.wait(lambda: "no carrier" in failed(), 10, "flip1 reports the failure")
         cluster.wait(
-            lambda: cluster.workplace.files("flip") == {ONE, TWO}, 10, "flip takes over from flip1"
+            lambda: cluster.workspace.files("flip") == {ONE, TWO}, 10, "flip takes over from flip1"
         )
         broken.unlink()
         done = cluster.flip("retry", "-c", str(cluster.root / "flip.json"), "--id", "flip1")
@@ -420,8 +407,7 @@ class ControlTests(DaemonTestCase):
         cluster.await_row(ALL_ACTIVE)
         self.assert_one_owner(cluster)
 
-    def test_ipv6(self) -> None:
-        """A cluster on IPv6 does the same."""
+    def test_ipv6_cluster_fails_over(self) -> None:
         try:
             cluster = self.cluster("::1")
         except OSError as error:
@@ -437,11 +423,10 @@ class ControlTests(DaemonTestCase):
 
 
 class JournalTests(DaemonTestCase):
-    """A disk that fails is reported, and is never in the way."""
+    """A failing disk is reported, and never blocks a node."""
 
-    def test_corrupt(self) -> None:
-        """A damaged journal is set aside; the node starts, says so, and takes its share."""
-        cluster = self.story(ping_timeout=UNNOTICED)
+    def test_corrupt_database_is_moved_aside_and_the_node_serves(self) -> None:
+        cluster = self.start_cluster(ping_timeout=LONG_TIMEOUT)
         cluster.kill("flip1")
         state = cluster.root / "flip1" / "state"
         for path in state.glob("journal.sqlite*"):
@@ -452,8 +437,7 @@ class JournalTests(DaemonTestCase):
         cluster.await_log("flip1", "The file was moved to")
         self.assert_one_owner(cluster)
 
-    def test_full_disk(self) -> None:
-        """With a full disk under its journal a node takes over all the same, and says so."""
+    def test_full_disk_raises_an_alarm_but_does_not_block_a_failover(self) -> None:
         cluster = self.cluster()
         disk = cluster.root / "flip" / "disk"
         disk.mkdir()
@@ -474,7 +458,7 @@ class JournalTests(DaemonTestCase):
         status = cluster.status("flip")
         assert status is not None
         assert_that(status["journal"]["error"], contains_string("full"))
-        assert_that(" ".join(status["alarms"]), contains_string("state database"))
+        assert_that(cluster.alarms("flip"), has_item("state-unwritable"))
         cluster.await_log("flip", "cannot be written")
         (disk / "ballast").unlink()
         cluster.start("flip1")
@@ -492,7 +476,7 @@ def _fill(fd: int) -> None:
 
 
 def _kill(pid: int) -> None:
-    """End a process that may be gone."""
+    """Kill a process, unless it has exited."""
     try:
         os.kill(pid, signal.SIGKILL)
     except ProcessLookupError:

@@ -32,7 +32,7 @@ class DowngradeCase(ReleaseTestCase):
 
     def await_served(self, *data, on=IDS):
         def served():
-            files = [datum for id in on for datum in self.nodes.workplace.files(id)]
+            files = [datum for id in on for datum in self.nodes.workspace.files(id)]
             statuses = map(self.nodes.status, on)
             return sorted(files) == sorted(data) and all(one and one["settled"] for one in statuses)
 
@@ -40,8 +40,7 @@ class DowngradeCase(ReleaseTestCase):
 
 
 class Downgrade:
-    def test_downgrade(self):
-        """A new file is rolled out in the mixed cluster, and the rest is downgraded after it."""
+    def test_mixed_cluster_reloads_a_file_and_completes_the_downgrade(self):
         cluster = self.nodes
         self.restart("flip2", old=True)
         self.await_served(*DATA)
@@ -49,7 +48,7 @@ class Downgrade:
         cluster.write(config_version=1)
         for id in ("flip", "flip1"):
             self.flip(id, "reload")
-        if self.release == "d5be8e7":  # it cannot reload
+        if self.release == "d5be8e7":  # that release cannot reload
             self.restart("flip2", old=True)
         else:
             cluster.nodes["flip2"].send(SIGHUP)
@@ -70,13 +69,13 @@ class SecondReleaseTests(Downgrade, DowngradeCase):
 class LastReleaseTests(Downgrade, DowngradeCase):
     release = "7c2254b"
 
-    def test_majority_with_an_older_node(self):
-        """It votes for the first revision while the third node is dead, which then follows."""
+    def test_older_node_votes_for_the_first_revision(self):
+        """The third node is dead meanwhile, and catches up when it returns."""
         self.restart("flip1", old=True)
         self.await_served(*DATA)
         self.nodes.kill("flip2")
         self.await_served(*DATA, on=("flip", "flip1"))
-        said = self.flip("flip", "data", "add", "ip", ADDED, "--yes")
-        assert_that(said, contains_string("Committed revision 2"))
+        output = self.flip("flip", "data", "add", "ip", ADDED, "--yes")
+        assert_that(output, contains_string("Committed revision 2"))
         self.start("flip2", old=True)
         self.await_agreement(*DATA, ADDED)

@@ -1,6 +1,6 @@
 """At most one owner, with real processes: daemons and guards are killed and stopped.
 
-The proof is what the hooks wrote down themselves, by one clock.
+The evidence is the hooks' own records, which share one clock.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ from tests.end_to_end.exclusive import (
     DATA,
     HOOK_TIMEOUT,
     ExclusiveCluster,
-    Line,
+    Record,
     Span,
+    format_measurements,
     now,
-    numbers,
     overlaps,
     spans,
 )
@@ -40,27 +40,25 @@ from tests.end_to_end.exclusive import (
 MARGIN = HOOK_TIMEOUT / 1000 + RESOLUTION
 
 
-class ReckoningTests(SynchronousTestCase):
-    """What the tests below conclude from the hooks' lines."""
+class SpanTests(SynchronousTestCase):
+    """The evaluation of the hooks' records."""
 
-    def test_spans(self) -> None:
-        """A data point is held from the first word of `alive` to the last of `down`."""
+    def test_span_lasts_from_the_start_of_alive_to_the_end_of_down(self) -> None:
         lines = [
-            Line(1, "flip", "alive", "a", "begin"),
-            Line(2, "flip", "alive", "a", "end"),
-            Line(3, "flip", "alive", "a", "begin"),
-            Line(5, "flip", "down", "a", "begin"),
-            Line(6, "flip", "down", "a", "end"),
-            Line(6, "flip1", "down", "a", "end"),
-            Line(7, "flip1", "alive", "a", "begin"),
+            Record(1, "flip", "alive", "a", "begin"),
+            Record(2, "flip", "alive", "a", "end"),
+            Record(3, "flip", "alive", "a", "begin"),
+            Record(5, "flip", "down", "a", "begin"),
+            Record(6, "flip", "down", "a", "end"),
+            Record(6, "flip1", "down", "a", "end"),
+            Record(7, "flip1", "alive", "a", "begin"),
         ]
         assert_that(
             spans(lines),
             equal_to([Span(1, 6, "flip", "a"), Span(7, float("inf"), "flip1", "a")]),
         )
 
-    def test_overlaps(self) -> None:
-        """Two holders of one data point are found, of two not, nor when one follows the other."""
+    def test_only_simultaneous_owners_of_one_data_point_overlap(self) -> None:
         one = Span(1, 6, "flip", "a")
         assert_that(overlaps([one, Span(5, 7, "flip1", "a")]), has_length(1))
         assert_that(overlaps([one, Span(0, float("inf"), "flip1", "a")]), has_length(1))
@@ -78,56 +76,54 @@ class ExclusiveTestCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.cluster = ExclusiveCluster()
         self.addCleanup(self.cluster.close)
-        self.addCleanup(self.look_for_tracebacks)
+        self.addCleanup(self.assert_no_traceback)
         self.cluster.start()
-        self.cluster.await_home()
+        self.cluster.await_default_placement()
 
-    def look_for_tracebacks(self) -> None:
+    def assert_no_traceback(self) -> None:
         for id in IDS:
             self.assertNotIn(TRACEBACK, self.cluster.logged(id))
 
-    def rest(self, seconds: float) -> None:
-        """Nothing moves, and flip1 lets go of nothing."""
+    def assert_stable(self, seconds: float) -> None:
+        """Assert that nothing moves, and flip1 releases nothing, for `seconds`."""
         before = self.cluster.holders()
         at = now()
         time.sleep(seconds)
-        let_go = self.cluster.wrote(at, "flip1", "down", "begin")
-        assert_that((self.cluster.holders(), let_go), equal_to((before, [])))
+        released = self.cluster.records_since(at, "flip1", "down", "begin")
+        assert_that((self.cluster.holders(), released), equal_to((before, [])))
 
     def assert_one_owner(self) -> None:
         assert_that(overlaps(self.cluster.spans()), empty())
 
-    def assert_hooks_alone(self, node: str) -> None:
-        """No two hooks of one data point ran at once on a node; those that were killed aside."""
+    def assert_hooks_serialized(self, node: str) -> None:
+        """Assert that hooks for one data point never overlapped on a node, except killed ones."""
         lines = [line for line in sorted(self.cluster.lines()) if line.node == node]
         for datum in {line.datum for line in lines}:
-            whats = [line.what for line in lines if line.datum == datum]
-            assert_that(("end", "end") in itertools.pairwise(whats), equal_to(False), str(lines))
+            phases = [line.phase for line in lines if line.datum == datum]
+            assert_that(("end", "end") in itertools.pairwise(phases), equal_to(False), str(lines))
 
     def report(self, **values: float | int | str) -> None:
-        """Measured values, into trial's log."""
-        print(self.id().rsplit(".", 1)[-1], numbers(**values), file=sys.__stdout__)
+        """Print measurements."""
+        print(self.id().rsplit(".", 1)[-1], format_measurements(**values), file=sys.__stdout__)
 
 
 class DaemonTests(ExclusiveTestCase):
-    """What becomes of a data point when its holder's daemon does not go on."""
+    """The owner's daemon dies or stalls."""
 
-    def test_killed(self) -> None:
-        """SIGKILL: the guard lets go at once, ends, and another node takes over after the lease."""
+    def test_guard_of_a_killed_daemon_releases_before_the_takeover(self) -> None:
         cluster = self.cluster
         datum, at = cluster.held_by("flip1"), now()
         cluster.kill("flip1")
         cluster.await_served(without="flip1")
-        let_go = cluster.first(at, node="flip1", event="down", datum=datum, what="end")
-        taken = cluster.first(at, node=None, event="alive", datum=datum, what="begin")
-        self.report(let_go=let_go, taken=taken, gap=taken - let_go, lease=cluster.lease)
-        assert_that(let_go, less_than(taken))
+        released = cluster.seconds_until(at, node="flip1", event="down", datum=datum, phase="end")
+        taken = cluster.seconds_until(at, node=None, event="alive", datum=datum, phase="begin")
+        self.report(released=released, taken=taken, gap=taken - released, lease=cluster.lease)
+        assert_that(released, less_than(taken))
         cluster.wait(lambda: not cluster.guards("flip1"), 2, "the guard ends")
         assert_that(cluster.logged("flip1"), contains_string("because the daemon exited"))
         self.assert_one_owner()
 
-    def test_restarted_at_once(self) -> None:
-        """A new daemon, while the old guard still lets go: hooks of the two never meet."""
+    def test_hooks_of_a_new_daemon_wait_for_the_old_guard(self) -> None:
         cluster = self.cluster
         datum = cluster.held_by("flip1")
         cluster.delay("down", "flip1", 0.15)
@@ -135,38 +131,37 @@ class DaemonTests(ExclusiveTestCase):
         cluster.kill("flip1")
         cluster.start("flip1")
         cluster.wait(
-            lambda: len(cluster.wrote(at, "flip1", "down", "end")) >= len(DATA),
+            lambda: len(cluster.records_since(at, "flip1", "down", "end")) >= len(DATA),
             10,
-            "the new daemon has let go of everything",
+            "the new daemon has released everything",
         )
         cluster.delay("down", "flip1", 0)
-        cluster.await_home()
-        back = cluster.first(at, node="flip1", event="alive", datum=datum, what="begin")
+        cluster.await_default_placement()
+        back = cluster.seconds_until(at, node="flip1", event="alive", datum=datum, phase="begin")
         self.report(back=back)
-        self.assert_hooks_alone("flip1")
+        self.assert_hooks_serialized("flip1")
         self.assert_one_owner()
 
-    def test_stopped(self) -> None:
-        """SIGSTOP: the guard lets go at the deadline; after SIGCONT the daemon knows that."""
+    def test_guard_of_a_stopped_daemon_releases_at_the_deadline(self) -> None:
+        """After SIGCONT the daemon logs the release."""
         cluster = self.cluster
         datum, at = cluster.held_by("flip1"), now()
         cluster.nodes["flip1"].send(signal.SIGSTOP)
         cluster.await_served(without="flip1")
-        acted = cluster.first(at, node="flip1", event="down", datum=datum, what="begin")
-        let_go = cluster.first(at, node="flip1", event="down", datum=datum, what="end")
-        taken = cluster.first(at, node=None, event="alive", datum=datum, what="begin")
+        acted = cluster.seconds_until(at, node="flip1", event="down", datum=datum, phase="begin")
+        released = cluster.seconds_until(at, node="flip1", event="down", datum=datum, phase="end")
+        taken = cluster.seconds_until(at, node=None, event="alive", datum=datum, phase="begin")
         self.report(
-            acted=acted, let_go=let_go, taken=taken, gap=taken - let_go, lease=cluster.lease
+            acted=acted, released=released, taken=taken, gap=taken - released, lease=cluster.lease
         )
-        assert_that(let_go, less_than(taken))
+        assert_that(released, less_than(taken))
         cluster.nodes["flip1"].send(signal.SIGCONT)
-        cluster.await_home()
+        cluster.await_default_placement()
         why = f"the lease watchdog is releasing {datum}: the lease deadline passed"
         assert_that(cluster.logged("flip1"), contains_string(why))
         self.assert_one_owner()
 
-    def test_killed_while_alive_runs(self) -> None:
-        """An `alive` that hangs dies with its daemon, by the guard's hand, and `down` runs."""
+    def test_guard_kills_a_running_alive_hook_and_runs_down(self) -> None:
         cluster = self.cluster
         datum = cluster.held_by("flip1")
         cluster.delay("alive", "flip1", 0.2)
@@ -186,49 +181,46 @@ class DaemonTests(ExclusiveTestCase):
         at = now()
         cluster.kill("flip1")
         cluster.await_served(without="flip1")
-        let_go = cluster.first(at, node="flip1", event="down", datum=datum, what="end")
+        released = cluster.seconds_until(at, node="flip1", event="down", datum=datum, phase="end")
         ended = [
             x for x in cluster.lines() if x.at > at and x[1:] == ("flip1", "alive", datum, "end")
         ]
-        self.report(let_go=let_go)
+        self.report(released=released)
         assert_that(ended, empty())
         assert_that(cluster.logged("flip1"), contains_string("because the daemon exited"))
         self.assert_one_owner()
 
 
 class GuardTests(ExclusiveTestCase):
-    """What becomes of the guard does not concern the data points, while there is a daemon."""
+    """Resources are unaffected by the guard's fate while the daemon runs."""
 
-    def test_killed(self) -> None:
-        """SIGKILL of the guard: another one is there at once, armed; nothing moves."""
+    def test_killed_guard_is_replaced_by_an_armed_one_without_a_move(self) -> None:
         cluster = self.cluster
         old, done = cluster.guard("flip1"), f"alive {cluster.held_by('flip1')} done"
-        # What the guard had not yet told of would be run again by the next one.
+        # The next guard would repeat a hook whose end has not been reported yet.
         cluster.wait(lambda: done in cluster.logged("flip1"), 30, "the end of alive")
         os.kill(old, signal.SIGKILL)
         took = cluster.wait(lambda: cluster.guards("flip1") not in ([], [old]), 2, "another guard")
-        self.rest(cluster.lease)
-        # And this one is as good as the first.
+        self.assert_stable(cluster.lease)
+        # The new guard enforces the deadline too.
         datum, at = cluster.held_by("flip1"), now()
         cluster.nodes["flip1"].send(signal.SIGSTOP)
         cluster.await_served(without="flip1")
-        acted = cluster.first(at, node="flip1", event="down", datum=datum, what="begin")
+        acted = cluster.seconds_until(at, node="flip1", event="down", datum=datum, phase="begin")
         self.report(replaced=took, acted=acted)
         self.assert_one_owner()
 
-    def test_stopped(self) -> None:
-        """SIGSTOP of the guard: the daemon misses its answers, and in the end replaces it."""
+    def test_stopped_guard_is_replaced_without_a_move(self) -> None:
         cluster = self.cluster
         old = cluster.guard("flip1")
         os.kill(old, signal.SIGSTOP)
         took = cluster.wait(lambda: old not in cluster.guards("flip1"), 60, "another guard")
-        self.rest(cluster.lease)
+        self.assert_stable(cluster.lease)
         self.report(replaced=took)
         assert_that(cluster.guards("flip1"), has_length(1))
         assert_that(cluster.logged("flip1"), contains_string("starting a standby"))
 
-    def test_asked_to_end(self) -> None:
-        """SIGTERM, SIGINT and SIGHUP do not end a guard that guards something."""
+    def test_armed_guard_ignores_termination_signals(self) -> None:
         cluster = self.cluster
         guard = cluster.guard("flip1")
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGTSTP):
@@ -236,26 +228,24 @@ class GuardTests(ExclusiveTestCase):
         time.sleep(0.5)
         assert_that(cluster.guard("flip1"), equal_to(guard))
 
-    def test_left(self) -> None:
-        """After a clean stop of the daemon there is no guard, and the data point has moved."""
+    def test_graceful_shutdown_hands_over_and_ends_the_guard(self) -> None:
         cluster = self.cluster
         datum, at = cluster.held_by("flip1"), now()
         cluster.nodes["flip1"].send(signal.SIGTERM)
         cluster.nodes["flip1"].wait(10)
         cluster.await_served(without="flip1")
         cluster.wait(lambda: not cluster.guards("flip1"), 2, "the guard ends")
-        let_go = cluster.first(at, node="flip1", event="down", datum=datum, what="end")
-        taken = cluster.first(at, node=None, event="alive", datum=datum, what="begin")
-        self.report(let_go=let_go, taken=taken, gap=taken - let_go)
-        assert_that(let_go, less_than(taken))
+        released = cluster.seconds_until(at, node="flip1", event="down", datum=datum, phase="end")
+        taken = cluster.seconds_until(at, node=None, event="alive", datum=datum, phase="begin")
+        self.report(released=released, taken=taken, gap=taken - released)
+        assert_that(released, less_than(taken))
         self.assert_one_owner()
 
 
-class NobodyTests(ExclusiveTestCase):
-    """The exception: neither daemon nor guard."""
+class UnguardedTests(ExclusiveTestCase):
+    """The exception to the guarantee: both the daemon and its guard are dead."""
 
-    def test_both_killed(self) -> None:
-        """What they held stays, and a restart cleans it up before anything else."""
+    def test_restart_releases_leftovers_before_acquiring_again(self) -> None:
         cluster = self.cluster
         datum, at = cluster.held_by("flip1"), now()
         guard = cluster.guard("flip1")
@@ -263,12 +253,14 @@ class NobodyTests(ExclusiveTestCase):
         os.kill(guard, signal.SIGKILL)
         cluster.kill("flip1")
         cluster.wait(lambda: len(cluster.holders()[datum]) == 2, 10, "another node takes it")
-        taken = cluster.first(at, node=None, event="alive", datum=datum, what="begin")
+        taken = cluster.seconds_until(at, node=None, event="alive", datum=datum, phase="begin")
         cluster.start("flip1")
-        cluster.wait(lambda: cluster.wrote(at, "flip1", "alive", "begin"), 10, "flip1 has it again")
-        cluster.await_home()
-        cleaned = cluster.first(at, node="flip1", event="down", datum=datum, what="end")
-        again = cluster.first(at, node="flip1", event="alive", datum=datum, what="begin")
+        cluster.wait(
+            lambda: cluster.records_since(at, "flip1", "alive", "begin"), 10, "flip1 has it again"
+        )
+        cluster.await_default_placement()
+        cleaned = cluster.seconds_until(at, node="flip1", event="down", datum=datum, phase="end")
+        again = cluster.seconds_until(at, node="flip1", event="alive", datum=datum, phase="begin")
         self.report(taken=taken, cleaned=cleaned, again=again, two_owners=cleaned - taken)
         assert_that(taken, greater_than(cluster.lease - MARGIN))
         assert_that(cleaned, less_than(again))

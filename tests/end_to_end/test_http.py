@@ -1,4 +1,4 @@
-"""A real node that is read over HTTP, and told where while it runs."""
+"""The HTTP API of a real node, reconfigured while the node runs."""
 
 from __future__ import annotations
 
@@ -13,80 +13,79 @@ from unittest import mock
 from hamcrest import assert_that, calling, empty, equal_to, has_item, has_items, not_none
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.end_to_end.alone import Alone
 from tests.end_to_end.processes import BIN, LOOPBACK
+from tests.end_to_end.single_node import SingleNode
 from tests.matchers import has_entries, raises
 from tests.ports import free_ports
 
-COSTLY = ("twisted.web", "prometheus_client", "flip.web.site")
-PATIENCE = 60.0  # seconds; also on a busy machine
+WEB_MODULES = ("twisted.web", "prometheus_client", "flip.web.site")
+TIMEOUT = 60.0  # seconds, even on a busy machine
 
 
 class HttpTests(SynchronousTestCase):
-    """One node, from `flip reload` to what a program reads."""
+    """One node, from `flip reload` to the client's response."""
 
     def setUp(self) -> None:
-        self.node = Alone("p1")
+        self.node = SingleNode("p1")
         self.addCleanup(self.node.close)
 
     def reload(self, http: dict[str, Any] | None) -> None:
-        """Have it go by another setting."""
+        """Reload the node with a different `http` setting."""
         self.node.configuration.pop("http", None)
         if http is not None:
             self.node.configuration["http"] = http
         self.node.path.write_text(json.dumps(self.node.configuration))
-        words = [str(BIN / "flip"), "reload", "-c", str(self.node.path)]
-        done = subprocess.run(words, capture_output=True, text=True)
+        args = [str(BIN / "flip"), "reload", "-c", str(self.node.path)]
+        done = subprocess.run(args, capture_output=True, text=True)
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
 
     def get(self, port: int, path: str, **headers: str) -> HTTPResponse:
-        """The beginning of an answer."""
-        connection = HTTPConnection(LOOPBACK, port, timeout=PATIENCE)
+        """Send a request and return the response, with its body unread."""
+        connection = HTTPConnection(LOOPBACK, port, timeout=TIMEOUT)
         self.addCleanup(connection.close)
         connection.request("GET", path, headers=headers)
         return connection.getresponse()
 
-    def test_costs_nothing(self) -> None:
-        """What it takes is not imported while nobody asked for it, whatever else the node does."""
+    def test_web_modules_are_imported_only_when_http_is_enabled(self) -> None:
         with mock.patch.dict(os.environ, PYTHONPROFILEIMPORTTIME="1"):
             self.node.start("-n")
-        self.node.serve()
+        self.node.await_served()
         assert_that(self.node.status(), not_none())
         assert_that(self.imported(), has_item("flip.web.service"))
-        assert_that(self.imported() & {*COSTLY}, empty())
+        assert_that(self.imported() & {*WEB_MODULES}, empty())
         self.reload({"listen": f"{LOOPBACK}:{free_ports(LOOPBACK, 1)[0]}"})
-        assert_that(self.imported(), has_items(*COSTLY))
+        assert_that(self.imported(), has_items(*WEB_MODULES))
 
     def imported(self) -> set[str]:
-        """All modules that the node has imported by now."""
+        """Return the modules that the node has imported so far."""
         lines = self.node.log.read_text(errors="replace").splitlines()
         return {
             line.rpartition("|")[2].strip() for line in lines if line.startswith("import time:")
         }
 
-    def test_life(self) -> None:
-        """It is opened, moved and closed by `flip reload`; who follows hears of it at once."""
+    def test_reload_opens_moves_and_closes_the_listener(self) -> None:
+        """The event stream reports the change."""
         first, second = free_ports(LOOPBACK, 2)
         self.node.start("-n")
-        self.node.serve()
+        self.node.await_served()
         self.reload({"listen": f"{LOOPBACK}:{first}"})
         status = json.loads(self.get(first, "/v1/status").read())
         assert_that(status["systems"]["s"], has_entries(held=["p1"]))
         stream = self.get(first, "/v1/events?after=0", Accept="text/event-stream")
-        told = iter(stream.readline, b"")
-        assert_that(any(b"configuration changed: " in line for line in told))
+        lines = iter(stream.readline, b"")
+        assert_that(any(b"configuration changed: " in line for line in lines))
         self.reload({"listen": f"{LOOPBACK}:{second}"})
         assert_that(calling(self.get).with_args(first, "/"), raises(ConnectionRefusedError))
         assert_that(self.get(second, "/v1/ready").status, equal_to(200))
         self.reload(None)
         assert_that(calling(self.get).with_args(second, "/"), raises(ConnectionRefusedError))
 
-    def test_wildcard_on_the_same_port(self):
-        """A reload widens and narrows the address; a refused one leaves the listener working."""
+    def test_reload_widens_and_narrows_the_address_on_one_port(self):
+        """A refused reload leaves the listener working."""
         [port] = free_ports("0.0.0.0", 1)
         self.node.configuration["http"] = {"listen": f"{LOOPBACK}:{port}"}
         self.node.start("-n")
-        self.node.serve()
+        self.node.await_served()
         wildcard, second = {"listen": f"0.0.0.0:{port}"}, ("127.0.0.2", port)
         with socket.create_server(second):
             assert_that(calling(self.reload).with_args(wildcard), raises(AssertionError, "in use"))

@@ -1,4 +1,4 @@
-"""Where a real node's log goes, and what becomes of the node when that stands still."""
+"""The log destinations of a real node, including blocked ones."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.end_to_end.alone import Alone
+from tests.end_to_end.single_node import SingleNode
 from tests.matchers import not_
 from tests.required import require
 
-PIPE = 1 << 16  # bytes that a pipe takes without a reader
-LEAVING = 200.0  # seconds
+PIPE = 1 << 16  # the capacity of a pipe in bytes
+STOP_LIMIT = 200.0  # seconds
 EXAMPLE = Path(__file__).parents[2] / "etc" / "logrotate" / "flip"
 
 
@@ -23,49 +23,48 @@ class LogTests(SynchronousTestCase):
     """Standard output and ``--logfile``."""
 
     def setUp(self) -> None:
-        self.node = Alone("p1")
+        self.node = SingleNode("p1")
         self.addCleanup(self.node.close)
 
-    def test_reader_stands_still(self) -> None:
-        """The node serves, answers and leaves as if nothing were; then its last lines are there."""
-        talks = f"i=0; while [ $i -lt 90 ]; do printf '%0{PIPE // 64}d\\n' $i; i=$((i+1)); done"
-        self.node.system["alive"] = self.node.hook("talks", f'{talks}; touch "held-$1"')
-        there, here = os.pipe()
-        reader = os.fdopen(there, "rb")
+    def test_stalled_log_reader_does_not_block_the_node(self) -> None:
+        """The last lines are still delivered afterwards."""
+        flood = f"i=0; while [ $i -lt 90 ]; do printf '%0{PIPE // 64}d\\n' $i; i=$((i+1)); done"
+        self.node.system["alive"] = self.node.hook("flood", f'{flood}; touch "held-$1"')
+        read_end, write_end = os.pipe()
+        reader = os.fdopen(read_end, "rb")
         self.addCleanup(reader.close)
-        process = self.node.start("-n", output=here)
-        os.close(here)
-        self.node.serve()
+        process = self.node.start("-n", output=write_end)
+        os.close(write_end)
+        self.node.await_served()
         self.node.wait(lambda: self.node.status()["systems"]["s"]["held"], "has run its hook")
         process.send_signal(signal.SIGTERM)
-        self.node.wait(lambda: not self.node.held, "lets go of its data")
+        self.node.wait(lambda: not self.node.held, "the node releases its data point")
         text = reader.read().decode()
-        assert_that(process.wait(LEAVING), equal_to(-signal.SIGTERM))
+        assert_that(process.wait(STOP_LIMIT), equal_to(-signal.SIGTERM))
         assert_that(text.count("output: "), equal_to(90))
         last = "".join(text.splitlines()[-2:])  # in either order
         assert_that(last, contains_string("a left: graceful shutdown complete"))
         assert_that(last, contains_string("a released p1: a was stopped"))
 
-    def test_dead_reader(self) -> None:
-        """Nobody will ever read again: the node ends all the same."""
-        there, here = os.pipe()
-        self.addCleanup(os.close, there)
-        os.set_blocking(here, False)
-        os.write(here, b" " * PIPE)
-        os.set_blocking(here, True)
-        process = self.node.start("-n", output=here)
-        os.close(here)
-        self.node.serve()
+    def test_node_exits_although_its_log_is_never_read(self) -> None:
+        read_end, write_end = os.pipe()
+        self.addCleanup(os.close, read_end)
+        os.set_blocking(write_end, False)
+        os.write(write_end, b" " * PIPE)
+        os.set_blocking(write_end, True)
+        process = self.node.start("-n", output=write_end)
+        os.close(write_end)
+        self.node.await_served()
         process.send_signal(signal.SIGTERM)
-        assert_that(process.wait(LEAVING), equal_to(-signal.SIGTERM))
+        assert_that(process.wait(STOP_LIMIT), equal_to(-signal.SIGTERM))
         assert_that(self.node.held, empty())
 
     def await_line(self, log: Path, text: str) -> None:
-        """Wait until a file has a text."""
+        """Wait until a file contains a text."""
         self.node.wait(lambda: log.exists() and text in log.read_text(), f"{log} has {text!r}")
 
     def rotate(self, log: Path) -> None:
-        """Rename the log and tell the node, as logrotate does; then copy and empty it."""
+        """Rename the log and signal the node, as logrotate does; then truncate it."""
         self.await_line(log, "alive p1 done")
         process = self.node.process
         assert process is not None
@@ -75,44 +74,41 @@ class LogTests(SynchronousTestCase):
         self.await_line(log, "received SIGUSR1, log reopened")
         os.truncate(log, 0)
         process.send_signal(signal.SIGTERM)
-        assert_that(process.wait(LEAVING), equal_to(-signal.SIGTERM))
+        assert_that(process.wait(STOP_LIMIT), equal_to(-signal.SIGTERM))
         assert_that(self.node.held, empty())
         assert_that(old.read_text(), contains_string("alive p1 done"))
         new = log.read_text()
         assert_that(new, contains_string("down p1 done"))
         assert_that(new, not_(contains_string("\0")))
 
-    def test_rotated_output(self) -> None:
-        """Standard output that a shell's > has made a file."""
+    def test_redirected_standard_output_can_be_rotated(self) -> None:
         fd = os.open(self.node.log, os.O_WRONLY | os.O_CREAT)
         self.node.start("-n", output=fd)
         os.close(fd)
         self.rotate(self.node.log)
 
-    def test_rotated_logfile(self) -> None:
-        """The file of ``--logfile``."""
+    def test_logfile_can_be_rotated(self) -> None:
         log = self.node.root / "file.log"
         self.node.start("-n", f"--logfile={log}")
         self.rotate(log)
 
-    def test_logrotate(self) -> None:
-        """The file in etc/ does what it says, with the real logrotate."""
+    def test_shipped_logrotate_file_rotates_the_log(self) -> None:
         require("logrotate")
         log, pidfile, rules = (self.node.root / name for name in ("flip.log", "pid", "rules"))
         text = EXAMPLE.read_text()
-        for theirs, ours in (("/var/log/flip.log", log), ("/run/flip.pid", pidfile)):
-            assert_that(text, contains_string(theirs))
-            text = text.replace(theirs, str(ours))
+        for shipped, local in (("/var/log/flip.log", log), ("/run/flip.pid", pidfile)):
+            assert_that(text, contains_string(shipped))
+            text = text.replace(shipped, str(local))
         rules.write_text(text)
         process = self.node.start("-n", f"--pidfile={pidfile}", f"--logfile={log}")
         self.await_line(log, "alive p1 done")
         state = self.node.root / "rotated"
-        words = ["logrotate", "--force", "--state", str(state), str(rules)]
-        done = subprocess.run(words, capture_output=True, text=True, check=False)
+        args = ["logrotate", "--force", "--state", str(state), str(rules)]
+        done = subprocess.run(args, capture_output=True, text=True, check=False)
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
         self.await_line(log, "received SIGUSR1, log reopened")
         process.send_signal(signal.SIGTERM)
-        process.wait(LEAVING)
+        process.wait(STOP_LIMIT)
         (old,) = self.node.root.glob("flip.log-*")
         assert_that(old.read_text(), contains_string("alive p1 done"))
         assert_that(log.read_text(), contains_string("down p1 done"))

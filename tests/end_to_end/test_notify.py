@@ -1,4 +1,4 @@
-"""Real nodes with programs that are told what happens, and that behave badly."""
+"""Real nodes with notify programs, some of which misbehave."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from tests.matchers import has_item
 
 THREE = "192.168.0.3"
 FLOODS = """\
-(cat; echo) >> "{told}-$FLIP_NODE"
+(cat; echo) >> "{record}-$FLIP_NODE"
 yes | head -c 2000000
 exit 1
 """
 WRITES = """\
-(cat; echo) >> "{told}-$FLIP_NODE"
+(cat; echo) >> "{record}-$FLIP_NODE"
 """
 FAILS_ONCE = """\
 mkdir "{marker}-$FLIP_NODE" && exit 1
@@ -33,13 +33,14 @@ while :; do sleep 1; done
 
 
 class NotifyTests(DaemonTestCase):
-    """Whatever such a program does is its own affair."""
+    """A notify program cannot disturb the node."""
 
-    def test_bad_programs(self) -> None:
-        """One floods and fails, one hangs: data moves all the same, and a node ends in order."""
+    def test_flooding_and_hanging_programs_block_neither_failover_nor_stop(self) -> None:
         cluster = self.cluster()
-        told, hangs = cluster.root / "told-flip", cluster.root / "hangs"
-        cluster.system["notify"] = cluster.hook("flood", FLOODS.format(told=cluster.root / "told"))
+        record, hangs = cluster.root / "record-flip", cluster.root / "hangs"
+        cluster.system["notify"] = cluster.hook(
+            "flood", FLOODS.format(record=cluster.root / "record")
+        )
         program = cluster.hook("hang", HANGS.format(hangs=hangs))
         cluster.start("flip", path=cluster.write("own.json", notify=program))
         cluster.start("flip1", "flip2")
@@ -48,19 +49,20 @@ class NotifyTests(DaemonTestCase):
         cluster.kill("flip1")
         cluster.await_row(FLIP1_KILLED)
         cluster.wait(
-            lambda: told.exists() and '"reason": "down"' in told.read_text(), 20, "it is told"
+            lambda: record.exists() and '"reason": "down"' in record.read_text(),
+            20,
+            "the program is notified",
         )
         cluster.start("flip1")
         cluster.await_row(ALL_ACTIVE)
-        events = [json.loads(line) for line in told.read_text().splitlines()]
+        events = [json.loads(line) for line in record.read_text().splitlines()]
         move = {"kind": "taken", "data": ["192.168.0.2"], "from": "flip1", "to": "flip"}
         assert_that(events, has_item(has_entries(move | {"reason": "down", "node": "flip"})))
         cluster.nodes["flip"].send(signal.SIGTERM)
         assert_that(cluster.nodes["flip"].wait(20), equal_to(-signal.SIGTERM))
         assert_that(cluster.logged("flip").count("exit status 1"), equal_to(1))
 
-    def test_restart(self) -> None:
-        """The new process has the alarm of a call that failed in the previous one."""
+    def test_notify_alarm_survives_a_restart(self) -> None:
         cluster = self.cluster()
         program = cluster.hook("once", FAILS_ONCE.format(marker=cluster.root / "failed"))
         path = cluster.write("own.json", notify=program)
@@ -73,30 +75,29 @@ class NotifyTests(DaemonTestCase):
         done = cluster.flip("health", "-c", str(path), "--id", "flip")
         assert_that(done.stdout, contains_string("notify-failed"))
 
-    def test_live(self) -> None:
-        """Programs come with another configuration, and are told each event from then on, once."""
-        cluster = self.story()
+    def test_programs_added_live_get_each_later_event_once(self) -> None:
+        cluster = self.start_cluster()
         for name in ("one", "all"):
-            cluster.hook(name, WRITES.format(told=cluster.root / name))
+            cluster.hook(name, WRITES.format(record=cluster.root / name))
         cluster.system["notify"] = str(cluster.root / "hooks" / "one")
         cluster.system["data"].append(THREE)
         path = str(cluster.write("changed.json"))
         done = cluster.flip("apply", "-c", path, "--id", "flip2", "--yes")
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
-        # Who takes it has the new programs; others may see that a moment before they have them.
-        self.await_told(cluster, "one-flip1", THREE)
+        # The new owner has the new programs; its peers may see the move just before they do.
+        self.await_record(cluster, "one-flip1", THREE)
         cluster.await_log("flip", "configuration changed: ")
         path = str(cluster.write(notify=str(cluster.root / "hooks" / "all")))
         done = cluster.flip("reload", "-c", path, "--id", "flip")
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
         cluster.kill("flip1")
-        self.await_told(cluster, "one-flip", "flip1 to flip ")
-        self.await_told(cluster, "all-flip", "flip1 to flip ")
+        self.await_record(cluster, "one-flip", "flip1 to flip ")
+        self.await_record(cluster, "all-flip", "flip1 to flip ")
         for name in ("one-flip", "all-flip"):
-            told = (cluster.root / name).read_text().splitlines()
-            ids = [json.loads(line)["id"] for line in told]
+            record = (cluster.root / name).read_text().splitlines()
+            ids = [json.loads(line)["id"] for line in record]
             assert_that(ids, equal_to(sorted(set(ids))))
 
-    def await_told(self, cluster: Cluster, name: str, text: str) -> None:
+    def await_record(self, cluster: Cluster, name: str, text: str) -> None:
         path = cluster.root / name
         cluster.wait(lambda: path.exists() and text in path.read_text(), 20, f"{name}: {text}")

@@ -1,4 +1,4 @@
-"""A real node's process: what starts it, and the signals that would kill any other one."""
+"""A real node's process: the ways to start it, and signals that are fatal by default."""
 
 from __future__ import annotations
 
@@ -11,61 +11,58 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.cluster import environment
-from tests.end_to_end.alone import Alone
+from tests.end_to_end.single_node import SingleNode
 
-LEAVING = 200.0  # seconds
+STOP_LIMIT = 200.0  # seconds
 
 
 class ProcessTests(SynchronousTestCase):
     """One real process."""
 
     def setUp(self) -> None:
-        self.node = Alone("p1")
+        self.node = SingleNode("p1")
         self.addCleanup(self.node.close)
 
-    def test_quit(self) -> None:
-        """Ctrl-\\ does not leave anything behind."""
+    def test_sigquit_releases_resources(self) -> None:
         process = self.node.start("-n")
-        self.node.serve()
+        self.node.await_served()
         process.send_signal(signal.SIGQUIT)
-        assert_that(process.wait(LEAVING), equal_to(128 + signal.SIGQUIT))
+        assert_that(process.wait(STOP_LIMIT), equal_to(128 + signal.SIGQUIT))
         assert_that(self.node.held, empty())
 
-    def test_twist(self) -> None:
-        """Twisted's younger command runs it as well."""
+    def test_twist_runs_a_node(self) -> None:
         process = self.node.start(program="twist")
-        self.node.serve()
+        self.node.await_served()
         process.send_signal(signal.SIGTERM)
-        assert_that(process.wait(LEAVING), equal_to(-signal.SIGTERM))
+        assert_that(process.wait(STOP_LIMIT), equal_to(-signal.SIGTERM))
         assert_that(self.node.held, empty())
 
-    def test_pidfile(self) -> None:
-        """After a reboot the number in it may be anybody's."""
+    def test_stale_pidfile_of_an_unrelated_process_is_ignored(self) -> None:
+        """After a reboot, any process may have that PID."""
         pidfile = self.node.root / "pid"
         pidfile.write_text(f"{os.getppid()}")
         self.node.start("-n", f"--pidfile={pidfile}")
-        self.node.serve()
+        self.node.await_served()
 
-    def test_hangup_of_daemon(self) -> None:
-        """A daemon has no terminal that could be closed, even if it was started in one."""
+    def test_sighup_reloads_a_daemon_started_from_a_terminal(self) -> None:
         pidfile = self.node.root / "pid"
-        words = self.node.words(f"--pidfile={pidfile}", f"--logfile={self.node.log}")
-        terminal, end = pty.openpty()
-        for fd in (terminal, end):
+        command = self.node.command(f"--pidfile={pidfile}", f"--logfile={self.node.log}")
+        terminal, kill = pty.openpty()
+        for fd in (terminal, kill):
             self.addCleanup(os.close, fd)
         subprocess.run(
-            words, stdin=end, stdout=end, stderr=end, env=environment(os.environ), check=True
+            command, stdin=kill, stdout=kill, stderr=kill, env=environment(os.environ), check=True
         )
         pid = int(pidfile.read_text())
-        self.addCleanup(self.end, pid)
-        self.node.serve()
+        self.addCleanup(self.kill, pid)
+        self.node.await_served()
         os.kill(pid, signal.SIGHUP)
-        self.node.logged("flip.json: no changes")
+        self.node.await_log("flip.json: no changes")
         os.kill(pid, signal.SIGTERM)
         self.node.wait(lambda: not pidfile.exists(), "removes its pidfile")
         assert_that(self.node.held, empty())
 
-    def end(self, pid: int) -> None:
-        """Kill a daemon, should it still run."""
+    def kill(self, pid: int) -> None:
+        """Kill the daemon if it still runs."""
         if (self.node.root / "pid").exists():
             os.kill(pid, signal.SIGKILL)

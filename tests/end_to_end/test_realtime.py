@@ -1,4 +1,4 @@
-"""The option `realtime`, with real processes: the daemon and its guard have it, no child has."""
+"""The setting `realtime` applies to the daemon and its guard, but not to their children."""
 
 from __future__ import annotations
 
@@ -27,15 +27,14 @@ os.write(os.open("{log}", os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), line.e
 
 
 class RealtimeTests(DaemonTestCase):
-    """Where it is permitted."""
+    """Real-time scheduling is permitted."""
 
     def setUp(self) -> None:
         missing = realtime.complaint(PRIORITY)
         if missing is not None:
             self.skipTest(missing)
 
-    def test_daemon(self) -> None:
-        """Each node has the priority that was asked for; its hooks are ordinary processes."""
+    def test_daemon_is_realtime_but_its_threads_and_hooks_are_not(self) -> None:
         cluster = self.cluster(realtime=PRIORITY)
         log = cluster.root / "policies"
         script = HOOK.format(python=sys.executable, log=str(log))
@@ -54,8 +53,7 @@ class RealtimeTests(DaemonTestCase):
         assert_that(len(policies), greater_than(1))
         assert_that({*policies}, equal_to({os.SCHED_OTHER}))
 
-    def test_guard(self) -> None:
-        """The guard has it, too, as it must act in time; what it runs has not."""
+    def test_guard_is_realtime_but_its_hooks_are_not(self) -> None:
         cluster = ExclusiveCluster(realtime=PRIORITY)
         self.addCleanup(cluster.close)
         log = cluster.root / "policies"
@@ -64,13 +62,13 @@ class RealtimeTests(DaemonTestCase):
             cluster.system[event] = cluster.hook(f"policy_{event}", script)
         cluster.start()
         self.await_hooks(cluster, log, 3)
-        # Where one was slow there is a second one, which may only just have begun.
+        # A slow guard gets a standby, which may only just have started.
         cluster.wait(lambda: self.policies(cluster) == {(ROUND_ROBIN, PRIORITY)}, 20, "real-time")
         policies = {int(line.split()[1]) for line in log.open()}
         assert_that(policies, equal_to({os.SCHED_OTHER}))
 
     def policies(self, cluster: Cluster) -> set[tuple[int, int]]:
-        """Those of all guards, with their priorities."""
+        """Return the scheduling policies and priorities of all guards."""
         found = set()
         for guard in (guard for id in IDS for guard in cluster.guards(id)):
             with contextlib.suppress(ProcessLookupError):
@@ -79,36 +77,34 @@ class RealtimeTests(DaemonTestCase):
         return found
 
     def await_hooks(self, cluster: Cluster, log: Path, count: int) -> None:
-        """Wait until hooks have run on so many nodes."""
+        """Wait until hooks have run on `count` nodes."""
         cluster.wait(
             lambda: log.exists() and len({line.split()[0] for line in log.open()}) == count,
             20,
             lambda: f"hooks on {count} nodes",
         )
 
-    def test_ordinary(self) -> None:
-        """Nobody has it who did not ask for it."""
-        cluster = self.story()
+    def test_nodes_are_not_realtime_by_default(self) -> None:
+        cluster = self.start_cluster()
         policies = {os.sched_getscheduler(node.pid) for node in cluster.nodes.values()}
         assert_that(policies, equal_to({os.SCHED_OTHER}))
 
 
 class NotPermittedTests(DaemonTestCase):
-    """Where it is not: an unprivileged user without a limit for it."""
+    """The node has neither the capability nor a resource limit for real-time scheduling."""
 
     def setUp(self) -> None:
         if os.geteuid() != 0:
             self.skipTest("needs root to take capabilities away")
 
-    def test_alarm(self) -> None:
-        """The node runs on, and says what is missing as long as it runs; so does flip check."""
+    def test_node_runs_and_its_alarm_names_the_missing_permission(self) -> None:
         cluster = self.cluster(realtime=PRIORITY)
         path = cluster.write()
         without = ["setpriv", "--bounding-set=-sys_nice", "--inh-caps=-sys_nice"]
         for id in IDS:
-            log = cluster.workplace.log(id)
-            words = [*without, *cluster.command(id, path)]
-            cluster.nodes[id] = cluster.spawn(words, log=log)
+            log = cluster.workspace.log(id)
+            args = [*without, *cluster.command(id, path)]
+            cluster.nodes[id] = cluster.spawn(args, log=log)
         cluster.await_row(ALL_ACTIVE)
         status = cluster.status("flip1")
         assert status is not None
@@ -117,10 +113,9 @@ class NotPermittedTests(DaemonTestCase):
         assert_that(os.sched_getscheduler(cluster.nodes["flip1"].pid), equal_to(os.SCHED_OTHER))
 
 
-class ReadingTests(SynchronousTestCase):
-    """What the reasons are made of."""
+class CapabilityTests(SynchronousTestCase):
+    """The detection of CAP_SYS_NICE."""
 
-    def test_capable(self) -> None:
-        """A process knows whether it has the capability: then it may have the priority."""
+    def test_permitted_root_process_detects_its_capability(self) -> None:
         if os.geteuid() == 0 and realtime.complaint(PRIORITY) is None:
             assert_that(realtime._capable(), equal_to(True))

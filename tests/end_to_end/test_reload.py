@@ -1,4 +1,4 @@
-"""Real nodes that take another file while they run."""
+"""Real nodes reload their configuration."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import time
 from hamcrest import assert_that, contains_string, empty, equal_to
 
 from flip.demo.scenario import ALL_ACTIVE, IDS
-from tests.end_to_end.case import UNNOTICED, DaemonTestCase
+from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
 from tests.end_to_end.exclusive import CLOCK, ExclusiveCluster, overlaps
 from tests.end_to_end.processes import Cluster
 
@@ -16,18 +16,17 @@ THREE = "192.168.0.3"
 
 
 class ReloadTests(DaemonTestCase):
-    """What `flip reload` and SIGHUP do to three nodes."""
+    """`flip reload` and SIGHUP on three nodes."""
 
     def reload(self, cluster: Cluster) -> None:
-        """Write the file, and have all nodes take it."""
+        """Write the file, and reload all nodes."""
         path = cluster.write()
         for id in IDS:
             done = cluster.flip("reload", "-c", str(path), "--id", id)
             assert_that((done.returncode, done.stderr), equal_to((0, "")))
 
-    def test_data(self) -> None:
-        """A data point more: it is served, and no other one is let go of."""
-        cluster = self.story(ping_timeout=UNNOTICED)
+    def test_adding_and_removing_a_data_point_releases_no_other(self) -> None:
+        cluster = self.start_cluster(ping_timeout=LONG_TIMEOUT)
         pids = {id: cluster.nodes[id].pid for id in IDS}
         before = len(cluster.runs())
         cluster.system["data"].append(THREE)
@@ -46,12 +45,11 @@ class ReloadTests(DaemonTestCase):
         self.assert_one_owner(cluster)
 
     def released(self, cluster: Cluster, since: int) -> set[str]:
-        """For what `down` ran. (A node that stood still runs `alive` again for what it has.)"""
+        """Return the data points for which `down` ran; `alive` may repeat after a stall."""
         return {run.datum for run in cluster.runs()[since:] if run.event == "down"}
 
-    def test_hangup(self) -> None:
-        """SIGHUP does the same; what is wrong with the file is in the log, and changes nothing."""
-        cluster = self.story()
+    def test_sighup_logs_an_invalid_file_and_applies_a_valid_one(self) -> None:
+        cluster = self.start_cluster()
         cluster.write(ping_timeout="soon")
         cluster.nodes["flip1"].send(signal.SIGHUP)
         cluster.await_log("flip1", "reload failed; keeping the old configuration")
@@ -61,17 +59,14 @@ class ReloadTests(DaemonTestCase):
         cluster.await_log("flip1", "configuration changed: ping_timeout: changed")
         cluster.await_row(ALL_ACTIVE)
 
-    def test_exclusive(self) -> None:
-        """A system becomes exclusive, and ordinary again: it never has two owners in between.
-
-        Before and afterwards a busy machine is reason enough for that.
-        """
+    def test_system_has_one_owner_while_it_is_exclusive(self) -> None:
+        """Before and after that period, a busy machine may cause two owners."""
         cluster = ExclusiveCluster()
         self.addCleanup(cluster.close)
         cluster.system.update(exclusive=False)
         cluster.start()
-        cluster.await_home()
-        times = []  # when each had let go of what it had before, and until when all went by a file
+        cluster.await_default_placement()
+        times = []  # for each change: when the guards had switched, and when all was served again
         for version, exclusive in ((1, True), (2, False)):
             cluster.configuration["config_version"] = version
             cluster.system.update(exclusive=exclusive)
@@ -82,7 +77,7 @@ class ReloadTests(DaemonTestCase):
                 f"guarded: {exclusive}",
             )
             times.append(time.clock_gettime_ns(CLOCK))
-            cluster.await_home()
+            cluster.await_default_placement()
             times.append(time.clock_gettime_ns(CLOCK))
         began, ended = times[:2]
         spans = [
@@ -92,14 +87,13 @@ class ReloadTests(DaemonTestCase):
         assert_that(overlaps(spans), empty())
 
     def guarded(self, cluster: Cluster) -> bool:
-        """Whether the guard of each node watches over something."""
+        """Return whether every node's guard is armed."""
         statuses = [cluster.status(id) for id in IDS]
         guards = [status["guard"] for status in statuses if status is not None]
         return all(guard is not None and guard["armed"] for guard in guards)
 
-    def test_address(self) -> None:
-        """A node can listen elsewhere; what cannot be bound is refused, and changes nothing."""
-        cluster = self.story()
+    def test_bind_can_change_but_not_to_a_foreign_address(self) -> None:
+        cluster = self.start_cluster()
         path = cluster.write(bind="192.0.2.1")
         refused = cluster.flip("reload", "-c", str(path), "--id", "flip2")
         assert_that(refused.returncode, equal_to(1))

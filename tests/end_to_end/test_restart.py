@@ -13,7 +13,7 @@ from flip.demo.scenario import ALL_ACTIVE, IDS
 from flip.errors import RequestRefused
 from tests.end_to_end.case import DaemonTestCase
 
-# Replaces the installed version: it runs in every new Python process, when the trigger exists.
+# Simulates a different installed version: runs in every new Python process once the trigger exists.
 SABOTAGE = """
 import os, sys
 if os.path.exists({trigger!r}) and {condition}:
@@ -34,7 +34,7 @@ class RestartTests(DaemonTestCase):
         path = os.pathsep.join(filter(None, (str(site), os.environ.get("PYTHONPATH"))))
         nodes.nodes["flip1"] = nodes.spawn(
             nodes.command("flip1", self.path),
-            nodes.workplace.log("flip1"),
+            nodes.workspace.log("flip1"),
             environ={"PYTHONPATH": path},
         )
         nodes.await_row(ALL_ACTIVE)
@@ -45,8 +45,7 @@ class RestartTests(DaemonTestCase):
     def restart(self):
         return self.nodes.flip("restart", "-c", str(self.path), "--id", "flip1", limit=60)
 
-    def test_in_place(self):
-        """The process keeps its ID and its resources, runs no hook, and still stops cleanly."""
+    def test_restart_keeps_the_pid_and_resources_and_runs_no_hook(self):
         nodes = self.begin()
         runs = len(nodes.runs())
         ended = self.restart()
@@ -60,8 +59,8 @@ class RestartTests(DaemonTestCase):
         nodes.nodes["flip1"].wait(15)
         nodes.await_log("flip", "flip1 left")
 
-    def test_new_version_crashes(self):
-        """The check fails, and the old process continues, whatever the check has printed."""
+    def test_old_process_continues_if_the_new_version_crashes(self):
+        """The output of the failed check does not matter."""
         action = "print(repr('restart'), file=sys.stderr); sys.modules['flip.node'] = None"
         nodes = self.begin("True", action)
         ended = self.restart()
@@ -70,7 +69,7 @@ class RestartTests(DaemonTestCase):
         assert_that(ended.stderr, contains_string("flip.node"))
         assert_that(nodes.status("flip1"), has_entries(boot=self.before["boot"], status="active"))
 
-    def test_invalid_file(self):
+    def test_invalid_file_refuses_the_restart(self):
         nodes = self.begin()
         self.path.write_text(json.dumps(json.loads(self.path.read_text()) | {"log_level": "loud"}))
         ended = self.restart()
@@ -84,8 +83,7 @@ class RestartTests(DaemonTestCase):
     def state(self, id):
         return Path(self.nodes.status(id)["journal"]["path"]).parent
 
-    def test_check_agrees_with_the_start(self):
-        """A restart is refused with exactly those files with which the node could not run."""
+    def test_restart_is_refused_exactly_if_the_node_could_not_start(self):
         nodes, original = self.begin(), self.path.read_text()
         port = nodes.configuration["servers"]["flip1"]["port"]
         other = socket.create_server(("127.0.0.77", port))
@@ -97,13 +95,13 @@ class RestartTests(DaemonTestCase):
             "could not reach this node": {"bind": "127.0.0.78"},
             "is not a socket": {"control": str(nodes.root / "file")},
             'Set "control"': {"control": str(nodes.root / "file" / "control")},
-            "is in use": {"control": str(nodes.workplace.control("flip"))},
+            "is in use": {"control": str(nodes.workspace.control("flip"))},
             "holds": {"state_dir": str(self.state("flip"))},
         }
         for why, edit in edits.items():
             self.path.write_text(original)
             self.edit(**edit)
-            control = nodes.workplace.control("flip1")
+            control = nodes.workspace.control("flip1")
             error = self.assertRaises(RequestRefused, request, control, "restart", timeout=60)
             assert_that(str(error), contains_string(why))
         # The node runs without its HTTP API, and raises an alarm.
@@ -111,13 +109,12 @@ class RestartTests(DaemonTestCase):
         self.edit(http={"listen": f"127.0.0.77:{port}"})
         assert_that(self.restart().returncode, equal_to(0))
 
-    def test_new_paths(self):
-        """The state follows `state_dir`, and the command follows `control`."""
+    def test_restart_follows_new_state_and_control_paths(self):
         nodes = self.begin()
-        request(nodes.workplace.control("flip1"), "drain")
+        request(nodes.workspace.control("flip1"), "drain")
         before, after = self.state("flip1"), nodes.root / "new"
         self.edit(state_dir=str(after), control=str(after / "control"))
-        ended = nodes.flip("restart", "--socket", str(nodes.workplace.control("flip1")), limit=60)
+        ended = nodes.flip("restart", "--socket", str(nodes.workspace.control("flip1")), limit=60)
         assert_that((ended.returncode, ended.stderr), equal_to((0, "")), nodes.logged("flip1"))
         status = request(after / "control", "status")
         assert_that(status["systems"]["ip"], has_entries(standing="drained"))
@@ -126,24 +123,21 @@ class RestartTests(DaemonTestCase):
     def check_failed_start(self, action, status):
         nodes = self.begin("'FLIP_RESTART' in os.environ", action)
         runs = len(nodes.runs())
-        request(nodes.workplace.control("flip1"), "restart", timeout=60)
+        request(nodes.workspace.control("flip1"), "restart", timeout=60)
         nodes.nodes["flip1"].wait(30)
         ran = [(one.event, one.datum) for one in nodes.runs()[runs:] if one.node == "flip1"]
         held = self.before["systems"]["ip"]["held"]
         assert_that(ran, equal_to([("down", one) for one in held]), nodes.logged("flip1"))
         assert_that(nodes.nodes["flip1"].wait(0), equal_to(status))
 
-    def test_file_is_damaged_after_the_check(self):
-        """The new process releases what the old one has kept."""
+    def test_resources_are_released_if_the_file_breaks_after_the_check(self):
         self.check_failed_start("open(sys.orig_argv[-3], 'w').close()", 2)
 
-    def test_socket_is_taken_after_the_check(self):
-        """It does so even if the node itself has started."""
+    def test_resources_are_released_if_the_socket_is_taken_after_the_check(self):
         self.check_failed_start("open(os.path.dirname(__file__) + '/../flip1/control', 'w')", 1)
 
-    def test_stopped_while_loading(self):
-        """SIGTERM between the two runs is not lost, and does not leave resources behind."""
+    def test_sigterm_between_the_two_runs_shuts_down_gracefully(self):
         nodes = self.begin("'FLIP_RESTART' in os.environ", "os.kill(os.getpid(), 15)")
-        request(nodes.workplace.control("flip1"), "restart", timeout=120)
+        request(nodes.workspace.control("flip1"), "restart", timeout=120)
         nodes.nodes["flip1"].wait(30)
         nodes.await_log("flip", "flip1 left")

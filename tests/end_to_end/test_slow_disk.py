@@ -1,4 +1,4 @@
-"""Disks on which a write takes seconds to be safe, as others fill them: real processes."""
+"""Real nodes on busy disks, where fsync takes seconds."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from pathlib import Path
 from hamcrest import assert_that, empty, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.end_to_end.exclusive import ExclusiveCluster, now, numbers, overlaps
+from tests.end_to_end.exclusive import ExclusiveCluster, format_measurements, now, overlaps
 from tests.required import require
 
 SECONDS = 1.0  # more than three times the ping_timeout
-# Loaded before the C library: both calls take as long as a file says, once it is there.
-WAITS = """
+# Preloaded: both calls sleep for the seconds in a file, once that file exists.
+SLOW_FSYNC = """
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
@@ -35,7 +35,7 @@ int fdatasync(int fd) { take_long(); return syscall(SYS_fdatasync, fd); }
 
 
 class SlowDiskTests(SynchronousTestCase):
-    """Voters of an exclusive system, which have to wait for their disks."""
+    """Lease voters that have to wait for their disks."""
 
     if not sys.platform.startswith("linux"):
         skip = "needs Linux, to make a disk slow"
@@ -46,24 +46,23 @@ class SlowDiskTests(SynchronousTestCase):
         directory.mkdir()
         library, self.slowness = directory.resolve() / "waits.so", directory.resolve() / "seconds"
         compiler = ["gcc", "-shared", "-fPIC", "-o", str(library), "-x", "c", "-"]
-        subprocess.run(compiler, input=WAITS, text=True, check=True)
+        subprocess.run(compiler, input=SLOW_FSYNC, text=True, check=True)
         self.cluster = ExclusiveCluster()
         self.addCleanup(self.cluster.close)
         slow = {"LD_PRELOAD": str(library), "SLOW_DISK": str(self.slowness)}
         self.patch(os, "environ", {**os.environ, **slow})
         self.cluster.start()
-        self.cluster.await_home()
+        self.cluster.await_default_placement()
 
-    def test_takeover(self) -> None:
-        """The others take over, if later, and find nobody down but the dead one meanwhile."""
+    def test_takeover_succeeds_without_stalls_or_false_suspicion(self) -> None:
         cluster = self.cluster
         datum, at = cluster.held_by("flip1"), now()
         before = {id: len(cluster.logged(id)) for id in ("flip", "flip2")}
         self.slowness.write_text(str(SECONDS))
         cluster.kill("flip1")
         cluster.await_served(without="flip1")
-        taken = cluster.first(at, node=None, event="alive", datum=datum, what="begin")
-        print("a takeover on slow disks", numbers(taken=taken), file=sys.__stdout__)
+        taken = cluster.seconds_until(at, node=None, event="alive", datum=datum, phase="begin")
+        print("a takeover on slow disks", format_measurements(taken=taken), file=sys.__stdout__)
         assert_that(taken, less_than(cluster.lease + 60 * SECONDS))
         for id, other in (("flip", "flip2"), ("flip2", "flip")):
             lines = cluster.logged(id)[before[id] :].splitlines()

@@ -30,7 +30,7 @@ class NotifyTests(SynchronousTestCase):
 
     def start(self, path):
         environ = {"NOTIFY_SOCKET": self.receiver.getsockname(), "WATCHDOG_USEC": "15000000"}
-        log = self.cluster.workplace.log("flip")
+        log = self.cluster.workspace.log("flip")
         return self.cluster.spawn(self.cluster.command("flip", path), log, environ=environ)
 
     def receive(self, name):
@@ -43,8 +43,8 @@ class NotifyTests(SynchronousTestCase):
                 return fields
         raise AssertionError(f"no message has the field {name}:\n{self.cluster.logged('flip')}")
 
-    def test_lifecycle(self):
-        """A node reports its start and stop, and its hooks cannot report in its name."""
+    def test_node_reports_ready_watchdog_and_stopping(self):
+        """Its hooks do not inherit the socket."""
         seen = self.cluster.root / "environment"
         self.cluster.system["alive"] = self.cluster.hook("record", f"env >> {seen}")
         self.cluster.start("flip1", "flip2")
@@ -57,22 +57,20 @@ class NotifyTests(SynchronousTestCase):
         node.send(signal.SIGTERM)
         assert_that(self.receive("STOPPING")["STOPPING"], equal_to("1"))
 
-    def test_invalid_file(self):
-        """The node exits without READY, and its status line names the problem."""
+    def test_invalid_file_is_named_in_the_status_without_ready(self):
         node = self.start(self.cluster.write(qourum=2))
         fields = self.receive("STATUS")
         assert_that(list(fields), equal_to(["STATUS"]))
         assert_that(fields["STATUS"], contains_string("qourum"))
         assert_that(node.wait(LIMIT), equal_to(BAD_CONFIGURATION))
 
-    def test_address_missing(self):
-        """A node that cannot identify itself exits with a status that systemd retries."""
+    def test_missing_address_exits_with_a_status_that_systemd_retries(self):
         foreign = filterfalse(is_local, (f"203.0.113.{number}" for number in range(1, 255)))
         for server in self.cluster.servers.values():
             server["ip"] = next(foreign)
         del self.cluster.configuration["id"]
-        words = self.cluster.command("flip", self.cluster.write())[:-2]
+        args = self.cluster.command("flip", self.cluster.write())[:-2]
         environ = {"NOTIFY_SOCKET": self.receiver.getsockname()}
-        node = self.cluster.spawn(words, self.cluster.workplace.log("flip"), environ=environ)
+        node = self.cluster.spawn(args, self.cluster.workspace.log("flip"), environ=environ)
         assert_that(self.receive("STATUS")["STATUS"], contains_string("no server has this host"))
         assert_that(node.wait(LIMIT), equal_to(1))

@@ -20,11 +20,11 @@ from tests.required import require
 
 UNIT = Path(__file__).parents[2] / "etc" / "flip@.service"
 RULE = UNIT.parent / "polkit" / "50-flip.rules"
-STOP_LIMIT = 10  # seconds: what flip promises
+STOP_LIMIT = 10  # seconds; the documented limit
 
 
 class UnitTests(SynchronousTestCase):
-    """What the unit says is what flip does."""
+    """The unit's settings agree with flip's behaviour."""
 
     unit = UNIT
     node_id = "%i"
@@ -35,48 +35,42 @@ class UnitTests(SynchronousTestCase):
         parser.read(self.unit)
         self.service = dict(parser["Service"])
 
-    def test_command(self) -> None:
-        """twistd in the foreground, and options that ``twistd flip`` has."""
-        words = shlex.split(self.service["ExecStart"])
-        assert_that(words[1:4], equal_to(["--nodaemon", "--pidfile=", "flip"]))
+    def test_unit_runs_twistd_in_the_foreground_with_valid_options(self) -> None:
+        args = shlex.split(self.service["ExecStart"])
+        assert_that(args[1:4], equal_to(["--nodaemon", "--pidfile=", "flip"]))
         options = Options()
-        options.parseOptions(words[4:])
+        options.parseOptions(args[4:])
         assert_that(options, has_entries(config="/etc/flip/flip.json", id=self.node_id))
 
-    def test_end(self) -> None:
-        """Only the daemon gets SIGTERM, and time enough; a wrong configuration is final.
-
-        Any other KillMode would kill the guard together with the daemon.
-        """
+    def test_stop_signals_only_the_daemon_and_bad_configuration_is_final(self) -> None:
+        """Any other KillMode would kill the guard together with the daemon."""
         assert_that(self.service, has_entries(KillMode="process", Restart="on-failure"))
         assert_that(self.service["RestartPreventExitStatus"], equal_to(str(BAD_CONFIGURATION)))
         self.assertGreater(int(self.service["TimeoutStopSec"]), STOP_LIMIT)
 
-    def test_notify(self) -> None:
-        """systemd outwaits flip's own limits, and its watchdog also ends a stopped process."""
+    def test_systemd_timeouts_exceed_those_of_flip(self) -> None:
+        """The watchdog uses SIGKILL, which also ends a stopped process."""
         assert_that(self.service, has_entries(Type="notify", WatchdogSignal="SIGKILL"))
         self.assertGreater(int(self.service["TimeoutStartSec"]), STARTUP_LIMIT)
         self.assertGreater(int(self.service["WatchdogSec"]), RESTART_GRACE + INTERVAL)
 
-    def test_realtime(self) -> None:
-        """`"realtime": true` is permitted by it, and children are not real-time by it."""
+    def test_unit_permits_realtime_without_imposing_it(self) -> None:
         assert_that(int(self.service["LimitRTPRIO"]), equal_to(USUAL))
         self.assertNotIn("CPUSchedulingPolicy", self.service)
 
-    def test_verified(self) -> None:
-        """systemd has nothing to say against it."""
+    def test_systemd_analyze_verify_accepts_the_unit(self) -> None:
         require("systemd-analyze")
         directory = Path(self.mktemp())
         directory.mkdir()
         copy = directory / self.unit.name.replace("@", "@node")
         text = self.unit.read_text()
-        # This host has them somewhere else, and maybe no such user.
-        for ours, here in (
+        # This host has a different installation path, and may lack the user.
+        for shipped, local in (
             ("/opt/flip/bin/", f"{BIN}/"),
             ("User=flip", "User=root"),
         ):
-            assert_that(text, contains_string(ours))
-            text = text.replace(ours, here)
+            assert_that(text, contains_string(shipped))
+            text = text.replace(shipped, local)
         copy.write_text(text)
         verified = subprocess.run(
             ["systemd-analyze", "verify", str(copy.resolve())],
@@ -93,21 +87,19 @@ class SandboxedUnitTests(UnitTests):
     unit = UNIT.with_name("flip.service")
     node_id = None
 
-    def test_exposure(self) -> None:
-        """systemd rates its exposure at 2.5 or better."""
+    def test_exposure_is_rated_at_most_2_5(self) -> None:
         require("systemd-analyze")
-        words = ["systemd-analyze", "security", "--offline=true", "--threshold=25", str(self.unit)]
-        rated = subprocess.run(words, capture_output=True, text=True, check=False)
+        args = ["systemd-analyze", "security", "--offline=true", "--threshold=25", str(self.unit)]
+        rated = subprocess.run(args, capture_output=True, text=True, check=False)
         assert_that(rated.returncode, equal_to(0), rated.stdout + rated.stderr)
 
 
 class RuleTests(SynchronousTestCase):
-    """What polkit lets the unit's user do."""
+    """The polkit rule for the unit's user."""
 
-    def test_rule(self) -> None:
-        """It may start and stop the instances of the named templates, and nobody else may more."""
+    def test_only_flip_may_start_and_stop_only_the_listed_templates(self) -> None:
         require("node")
-        asked = [
+        requests = [
             ("flip", "manage-units", "worker@emea-1.service", "start"),
             ("flip", "manage-units", "worker@emea-1.service", "stop"),
             ("flip", "manage-units", "worker@a.service", "kill"),
@@ -120,7 +112,7 @@ class RuleTests(SynchronousTestCase):
         script = "\n".join((
             "let rule; const polkit = {Result: {YES: 1, NOT_HANDLED: 0}, addRule: f => rule = f};",
             RULE.read_text(),
-            f"const found = {json.dumps(asked)}.map(([user, id, unit, verb]) => rule(",
+            f"const found = {json.dumps(requests)}.map(([user, id, unit, verb]) => rule(",
             "  {id: 'org.freedesktop.systemd1.' + id, lookup: name => ({unit, verb})[name]},",
             "  {user}));",
             "console.log(JSON.stringify(found));",

@@ -31,8 +31,8 @@ class ReleaseTestCase(DaemonTestCase):
         self.nodes = cluster
         self.old = self.nodes.root / self.release
         self.old.mkdir()
-        words = ["git", "-C", ROOT, "archive", self.release, "flip", "twisted"]
-        archive = subprocess.run(words, capture_output=True, check=False)
+        args = ["git", "-C", ROOT, "archive", self.release, "flip", "twisted"]
+        archive = subprocess.run(args, capture_output=True, check=False)
         if archive.returncode:
             raise SkipTest(f"this checkout does not have commit {self.release}")
         subprocess.run(["tar", "-x", "-C", self.old], input=archive.stdout, check=True)
@@ -41,20 +41,20 @@ class ReleaseTestCase(DaemonTestCase):
 
     def start(self, id, *, old):
         cluster, environ = self.nodes, {"PYTHONPATH": str(self.old)} if old else {}
-        words = cluster.command(id, self.path)
-        cluster.nodes[id] = cluster.spawn(words, log=cluster.workplace.log(id), environ=environ)
+        args = cluster.command(id, self.path)
+        cluster.nodes[id] = cluster.spawn(args, log=cluster.workspace.log(id), environ=environ)
 
-    def flip(self, id, *words, old=False):
+    def flip(self, id, *args, old=False):
         """Run a command that must succeed; return its output."""
         control = str(self.nodes.root / id / "control")
         done = subprocess.run(
-            [BIN / "flip", *words, "--socket", control],
+            [BIN / "flip", *args, "--socket", control],
             env={"PYTHONPATH": str(self.old if old else ROOT)},
             capture_output=True,
             text=True,
             check=False,
         )
-        assert_that(done.returncode, equal_to(0), f"{words}: {done.stdout}{done.stderr}")
+        assert_that(done.returncode, equal_to(0), f"{args}: {done.stdout}{done.stderr}")
         return done.stdout
 
     def await_agreement(self, *data):
@@ -66,7 +66,7 @@ class ReleaseTestCase(DaemonTestCase):
             if not all(status and status["settled"] for status in statuses):
                 return False
             known = {one["revision"] for each in statuses for one in each["members"].values()}
-            served = [datum for id in IDS for datum in cluster.workplace.files(id)]
+            served = [datum for id in IDS for datum in cluster.workspace.files(id)]
             return len(known) == 1 and all(served.count(datum) == 1 for datum in data)
 
         cluster.wait(agreed, 10, f"all agree, and serve {data}")
@@ -96,8 +96,7 @@ class HandoverTests(ReleaseTestCase):
         for id in IDS:
             assert_that(self.nodes.logged(id), not_(contains_string(TRACEBACK)))
 
-    def test_both_directions(self):
-        """Each release takes over when the other stops or crashes, and hands back afterwards."""
+    def test_each_release_takes_over_from_the_other_and_hands_back(self):
         cluster = self.cluster(ping_timeout=1500)  # no false failover on a busy host
         self.prepare(cluster)
         self.start_mixed(*IDS)
@@ -110,14 +109,13 @@ class HandoverTests(ReleaseTestCase):
                     10,
                     f"{peer} takes over from {owner}",
                 )
-                assert_that(cluster.workplace.files(peer), equal_to({*DATA}))
+                assert_that(cluster.workspace.files(peer), equal_to({*DATA}))
                 self.start_mixed(owner)
                 cluster.await_row(ALL_ACTIVE)
         assert_that(records.overlaps(cluster.runs(), cluster.deaths), empty())
         self.assert_mixed()
 
-    def test_both_directions_exclusive(self):
-        """The same holds for an exclusive system, which never has two owners."""
+    def test_exclusive_system_has_one_owner_across_releases(self):
         cluster = ExclusiveCluster()
         self.addCleanup(cluster.close)
         cluster.servers["flip2"]["systems"] = []
@@ -144,8 +142,8 @@ class UpgradeTests(ReleaseTestCase):
     def setUp(self):
         self.prepare(self.cluster())
 
-    def test_upgrade(self):
-        """Old and new nodes commit changes at each stage, and a revoked key stays revoked."""
+    def test_changes_commit_at_each_stage_of_a_rolling_upgrade(self):
+        """A revoked key stays revoked."""
         cluster, first_key = self.nodes, self.nodes.configuration["key"]
         for id in IDS:
             self.start(id, old=True)
@@ -164,9 +162,9 @@ class UpgradeTests(ReleaseTestCase):
             self.start(id, old=False)
             self.await_agreement(*added)
             # On the upgraded node, and on the next one with the old client.
-            for asked, old in ((id, False), (IDS[(number + 1) % 3], True)):
+            for target, old in ((id, False), (IDS[(number + 1) % 3], True)):
                 added.append(f"192.168.1.{len(added) + 1}")
-                self.flip(asked, "data", "add", "ip", added[-1], "--yes", old=old)
+                self.flip(target, "data", "add", "ip", added[-1], "--yes", old=old)
                 self.await_agreement(*added)
         cluster.write(ping_timeout=400)
         assert_that(self.flip("flip1", "reload"), contains_string("is behind the cluster"))
@@ -177,8 +175,8 @@ class UpgradeTests(ReleaseTestCase):
         refused = cluster.flip("apply", "-c", str(self.path), "--id", "flip", "--yes", "--force")
         assert_that(refused.stderr, contains_string("revoked key"))
 
-    def test_new_setting(self):
-        """It is refused until the last node is upgraded; an older node then cannot run it."""
+    def test_new_setting_is_refused_until_all_nodes_are_upgraded(self):
+        """An older node then cannot run it."""
         cluster = self.nodes
 
         def restart(id, *, old):
@@ -208,7 +206,7 @@ class UpgradeTests(ReleaseTestCase):
         (cluster.root / "flip2" / "state" / "agreement.json").unlink()
         self.start("flip2", old=True)
         cluster.wait(
-            lambda: "node-outdated" in str((cluster.status("flip") or {}).get("active_alarms")),
+            lambda: "node-outdated" in (cluster.alarms("flip") or ()),
             30,
             "flip reports the older node",
         )
@@ -242,34 +240,34 @@ class RestartTests(ReleaseTestCase):
         cluster = self.nodes
         for id in IDS:
             environ = {"PYTHONPATH": str(self.install(id, old=old))}
-            words = cluster.command(id, self.path)
-            cluster.nodes[id] = cluster.spawn(words, cluster.workplace.log(id), environ=environ)
+            args = cluster.command(id, self.path)
+            cluster.nodes[id] = cluster.spawn(args, cluster.workspace.log(id), environ=environ)
         cluster.wait(lambda: all(self.placement().values()), 20, "every node serves")
         self.await_agreement(*self.data)
 
     def placement(self):
-        return {id: self.nodes.workplace.files(id) for id in IDS}
+        return {id: self.nodes.workspace.files(id) for id in IDS}
 
-    def await_rest(self):
+    def await_stable(self):
         """Wait until the nodes agree, and each holds what all of them assign to it."""
 
-        def at_rest():
+        def stable():
             seen, placement = self.nodes.observe(), self.placement()
             return not placement["flip2"] and all(seen.held(id) == placement[id] for id in IDS)
 
         self.await_agreement(*self.data)
-        self.nodes.wait(at_rest, 10, "the drained node serves nothing")
+        self.nodes.wait(stable, 10, "the drained node serves nothing")
         self.await_agreement(*self.data)
 
     def drain(self, *, old):
         self.flip("flip2", "drain", old=old)
-        self.await_rest()
+        self.await_stable()
 
     def change(self, *, old):
         """Add a data point with a live change."""
         self.data.append(f"192.168.1.{len(self.data)}")
         self.flip("flip1", "data", "add", "ip", self.data[-1], "--yes", old=old)
-        self.await_rest()
+        self.await_stable()
 
     def restart_all(self, *, old):
         """Restart one node after the other as the given release; only an owner may run `alive`."""
@@ -296,7 +294,7 @@ class RestartTests(ReleaseTestCase):
         self.nodes.wait(lambda: self.placement()["flip2"], 10, "flip2 serves again")
         self.await_agreement(*self.data)
 
-    def test_upgrade_without_revisions(self):
+    def test_upgrade_without_revisions_moves_nothing(self):
         self.begin(old=True)
         self.drain(old=True)
         assert_that(self.nodes.status("flip")["config"], has_entries(revision=0))
@@ -304,7 +302,7 @@ class RestartTests(ReleaseTestCase):
         self.change(old=False)
         self.undrain(old=False)
 
-    def test_upgrade_with_revisions(self):
+    def test_upgrade_with_revisions_moves_nothing(self):
         self.begin(old=True)
         self.drain(old=True)
         self.change(old=True)
@@ -312,8 +310,7 @@ class RestartTests(ReleaseTestCase):
         self.change(old=False)
         self.undrain(old=False)
 
-    def test_way_back(self):
-        """An upgrade is taken back before any change."""
+    def test_upgrade_can_be_rolled_back_before_any_change(self):
         self.begin(old=True)
         self.drain(old=True)
         self.restart_all(old=False)
@@ -321,8 +318,7 @@ class RestartTests(ReleaseTestCase):
         self.change(old=True)
         self.undrain(old=True)
 
-    def test_downgrade(self):
-        """The earlier release takes over a drain and revisions that this checkout has stored."""
+    def test_earlier_release_adopts_the_stored_drain_and_revisions(self):
         self.begin(old=False)
         self.drain(old=False)
         self.change(old=False)

@@ -168,7 +168,7 @@ class Host:
         self.cut_power()
 
     def cut_power(self):
-        """Remove the cable, so that no farewell is sent, and kill all processes of the host."""
+        """Unplug the host, so that it sends no last packets, and kill all its processes."""
         if self.nspawn is None:
             return
         self.network.ip(f"link delete {self.name}")

@@ -20,7 +20,7 @@ from tests.hosts.traffic import Connections, Pings, Removals
 from tests.waiting import wait_until
 
 UPGRADE = "dpkg --install /mnt/later.deb"
-# Limits in seconds. They tell the mechanisms apart on a busy machine; the figures are printed.
+# Limits in seconds. They distinguish the mechanisms on a busy machine; the figures are printed.
 HANDOVER = 1.0  # less than any failure detection
 GRACE = 10.0  # for which peers wait for a restarting node
 FAILOVER = 5.0
@@ -31,8 +31,7 @@ SINGLE_NODE = '{"key": "%s", "servers": {"only": {"ip": "192.0.2.1"}}, "cluster"
 class SetUpTests(ClusterCase):
     """Fresh hosts."""
 
-    def test_trio(self):
-        """Three commands per host give a cluster whose VIPs a client reaches."""
+    def test_three_commands_per_host_give_a_working_cluster(self):
         for command in self.set_up_cluster(3):
             report(command if len(command) < 160 else f"{command[:40]}...")
         assert_that([vip for vip in VIPS if not self.network.reaches(vip)], empty())
@@ -44,8 +43,7 @@ class SetUpTests(ClusterCase):
         assert_that(first.run("journalctl -u flip"), is_not(contains_string("cache")))
         report(first.run("systemd-analyze security flip | tail -n 1"))
 
-    def test_pair(self):
-        """Two hosts use the gateway as their witness, and survive the loss of one."""
+    def test_pair_uses_the_gateway_as_witness_and_survives_a_power_loss(self):
         self.set_up_cluster(2)
         assert_that(self.hosts[0].run("cat /etc/flip/flip.json"), contains_string(GATEWAY))
         (owner,) = self.holders(VIPS[0])
@@ -60,8 +58,7 @@ class SetUpTests(ClusterCase):
 class RestartTests(ClusterCase):
     """Restarts of the unit and of hosts."""
 
-    def test_rolling_restart(self):
-        """`systemctl restart` on each host in turn, without a pause, causes only handovers."""
+    def test_rolling_restart_without_a_pause_causes_only_handovers(self):
         self.set_up_cluster()
         pings = Pings(self.network, VIPS)
         for host in self.hosts:
@@ -71,8 +68,7 @@ class RestartTests(ClusterCase):
         report(f"{pings} (goal: 50 ms)")
         assert_that(pings.outage, less_than(HANDOVER))
 
-    def test_shutdown(self):
-        """An owner that reboots or powers off hands over its VIP and its unit."""
+    def test_reboot_and_poweroff_hand_over_the_vip_and_the_unit(self):
         self.set_up_worker()
         for verb in ("reboot", "poweroff"):
             wait_until(lambda: self.workers() == self.holders(VIPS[0]) != [], "one host has both")
@@ -92,8 +88,7 @@ class RestartTests(ClusterCase):
             owner.wait_until_booted()
             self.wait_until_healthy()
 
-    def test_watchdog(self):
-        """systemd restarts a stopped daemon, and exclusive resources never have two owners."""
+    def test_systemd_restarts_a_stopped_daemon_without_two_owners(self):
         self.set_up_worker(exclusive=True)
         wait_until(lambda: self.workers() == self.holders(VIPS[0]) != [], "one host has both")
         (owner,) = self.workers()
@@ -148,21 +143,17 @@ class SlowStopTests(ClusterCase):
         assert_that(started - stopped, less_than(FAILOVER))
         return owner
 
-    def test_stop(self):
-        """`systemctl stop flip` waits for the service, and succeeds."""
+    def test_stop_waits_for_the_service_and_succeeds(self):
         owner = self.assert_slow_handover("systemctl stop flip")
         assert_that(owner.unit("Result"), equal_to("success"))
 
-    def test_reboot(self):
-        """A reboot waits for the service."""
+    def test_reboot_waits_for_the_service(self):
         self.assert_slow_handover("systemctl reboot").nspawn.wait(GRACE)
 
-    def test_exclusive_reboot(self):
-        """The lease is renewed during the stop and then returned."""
+    def test_exclusive_lease_is_renewed_during_a_slow_reboot(self):
         self.assert_slow_handover("systemctl reboot", exclusive=True).nspawn.wait(GRACE)
 
-    def test_failing_release(self):
-        """A failing exclusive release holds up `systemctl stop`, but not a reboot."""
+    def test_failing_exclusive_release_blocks_a_stop_but_not_a_reboot(self):
         self.set_up_worker(down=["/bin/sh", "-c", FAILING_DOWN], exclusive=True, hook_timeout=5000)
         owner = self.owner()
         owner.run("touch /run/broken; systemctl stop --no-block flip")
@@ -202,8 +193,7 @@ class UpgradeTests(ClusterCase):
         after = self.placement(), [host.unit("MainPID") for host in self.hosts]
         assert_that(after, equal_to(before))
 
-    def test_upgrade(self):
-        """Clients do not notice an upgrade of all hosts."""
+    def test_clients_do_not_notice_an_upgrade_of_all_hosts(self):
         self.prepare()
 
         def upgrade():
@@ -215,8 +205,8 @@ class UpgradeTests(ClusterCase):
         for status in self.everywhere("flip status --json"):
             assert_that(status, contains_string(f'"version": "{packages.LATER}"'))
 
-    def test_failed_check(self):
-        """If the new version fails its check, the old one keeps running and can be reinstalled."""
+    def test_old_version_keeps_running_if_the_new_one_fails_its_check(self):
+        """It can then be reinstalled."""
         self.prepare(packages.FAILS_CHECK)
 
         def upgrade_and_return():
@@ -228,8 +218,7 @@ class UpgradeTests(ClusterCase):
 
         self.assert_undisturbed(upgrade_and_return)
 
-    def test_crash(self):
-        """If the new version passes its check and then crashes, its VIP fails over."""
+    def test_vip_fails_over_if_the_new_version_crashes_after_its_check(self):
         self.prepare(packages.CRASHES)
         host = self.hosts[0]
         pings = Pings(self.network, VIPS)
@@ -243,8 +232,7 @@ class UpgradeTests(ClusterCase):
         host.run("dpkg --install /mnt/flip-ha.deb")
         self.wait_until_healthy()
 
-    def test_power_lost(self):
-        """If a host loses power while its peers wait for it, its VIP fails over."""
+    def test_vip_fails_over_if_power_is_lost_during_the_restart(self):
         self.prepare(packages.HANGS_ONCE)
         host = self.hosts[0]
         pings = Pings(self.network, VIPS)
@@ -265,8 +253,7 @@ class UpgradeTests(ClusterCase):
 class PackageTests(ClusterCase):
     """Installation and removal."""
 
-    def test_remove_and_purge(self):
-        """Removal hands over and keeps configuration and state; a purge leaves nothing."""
+    def test_removal_keeps_configuration_and_state_and_purge_leaves_nothing(self):
         self.set_up_cluster()
         host = self.hosts[0]
         host.run("dpkg --remove flip-ha")
@@ -281,8 +268,8 @@ class PackageTests(ClusterCase):
         assert_that(host.run("find /etc /run /usr /var -name '*flip*'"), equal_to(""))
         assert_that(host.attempt("grep flip /etc/passwd /etc/group").stdout, equal_to(""))
 
-    def test_template_unit(self):
-        """Installing starts nothing. Instances of flip@.service are upgraded and removed too."""
+    def test_template_instances_are_upgraded_and_purged(self):
+        """Installing the package starts nothing."""
         self.boot(1)
         (host,) = self.hosts
         host.run(INSTALL)
@@ -297,8 +284,7 @@ class PackageTests(ClusterCase):
         host.run("dpkg --purge flip-ha")
         assert_that(host.run("find /etc /run /usr /var -name '*flip*'"), equal_to(""))
 
-    def test_other_flip(self):
-        """dpkg refuses to mix the package with Debian's flip, and apt replaces that one."""
+    def test_package_conflicts_with_and_replaces_debians_flip(self):
         self.boot(1)
         (host,) = self.hosts
         output(

@@ -1,4 +1,4 @@
-"""What a client experiences, and what happens to the addresses, while a test acts on hosts."""
+"""Recordings of client traffic and address removals while a test acts on hosts."""
 
 import re
 import sys

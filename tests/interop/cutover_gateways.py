@@ -21,7 +21,7 @@ SERVERS = "203.0.113.1", "2001:db8:2::1"
 # With random ports, a connection does not survive the loss of its conntrack entry by chance.
 NAT = "table inet nat { chain out { type nat hook postrouting priority 100; %s; }; }"
 MASQUERADE = "oifname eth1 masquerade random"
-NEWCOMERS = """
+NEW_FLOWS = """
 while [ ! -e "$0" ]; do
     for one; do ping -qc 1 -W 2 $one >/dev/null || echo $one; done
     sleep 0.1
@@ -29,7 +29,7 @@ done
 """
 
 
-class Users:
+class Traffic:
     """Pings, open connections and ever new flows, from one host to the servers."""
 
     def __init__(self, lab, host):
@@ -41,12 +41,12 @@ class Users:
         command = sys.executable, "-I", connections.__file__, "keep", str(CONNECTIONS), *SERVERS
         self.connections = spawn(*command, stdin=PIPE, stdout=PIPE)
         assert self.connections.stdout.readline() == "open\n"
-        self.newcomers = spawn("sh", "-c", NEWCOMERS, str(self.end), *SERVERS, stdout=PIPE)
+        self.new_flows = spawn("sh", "-c", NEW_FLOWS, str(self.end), *SERVERS, stdout=PIPE)
 
     def stop(self):
         """Return the numbers of lost pings and broken connections, and the failed new flows."""
         self.end.touch()
-        failed = self.newcomers.communicate(timeout=LIMIT)[0].split()
+        failed = self.new_flows.communicate(timeout=LIMIT)[0].split()
         self.pings.stop()
         broken = int(self.connections.communicate(timeout=LIMIT)[0])
         report(f"{self.pings}, {broken} connections broken, failed new flows: {failed}")
@@ -86,12 +86,12 @@ class GatewayTests(CutoverCase):
         return lab
 
     def switch(self, lab):
-        """Fail to switch, switch, and switch back; the gateway and its client notice nothing."""
+        """Fail to switch, switch, and switch back; assert that no traffic is disturbed."""
         for server in SERVERS:
             ping = "ping", "-c1", "-W1", server
             wait_until(lambda ping=ping: not lab.client.run(*ping, check=False).returncode, server)
         before = [*map(lab.network, lab.hosts)]
-        users = [Users(lab, host) for host in (lab.client, lab.hosts["a"])]
+        traffic = [Traffic(lab, host) for host in (lab.client, lab.hosts["a"])]
         commands = lab.begin("a", "--from"), lab.begin("b", "--from", "--start-flip", "false")
         assert_that([status for status, _ in map(ended, commands)], equal_to([1, 1]))
         lab.cut_over("--from")
@@ -99,12 +99,12 @@ class GatewayTests(CutoverCase):
         listing = lab.hosts["a"].run(*usable.split()).stdout.splitlines()
         assert_that(tuple(line.split()[3].partition("/")[0] for line in listing), equal_to(PUBLIC))
         lab.cut_over("--to")
-        assert_that([one.stop() for one in users], equal_to([(0, 0, [])] * 2))
+        assert_that([one.stop() for one in traffic], equal_to([(0, 0, [])] * 2))
         assert_that([*map(lab.network, lab.hosts)], equal_to(before))
 
-    def test_single_addresses(self):
+    def test_cutover_of_single_addresses_keeps_nat_flows(self):
         routes = ["198.51.100.0/24 dev eth1 scope link", "2001:db8:1::/64 dev eth1"]
         self.switch(self.gateways(PUBLIC, routes))
 
-    def test_prefix_lengths(self):
+    def test_cutover_of_addresses_with_prefixes_keeps_nat_flows(self):
         self.switch(self.gateways([f"{PUBLIC[0]}/24", f"{PUBLIC[1]}/64"], []))

@@ -115,19 +115,19 @@ class CutoverLab:
             options[f"--stop-{role}"] = shlex.join(["sh", "-c", f"{pause}kill $(cat {pid})"])
         return options
 
-    def flip(self, id, *words):
+    def flip(self, id, *args):
         """Start a flip command on a host."""
-        command = str(BIN / "flip"), *words, "-c", str(self.path(id, "flip.json"))
+        command = str(BIN / "flip"), *args, "-c", str(self.path(id, "flip.json"))
         return self.hosts[id].popen(*command, stdout=PIPE, stderr=STDOUT, text=True)
 
-    def begin(self, id, direction, *words):
-        """Start the cutover on one host; `words` override the usual options."""
+    def begin(self, id, direction, *args):
+        """Start the cutover on one host; `args` override the usual options."""
         options = [word for option in self.commands(id).items() for word in option]
-        return self.flip(id, "cutover", direction, "keepalived", *options, *words)
+        return self.flip(id, "cutover", direction, "keepalived", *options, *args)
 
-    def cut_over(self, direction, *words):
+    def cut_over(self, direction, *args):
         """Run the cutover on all hosts, and check that it succeeds."""
-        results = [*map(ended, [self.begin(id, direction, *words) for id in self.hosts])]
+        results = [*map(ended, [self.begin(id, direction, *args) for id in self.hosts])]
         assert all(status == 0 for status, _ in results), "\n".join(text for _, text in results)
 
     def ips(self, id):

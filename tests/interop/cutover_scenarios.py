@@ -10,22 +10,20 @@ from tests.waiting import wait_until
 
 
 class ScenarioTests(CutoverCase):
-    def test_virtual_mac(self):
-        """A client with a static ARP entry notices nothing either."""
+    def test_client_with_a_static_entry_for_the_virtual_mac_is_undisturbed(self):
         lab = CutoverLab(self)
         lab.system["config"]["virtual_mac"] = MAC
         lab.client.run("ip", "neighbour", "add", VIP, "lladdr", MAC, "dev", "eth0")
         lab.start("use_vmac")
         self.there_and_back(lab)
 
-    def test_trio(self):
+    def test_three_hosts_switch_without_disturbing_clients(self):
         """The owner has no quorum until the standbys start."""
         lab = CutoverLab(self, 3)
         lab.start()
         self.there_and_back(lab)
 
-    def test_nopreempt(self):
-        """With manual failback, the VIP stays on a host that is not its default owner."""
+    def test_manual_failback_keeps_the_vip_on_its_current_host(self):
         lab = CutoverLab(self)
         lab.system |= {"order": ["b", "a"], "failback": "manual"}
         del lab.system["config"]["interface"]
@@ -35,7 +33,7 @@ class ScenarioTests(CutoverCase):
         lab.cut_over("--to")
         self.assert_undisturbed(clients)
 
-    def test_two_owners(self):
+    def test_two_owners_switch_without_disturbing_clients(self):
         """Each host is the master of one instance, and b is slow to stop its daemon."""
         lab, second = CutoverLab(self), "10.77.0.101"
         lab.system |= {"type": "shard", "data": [f"{VIP}/24", second]}
@@ -51,8 +49,7 @@ class ScenarioTests(CutoverCase):
         lab.slow.add("b")
         self.there_and_back(lab, (VIP, second))
 
-    def test_hangup(self):
-        """Losing the terminal while no daemon runs rolls back."""
+    def test_hangup_while_no_daemon_runs_rolls_back(self):
         lab = CutoverLab(self)
         lab.start()
         before, clients = [*map(lab.network, lab.hosts)], Clients(lab)
@@ -65,8 +62,7 @@ class ScenarioTests(CutoverCase):
         self.assert_undisturbed(clients)
         assert_that([*map(lab.network, lab.hosts)], equal_to(before))
 
-    def test_second_master(self):
-        """flip names a keepalived that is started by mistake, and wins the client back."""
+    def test_stray_keepalived_is_reported_and_flip_regains_the_client(self):
         for mac in (False, MAC):
             lab = CutoverLab(self)
             lab.system["config"]["virtual_mac"] = mac

@@ -54,7 +54,7 @@ class BgpTests(SynchronousTestCase):
         vtysh = f'exec {shutil.which("vtysh")} --vty_socket "{root}/frr-$FLIP_NODE" "$@"\n'
         tools = os.path.dirname(cluster.hook("vtysh", vtysh))
         self.program = cluster.hook("bgp", f'PATH="{tools}:$PATH" exec "{EXAMPLE}"\n')
-        check = cluster.hook("check", f'! test -e "{root}/sick-$FLIP_NODE"\n')
+        check = cluster.hook("check", f'! test -e "{root}/unhealthy-$FLIP_NODE"\n')
         cluster.system.clear()
         cluster.system.update(
             provider="address",
@@ -110,8 +110,8 @@ class BgpTests(SynchronousTestCase):
     def await_announcement(self, id):
         self.cluster.wait(lambda: (VIP, id) in self.routes(), 30, f"{id} announces")
 
-    def flip(self, *words):
-        done = self.cluster.flip(*words, "-c", str(self.cluster.write()), "--id", "flip1")
+    def flip(self, *args):
+        done = self.cluster.flip(*args, "-c", str(self.cluster.write()), "--id", "flip1")
         assert_that(done.returncode, equal_to(0), done.stderr)
 
     def set_link(self, state):
@@ -120,17 +120,17 @@ class BgpTests(SynchronousTestCase):
         subprocess.run(["ip", "-n", cluster.lan.switch, "link", "set", port, state], check=True)
 
     def run_faults(self):
-        cluster, sick = self.cluster, self.cluster.root / "sick-flip1"
+        cluster, unhealthy = self.cluster, self.cluster.root / "unhealthy-flip1"
         cluster.wait(lambda: self.birdc("show protocols").count("Established") == 3, 30, "BGP")
         cluster.start()
         self.expect("flip1")
 
         cluster.kill("flip1")
         self.await_announcement("flip")
-        sick.touch()  # so the next process must withdraw what the killed one announced
+        unhealthy.touch()  # so the next process must withdraw what the killed one announced
         cluster.start("flip1")
         self.expect("flip")
-        sick.unlink()
+        unhealthy.unlink()
         self.expect("flip1")
 
         cluster.nodes["flip1"].send(signal.SIGSTOP)
@@ -143,9 +143,9 @@ class BgpTests(SynchronousTestCase):
         self.set_link("up")
         self.expect("flip1")
 
-        sick.touch()
+        unhealthy.touch()
         self.expect("flip")
-        sick.unlink()
+        unhealthy.unlink()
         self.expect("flip1")
 
         self.flip("drain")
@@ -163,10 +163,10 @@ class BgpTests(SynchronousTestCase):
         for id in ("flip", "flip2"):
             assert_that(cluster.status(id)["alarms"], equal_to([]))
 
-    def test_state_hooks(self):
+    def test_state_hooks_keep_exactly_the_owners_route(self):
         self.cluster.system.update(on_acquire=self.program, on_release=self.program)
         self.run_faults()
 
-    def test_notify(self):
+    def test_notify_program_keeps_exactly_the_owners_route(self):
         self.cluster.system.update(notify=self.program)
         self.run_faults()

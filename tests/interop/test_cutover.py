@@ -42,7 +42,7 @@ class CutoverCase(SynchronousTestCase):
 
 
 class CutoverTests(CutoverCase):
-    def test_pair(self):
+    def test_pair_switches_and_returns_without_disturbing_clients(self):
         """An IPv6 /64, a route, a rule, a kernel lease, and a script that would stop HAProxy."""
         lab = CutoverLab(self)
         script = lab.directory / "stop-haproxy"
@@ -65,8 +65,7 @@ class CutoverTests(CutoverCase):
         )
         self.there_and_back(lab, (VIP, VIP6))
 
-    def test_rollback(self):
-        """A flip that does not start on the standby undoes the cutover on the owner too."""
+    def test_failed_start_on_the_standby_rolls_back_the_owner_too(self):
         lab = CutoverLab(self)
         lab.start()
         before, clients = [*map(lab.network, lab.hosts)], Clients(lab)

@@ -26,8 +26,7 @@ class DnsmasqTests(HostTestCase):
     def resolve(self, server=VIP):
         return self.client.run(sys.executable, "-c", QUERY, server).stdout.strip()
 
-    def test_label(self):
-        """It ignores the default label, and answers once a live change has removed that."""
+    def test_dnsmasq_answers_only_after_the_label_is_removed(self):
         require("dnsmasq")
         self.host.popen("dnsmasq", *OPTIONS.split(), "--interface=eth0", "--bind-dynamic")
         self.promote_secondaries(0)

@@ -36,16 +36,15 @@ class HttpsTests(HttpCase):
         prometheus.await_start()
         self.nodes.wait(lambda: prometheus.query("flip_in_touch"), 10, "the node is scraped")
 
-    def test_curl(self):
-        """Each version of TLS and each offer of protocols works."""
+    def test_curl_works_with_every_tls_version_and_protocol_offer(self):
         require("curl")
         self.start(certificate="node.pem")
         for version in ("1.2", "1.3"):
             for protocol in ("--http2", "--http1.1", "--http1.0", "--no-alpn"):
                 self.assert_read("--tls-max", version, protocol)
 
-    def test_curl_after_renewal(self):
-        """An expired certificate is replaced, with a different key type, without a reload."""
+    def test_expired_certificate_is_replaced_without_a_reload(self):
+        """The new one has a different key type."""
         require("curl")
         file = self.root / "node.pem"
         write_pem(file, "node", issuer=self.ca, days=(-2, -1))
@@ -55,8 +54,7 @@ class HttpsTests(HttpCase):
         write_pem(file, "node", issuer=self.ca, key=rsa.generate_private_key(65537, 2048))
         self.assert_read()
 
-    def test_curl_with_client_certificate(self):
-        """Only a certificate from the configured CA is accepted."""
+    def test_only_client_certificates_of_the_configured_ca_are_accepted(self):
         require("curl")
         write_pem(self.root / "untrusted.pem", "client")
         self.start(certificate="node.pem", clients="ca.pem")
@@ -65,18 +63,17 @@ class HttpsTests(HttpCase):
                 assert_that(self.get("--tls-max", version, *options).stdout, equal_to(""))
             self.assert_read("--tls-max", version, "--cert", self.root / "client.pem")
 
-    def test_prometheus(self):
+    def test_prometheus_scrapes_over_https(self):
         require("prometheus")
         self.start(certificate="node.pem")
         self.assert_scraped()
 
-    def test_prometheus_with_client_certificate(self):
+    def test_prometheus_scrapes_with_a_client_certificate(self):
         require("prometheus")
         self.start(certificate="node.pem", clients="ca.pem")
         self.assert_scraped(cert_file="client.pem", key_file="client.pem")
 
-    def test_chromium(self):
-        """The page and its event stream work in a browser that trusts the node's key."""
+    def test_page_and_event_stream_work_in_chromium(self):
         require("chromium")
         self.start(certificate="node.pem")
         public = self.key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)

@@ -77,55 +77,55 @@ class HttpsCheckTests(TestCase):
                     timer.cancel()  # the limit on the connection's lifetime
         return None
 
-    async def test_address(self):
+    async def test_ip_address_is_verified_without_sni(self):
         self.serve()
         assert_that(await self.reason(), none())
         assert_that(self.requested, equal_to([None]))
 
-    async def test_host(self):
+    async def test_host_sets_the_header_and_sni(self):
         self.serve(host=NAME)
         assert_that(await self.reason(host=f"{NAME}:8443"), none())
         assert_that((self.requested, self.server.hosts), equal_to(([NAME], [f"{NAME}:8443"])))
 
-    async def test_server_name(self):
+    async def test_server_name_overrides_sni_but_not_the_header(self):
         self.serve(host="*.example.com")
         assert_that(await self.reason(host="inner", server_name=NAME), none())
         assert_that((self.requested, self.server.hosts), equal_to(([NAME], ["inner"])))
 
-    async def test_without_verification(self):
+    async def test_any_certificate_passes_without_verification(self):
         self.serve(issuer=None, days=(-9, -2), host="other.example")
         assert_that(await self.reason(ca_file=None, verify=False, server_name=NAME), none())
         assert_that(self.requested, equal_to([NAME]))
 
-    async def test_wrong_name(self):
+    async def test_certificate_for_a_different_name_fails_before_the_request(self):
         self.serve(host=NAME)
         assert_that(await self.reason(), contains_string(f"is for {NAME}, not 127.0.0.1; set"))
         assert_that(await self.reason(host="a.example"), contains_string("not a.example; set"))
         assert_that(self.server.hosts, equal_to([]))
 
-    async def test_expired(self):
+    async def test_expired_certificate_fails_with_its_date(self):
         self.serve(days=(-9, -2))
         expected = r"^https://127.0.0.1:\d+/\.\.\.: the certificate expired on [-\d]+ [:\d]+ UTC$"
         assert_that(await self.reason(), matches_regexp(expected))
 
-    async def test_not_yet_valid(self):
+    async def test_certificate_that_is_not_yet_valid_fails(self):
         self.serve(days=(2, 9))
         assert_that(await self.reason(), contains_string("the certificate is not valid before"))
 
-    async def test_unknown_ca(self):
+    async def test_unknown_ca_is_named(self):
         self.serve()
         assert_that(await self.reason(ca_file=None), contains_string('unknown CA, "CN=Test CA"'))
 
-    async def test_self_signed(self):
+    async def test_self_signed_certificate_passes_only_as_its_own_ca(self):
         self.serve(issuer=None)
         assert_that(await self.reason(), contains_string("the certificate is self-signed"))
         assert_that(await self.reason(ca_file="server.pem"), none())
 
-    async def test_not_tls(self):
+    async def test_server_without_tls_is_reported(self):
         self.serve(PlainPage)
         assert_that(await self.reason(), contains_string("the server does not speak TLS"))
 
-    async def test_unusable_ca_file(self):
+    async def test_unusable_ca_file_is_reported(self):
         self.serve()
         (self.folder / "text").write_text("no certificate")
         assert_that(await self.reason(ca_file="text"), contains_string("has no certificate in PEM"))

@@ -56,7 +56,7 @@ COMMANDS = (
     "\"{} 'a b' '' c'd e'\"",
     "'{} \"a b\"'",
     r'"{} \"a b\" \x41\101 c\\ d e\\tf"',
-    '"{} a && b | c > d $HOME #e"',
+    '"{} a && b | c > d $DEFAULT_VIP #e"',
 )
 
 
@@ -72,7 +72,7 @@ class KeepalivedSyntaxTests(FileTestCase):
         isolated = ["unshare", "--net", "sh", "-c", 'ip link add lan type veth && exec "$@"', "sh"]
         return [*isolated, "keepalived", "--no-syslog", "-f", path, *options]
 
-    def test_lines(self):
+    def test_lines_are_expanded_as_keepalived_does(self):
         self.write("from_a\ninclude deeper/c\n", "parts/a.conf")
         self.write("from_b\n", "parts/b.conf")
         self.write("from_c\n", "parts/deeper/c")
@@ -88,7 +88,7 @@ class KeepalivedSyntaxTests(FileTestCase):
         found = [directive.keyword for directive in parse(path, "one").directives]
         assert_that(found[1:], equal_to(keywords))
 
-    def test_commands(self):
+    def test_commands_are_split_as_keepalived_does(self):
         lines, outputs = [], []
         for number, command in enumerate(COMMANDS):
             record = '#!/bin/sh\nprintf "%s\\0" "$0" "$@" > "$0.new" && mv "$0.new" "$0.out"\n'

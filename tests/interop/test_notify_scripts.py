@@ -37,7 +37,7 @@ class Scenario:
         self.nodes = {}
         self.configure()
 
-    def test_life(self):
+    def test_scripts_are_called_once_for_each_state_transition(self):
         self.start("a")
         self.expect(a="BACKUP MASTER")
         self.broken("b").touch()

@@ -59,7 +59,7 @@ class HaproxyTests(HttpCase):
         expected = [(state, code)] * 2
         self.nodes.wait(lambda: results() == expected, 20, lambda: f"{expected}: {results()}")
 
-    def test_up_only_while_ready(self):
+    def test_backend_is_up_only_while_the_node_is_ready(self):
         require("haproxy", "curl")
         self.start()
         (self.root / "haproxy.cfg").write_text(HAPROXY.format(proxy=self.proxy, node=self.address))
@@ -87,22 +87,20 @@ class NginxTests(HttpCase):
         self.url = f"http://{self.proxy}{self.prefix}"
         self.nodes.wait(lambda: curl(self.url).stdout, 10, "nginx answers")
 
-    def test_stream(self):
-        """Past and new events arrive without waiting for a buffer to fill."""
+    def test_events_arrive_without_waiting_for_a_full_buffer(self):
         output, url = self.root / "stream", f"{self.url}v1/events?since=0"
         self.nodes.spawn([*CURL, "--no-buffer", "-H", "Accept: text/event-stream", url], output)
         self.nodes.wait(lambda: '"started"' in output.read_text(), 10, "past events arrive")
         self.drain()
         self.nodes.wait(lambda: '"drained"' in output.read_text(), 10, "a new event arrives")
 
-    def test_openapi(self):
-        """The server URL in the document leads to the API."""
+    def test_openapi_server_url_leads_to_the_api(self):
         url = f"{self.url}v1/openapi.json"
         [server] = json.loads(curl(url).stdout)["servers"]
         base = urljoin(url, server["url"]).removesuffix("/")
         assert_that(curl(f"{base}/v1/status").stdout, contains_string('"id": "flip"'))
 
-    def test_page(self):
+    def test_page_works_through_the_proxy(self):
         require("chromium")
         self.assert_live_page(self.url)
 

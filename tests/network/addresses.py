@@ -1,4 +1,4 @@
-"""Nodes on a LAN of namespaces that keep addresses themselves, and the kernels' own word on it."""
+"""Nodes with the address provider on a LAN of namespaces, observed through kernel events."""
 
 from __future__ import annotations
 
@@ -14,24 +14,24 @@ from flip.demo.scenario import IDS
 from tests.end_to_end.processes import Cluster
 from tests.network.namespaces import Host, Lan
 
-# A detector that bears with a busy machine: a node that stands still for long is out of touch.
-STEADY: dict[str, Any] = {"gossip_interval": 300, "ping_timeout": 1200}  # milliseconds
+# Timers that tolerate a busy machine, where a long stall would cost a node its quorum.
+TOLERANT: dict[str, Any] = {"gossip_interval": 300, "ping_timeout": 1200}  # milliseconds
 FOUR, SIX = ("10.77.0.101", "10.77.0.102"), ("fd77::101", "fd77::102")
 DATA = (*FOUR, *SIX)
 _EVENT = re.compile(r"^\[(\S+)\] (Deleted )?\d+: (\S+)\s+inet6? ([0-9a-f.:]+)/\d+ ")
 
 
 class Event(NamedTuple):
-    """What a kernel told: an address is there (again, or renewed), or is gone."""
+    """A kernel event: an address was added or renewed, or was removed."""
 
     time: float  # of the wall clock
     host: str
     ip: str
-    there: bool
+    present: bool
 
 
 class Span(NamedTuple):
-    """An address was on a host."""
+    """A period in which a host had an address."""
 
     host: str
     begin: float
@@ -39,10 +39,10 @@ class Span(NamedTuple):
 
 
 class AddressLan(Cluster):
-    """Three nodes in namespaces of their own, of which all keep addresses; a context manager.
+    """Three nodes with the address provider, each in its own namespace; a context manager.
 
     :param data: the data points.
-    :param config: of the system.
+    :param config: the system's `config`.
     :param system: further settings of the system.
     """
 
@@ -73,9 +73,9 @@ class AddressLan(Cluster):
             self.lan.__enter__()
             for id, host in self.hosts.items():
                 path = self.root / f"{id}.events"
-                words = ("ip", "-ts", "-o", "monitor", "address")
+                args = ("ip", "-ts", "-o", "monitor", "address")
                 with path.open("w") as output:
-                    self._monitors[id] = host.popen(*words, stdout=output), path
+                    self._monitors[id] = host.popen(*args, stdout=output), path
             self.prepare()
             self.start()
             self.await_all()
@@ -85,7 +85,7 @@ class AddressLan(Cluster):
         return self
 
     def prepare(self) -> None:
-        """What is to be done to the hosts before the nodes start."""
+        """Configure the hosts before the nodes start."""
 
     def command(self, id: str, path: Path, *options: str) -> list[str]:
         return self.hosts[id].command(*super().command(id, path, *options))
@@ -95,16 +95,16 @@ class AddressLan(Cluster):
         self.lan.close()
 
     def addresses(self, id: str, interface: str | None = None) -> set[str]:
-        """Which of the cluster's addresses are on a host."""
+        """Return the VIPs that a host has."""
         found = {address.split("/")[0] for address in self.hosts[id].addresses(interface)}
         return found & self.data
 
     def await_all(self, limit: float = 40) -> None:
-        """Wait until all nodes have settled, and every address is where the plan has it."""
-        self.wait(self.is_home, limit, "everything is where the plan has it")
+        """Wait until all nodes are ready, and every VIP is on its assigned host."""
+        self.wait(self.has_converged, limit, "every VIP is on its assigned host")
 
-    def is_home(self) -> bool:
-        """Whether everything is where the plan has it, by the nodes' and the kernels' word."""
+    def has_converged(self) -> bool:
+        """Return whether the nodes and the kernels agree that every VIP is on its assigned host."""
         systems = []
         for id in IDS:
             status = self.status(id)
@@ -119,7 +119,7 @@ class AddressLan(Cluster):
         )
 
     def await_on(self, id: str, ips: set[str], limit: float = 20) -> float:
-        """Wait until a host has just these addresses; the seconds that took."""
+        """Wait until a host has exactly these VIPs; return the seconds that took."""
         return self.wait(
             lambda: self.addresses(id) == ips,
             limit,
@@ -127,7 +127,7 @@ class AddressLan(Cluster):
         )
 
     def events(self) -> list[Event]:
-        """What the kernels told so far, in order of time."""
+        """Return the kernel events so far, in order of time."""
         found = []
         for id, (_, path) in self._monitors.items():
             for line in path.read_text().splitlines():
@@ -137,32 +137,34 @@ class AddressLan(Cluster):
                     found.append(Event(at, id, match[4], not match[2]))
         return sorted(found)
 
-    def told(self) -> int:
-        """Wait until the kernels' words on all that has happened are read; how many events."""
+    def sync_monitors(self) -> int:
+        """Wait until all earlier kernel events are recorded; return their number."""
         self._marks += 1
         mark = f"192.0.2.{self._marks}/32"
         for host in self.hosts.values():
             host.run("ip", "addr", "add", mark, "dev", "lo")
         paths = [path for _, path in self._monitors.values()]
-        self.wait(lambda: all(mark in path.read_text() for path in paths), 10, "monitors tell")
+        self.wait(
+            lambda: all(mark in path.read_text() for path in paths), 10, "the monitors are in sync"
+        )
         return len(self.events())
 
     def spans(self, ip: str) -> list[Span]:
-        """Where an address was, and when; until now where it still is."""
+        """Return the periods in which hosts had an address; a current one ends now."""
         open_since: dict[str, float] = {}
         spans = []
         for event in self.events():
             if event.ip != ip:
                 continue
-            if event.there:
+            if event.present:
                 open_since.setdefault(event.host, event.time)
             elif event.host in open_since:
                 spans.append(Span(event.host, open_since.pop(event.host), event.time))
         spans += [Span(host, begin, time.time()) for host, begin in open_since.items()]
         return sorted(spans, key=lambda span: span.begin)
 
-    def twice(self, since: float = 0.0) -> dict[str, float]:
-        """By address, for how many seconds more than one host had it."""
+    def overlaps(self, since: float = 0.0) -> dict[str, float]:
+        """Return, by address, the seconds for which more than one host had it."""
         found = {}
         for ip in self.data:
             spans = [span for span in self.spans(ip) if span.end > since]
@@ -177,14 +179,14 @@ class AddressLan(Cluster):
         return found
 
     def gap(self, ip: str, since: float) -> float:
-        """The longest time in seconds for which no host had an address, from `since` on."""
+        """Return the longest time in seconds after `since` in which no host had an address."""
         spans = [span for span in self.spans(ip) if span.end > since]
         end, longest = since, 0.0
         for span in spans:
             longest, end = max(longest, span.begin - end), max(end, span.end)
         return longest
 
-    def texts(self, id: str, kind: str) -> list[str]:
-        """The events of one kind that a node's status shows."""
+    def event_texts(self, id: str, kind: str) -> list[str]:
+        """Return the texts of the events of one kind in a node's status."""
         status = self.status(id) or {"events": []}
         return [event["text"] for event in status["events"] if event["kind"] == kind]

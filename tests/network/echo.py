@@ -1,11 +1,13 @@
-"""Who answers for an address, every few milliseconds; run in namespaces as a program.
+"""A program that shows, every few milliseconds, which host answers for an address.
 
-``python echo.py answer NAME PORT`` answers every datagram with its content and NAME, from
-the address that it was sent to; by TCP it accepts connections, for those who only ask whether
-it is there. ``python echo.py ask ADDRESS PORT`` sends a datagram every
-`PERIOD` until SIGTERM and prints, as JSON, [sent, received or null, NAME or null] for each;
-times are seconds of the monotonic clock, which all namespaces share. ``python echo.py who
-ADDRESS PORT`` asks until somebody answers, for a second at most, and prints the NAME.
+``python echo.py answer NAME PORT`` answers every datagram with its content and NAME, from the
+address that it was sent to; it also accepts TCP connections, for health checks.
+
+``python echo.py ask ADDRESS PORT`` sends a datagram every `PERIOD` until SIGTERM and prints, as
+JSON, [sent, received or null, NAME or null] for each. Times are seconds of the monotonic clock,
+which all namespaces share.
+
+``python echo.py owner ADDRESS PORT`` retries for at most a second, and prints the first NAME.
 """
 
 from __future__ import annotations
@@ -46,11 +48,11 @@ def answer(name: str, port: int) -> None:
             try:
                 sock.sendmsg([question, name.encode()], [source], 0, asker)
             except OSError:
-                continue  # the address was removed just now: nobody answers for it
+                continue  # the address has just been removed
 
 
 def ask(address: str, port: int) -> list[list[object]]:
-    """Ask until SIGTERM; see the module for the result."""
+    """Send requests until SIGTERM; the module's docstring describes the result."""
     stopped: list[int] = []
     signal.signal(signal.SIGTERM, lambda number, frame: stopped.append(number))
     print(flush=True)  # ready; JSON ignores the empty line
@@ -74,8 +76,8 @@ def ask(address: str, port: int) -> list[list[object]]:
     return asked
 
 
-def who(address: str, port: int) -> str:
-    """Whoever answers first; nobody within a second is an empty string."""
+def find_owner(address: str, port: int) -> str:
+    """Return the name in the first reply, or "" if there is none within a second."""
     end = time.monotonic() + 1
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         while time.monotonic() < end:
@@ -89,7 +91,7 @@ def who(address: str, port: int) -> str:
 if __name__ == "__main__":
     if sys.argv[1] == "answer":
         answer(sys.argv[2], int(sys.argv[3]))
-    elif sys.argv[1] == "who":
-        print(who(sys.argv[2], int(sys.argv[3])))
+    elif sys.argv[1] == "owner":
+        print(find_owner(sys.argv[2], int(sys.argv[3])))
     else:
         print(json.dumps(ask(sys.argv[2], int(sys.argv[3]))))

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
 from flip.demo.workspace import TRACEBACK
-from tests.network.addresses import STEADY, AddressLan
+from tests.network.addresses import TOLERANT, AddressLan
 from tests.network.namespaces import unavailable
 
 NODE = IDS[0]
@@ -22,7 +22,7 @@ class HostTestCase(SynchronousTestCase):
     skip = unavailable()
 
     def setUp(self):
-        self.cluster = cluster = AddressLan([VIP], quorum=1, **STEADY)
+        self.cluster = cluster = AddressLan([VIP], quorum=1, **TOLERANT)
         self.addCleanup(cluster.close)
         cluster.lan.__enter__()
         for id in IDS[1:]:
@@ -56,8 +56,7 @@ class HostTestCase(SynchronousTestCase):
 
     def alarms(self):
         """Return the codes of the node's active alarms, or None if it does not answer."""
-        status = self.cluster.status(NODE)
-        return status and [alarm["code"] for alarm in status["active_alarms"]]
+        return self.cluster.alarms(NODE)
 
     def promote_secondaries(self, value):
         for name in ("all", "eth0"):

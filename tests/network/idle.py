@@ -1,8 +1,8 @@
-"""A service that greets and falls silent, and a client that only listens; run in namespaces.
+"""A service that only greets, and a client that only listens; both run in namespaces.
 
-``python idle.py serve NAME PORT`` sends its NAME to whoever connects, and nothing more, until it
-is killed. ``python idle.py listen ADDRESS PORT`` connects and reads, and when that connection ends
-it connects again. It prints what it was greeted with, each time, or what ended the connection.
+``python idle.py serve NAME PORT`` sends NAME to each client, and nothing more, until it is killed.
+``python idle.py listen ADDRESS PORT`` reads, and reconnects when the connection ends. It prints
+each greeting, and the reason why each connection ended.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import time
 
 
 def serve(name: str, port: int) -> None:
-    """Greet everybody."""
+    """Greet every client."""
     connected = []
     with socket.create_server(("", port)) as listener:
         while True:
@@ -22,17 +22,17 @@ def serve(name: str, port: int) -> None:
 
 
 def listen(address: str, port: int) -> None:
-    """Read for as long as somebody is there."""
+    """Read and reconnect until killed."""
     while True:
         try:
             with socket.create_connection((address, port)) as sock:
-                while said := sock.recv(64):
-                    print(said.decode(), flush=True)
+                while greeting := sock.recv(64):
+                    print(greeting.decode(), flush=True)
                 print("closed", flush=True)
         except ConnectionResetError:
             print("reset", flush=True)
         except OSError:
-            time.sleep(0.1)  # nobody has the address just now
+            time.sleep(0.1)  # no host has the address at the moment
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The story's nodes on a LAN of namespaces, and somebody there who needs their addresses."""
+"""The demo's nodes on a LAN of namespaces, with a client that uses their VIPs."""
 
 from __future__ import annotations
 
@@ -19,13 +19,16 @@ from tests.network import echo
 from tests.network.namespaces import Host, Lan
 from tests.waiting import LIMIT
 
-HOME = {"flip": "10.77.0.101", "flip1": "10.77.0.102"}  # who has which address when all is well
+DEFAULT_VIP = {
+    "flip": "10.77.0.101",
+    "flip1": "10.77.0.102",
+}  # the VIP of which each node is the default owner
 PORT = 7  # echo's
 ECHO = str(Path(echo.__file__).resolve())
 
 
 class Answer(NamedTuple):
-    """One question and what came back; seconds of the monotonic clock, None: nothing did."""
+    """A request and its reply, in seconds of the monotonic clock; None if there was no reply."""
 
     sent: float
     received: float | None
@@ -33,37 +36,39 @@ class Answer(NamedTuple):
 
 
 class Answers(list[Answer]):
-    """What somebody on the LAN experienced, question by question."""
+    """The client's requests and their replies, in order."""
 
-    def silence(self, since: float, until: float = float("inf")) -> float:
-        """The longest time in seconds without any answer, from `since` on."""
-        heard = [a.received for a in self if a.received is not None and since <= a.received < until]
-        times = [since, *sorted(heard), min(until, self[-1].sent)]
+    def longest_outage(self, since: float, until: float = float("inf")) -> float:
+        """Return the longest time in seconds without any reply, from `since` on."""
+        received = [
+            a.received for a in self if a.received is not None and since <= a.received < until
+        ]
+        times = [since, *sorted(received), min(until, self[-1].sent)]
         return max(later - earlier for earlier, later in itertools.pairwise(times))
 
     def since(self, when: float) -> list[tuple[float, str | None]]:
-        """Who answered from then on: [(seconds after `when`, owner)], one for each change."""
+        """Return (seconds after `when`, owner) for each change of the answering host."""
         changes: list[tuple[float, str | None]] = []
         for answer in self:
             if answer.sent >= when and (not changes or changes[-1][1] != answer.owner):
                 changes.append((round(answer.sent - when, 3), answer.owner))
         return changes
 
-    def settled(self, since: float, owner: str) -> float:
-        """Seconds from `since` until only `owner` answered, and answered everything."""
-        wrong = [a.sent for a in self[:-LAST] if a.sent >= since and a.owner != owner]
+    def convergence_time(self, since: float, owner: str) -> float:
+        """Return the seconds from `since` until `owner` answered every request."""
+        wrong = [a.sent for a in self[:-IN_FLIGHT] if a.sent >= since and a.owner != owner]
         return max(wrong, default=since) - since
 
 
-LAST = 20  # questions that may still have been under way when the asking ended
+IN_FLIGHT = 20  # requests that may have been in flight when the client stopped
 
 
 class LanCluster(Cluster):
     """Three nodes with the real hooks, and a client; a context manager.
 
     :ivar hosts: the namespace of each node.
-    :ivar services: what answers on each host.
-    :ivar client: one more, which keeps nobody's address but needs all of them.
+    :ivar services: the echo service of each host.
+    :ivar client: a host without a node, which uses the VIPs.
     """
 
     def __init__(self, **settings: Any) -> None:
@@ -74,18 +79,18 @@ class LanCluster(Cluster):
         super().__init__(**settings)
         for id, host in self.hosts.items():
             self.servers[id] |= {"ip": host.address, "port": 2200}
-        data = sorted(HOME.values(), reverse=True)
+        data = sorted(DEFAULT_VIP.values(), reverse=True)
         hooks = {"alive": "ip_up", "down": "ip_down"}
         self.system.update(**hooks, data=data, config={"interface": "eth0"})
 
     def __enter__(self) -> LanCluster:
         try:
             self.lan.__enter__()
-            self.client.never_ask_again()
+            self.client.pin_neighbours()
             for id in self.hosts:
                 self.serve(id)
             self.start()
-            self.await_home()
+            self.await_default_placement()
         except BaseException:
             self.close()
             raise
@@ -93,8 +98,8 @@ class LanCluster(Cluster):
 
     def serve(self, id: str) -> None:
         """Start the service of a host, which answers for all its addresses."""
-        words = (sys.executable, ECHO, "answer", id, str(PORT))
-        self.services[id] = self.hosts[id].popen(*words)
+        args = (sys.executable, ECHO, "answer", id, str(PORT))
+        self.services[id] = self.hosts[id].popen(*args)
 
     def command(self, id: str, path: Path, *options: str) -> list[str]:
         return self.hosts[id].command(*super().command(id, path, *options))
@@ -104,47 +109,49 @@ class LanCluster(Cluster):
         self.lan.close()
 
     def addresses(self, id: str) -> set[str]:
-        """Which of the cluster's addresses are on a host's interface."""
+        """Return the VIPs on a host's interface."""
         found = {address.split("/")[0] for address in self.hosts[id].addresses()}
-        return found & set(HOME.values())
+        return found & set(DEFAULT_VIP.values())
 
     def await_addresses(self, expected: Mapping[str, set[str]], limit: float = 20) -> None:
-        """Wait until hosts have just these addresses."""
+        """Wait until hosts have exactly these VIPs."""
         self.wait(
             lambda: all(self.addresses(id) == held for id, held in expected.items()),
             limit,
             lambda: f"{expected}, but { ({id: self.addresses(id) for id in expected}) }",
         )
 
-    def await_home(self, limit: float = 30) -> None:
-        """Wait until every address is at home and all nodes have settled."""
-        self.await_addresses({id: {HOME[id]} if id in HOME else set() for id in IDS}, limit)
+    def await_default_placement(self, limit: float = 30) -> None:
+        """Wait until every VIP is on its default owner, and all nodes are ready."""
+        self.await_addresses(
+            {id: {DEFAULT_VIP[id]} if id in DEFAULT_VIP else set() for id in IDS}, limit
+        )
         self.wait(
             lambda: all((status := self.status(id)) and status["settled"] for id in IDS),
             limit,
-            "all settle",
+            "all nodes are ready",
         )
 
     def await_answer(self, address: str, owner: str) -> None:
-        """Wait until the client, which must have been told of a move, is answered by its owner."""
-        words = (sys.executable, ECHO, "who", address, str(PORT))
+        """Wait until `owner` answers the client, which learns of a move only by announcement."""
+        args = (sys.executable, ECHO, "owner", address, str(PORT))
         self.wait(
-            lambda: self.client.run(*words).stdout.strip() == owner,
+            lambda: self.client.run(*args).stdout.strip() == owner,
             20,
-            lambda: f"{owner} answers, but {self.client.run(*words).stdout!r}",
+            lambda: f"{owner} answers, but {self.client.run(*args).stdout!r}",
         )
 
     @contextmanager
-    def asking(self, address: str) -> Iterator[Answers]:
-        """The client asks who has an address, all the time; the answers are there afterwards."""
-        words = (sys.executable, ECHO, "ask", address, str(PORT))
-        asker = self.client.popen(*words, stdout=subprocess.PIPE)
+    def probing(self, address: str) -> Iterator[Answers]:
+        """Send requests to an address continuously; the results are available on exit."""
+        args = (sys.executable, ECHO, "ask", address, str(PORT))
+        asker = self.client.popen(*args, stdout=subprocess.PIPE)
         answers = Answers()
         try:
             assert asker.stdout is not None
             asker.stdout.readline()  # it has started
             yield answers
-            time.sleep((LAST + 1) * echo.PERIOD)
+            time.sleep((IN_FLIGHT + 1) * echo.PERIOD)
         finally:
             asker.send_signal(signal.SIGTERM)
             printed, _ = asker.communicate(timeout=LIMIT)

@@ -44,7 +44,7 @@ def flaws(case):
     return {"four": "all.arp_ignore"} if both else {}
 
 
-def _troubles(case):
+def _count_problems(case):
     return len(obstacles(case)) + len(flaws(case))
 
 
@@ -67,7 +67,7 @@ def covering(virtual_mac):
     """Return cases that cover all pairs, each in a case without an obstacle if there is one."""
     cases, left = [], all_pairs()
     starts = [{"virtual_mac": virtual_mac, **dict(pair)} for pair in sorted(left)]
-    for start in sorted(starts, key=_troubles):
+    for start in sorted(starts, key=_count_problems):
         if pairs(start) & left:
             cases.append(_completed(start, left))
             left -= pairs(cases[-1])
@@ -79,5 +79,5 @@ def _completed(case, left):
     for name, values in FACTORS.items():
         if name not in case:
             options = [case | {name: value} for value in values]
-            case = min(options, key=lambda one: (_troubles(one), -len(pairs(one) & left)))
+            case = min(options, key=lambda one: (_count_problems(one), -len(pairs(one) & left)))
     return case

@@ -1,4 +1,4 @@
-"""A small Ethernet of network namespaces: hosts on one bridge, made and removed by a test."""
+"""A small Ethernet of network namespaces: hosts on one bridge, created and removed by a test."""
 
 from __future__ import annotations
 
@@ -19,17 +19,18 @@ from typing import Any
 _counter = itertools.count(1)
 
 
-class _Turn:
-    """Lets one process at a time have namespaces: the kernel makes and removes them under one lock.
+class _LanLock:
+    """Lets only one process at a time have namespaces.
 
-    On a busy machine somebody else's `ip addr` waits for that lock, longer than any hook may take.
+    The kernel creates and removes them under one lock. On a busy machine, another test's `ip addr`
+    waits for that lock longer than any hook may take.
     """
 
     def __init__(self) -> None:
         self._count = 0
         self._lock = -1
 
-    def take(self) -> None:
+    def acquire(self) -> None:
         """Wait until no other process has a LAN."""
         if self._count == 0:
             path = os.path.join(tempfile.gettempdir(), "flip-lan.lock")
@@ -37,19 +38,19 @@ class _Turn:
             fcntl.flock(self._lock, fcntl.LOCK_EX)
         self._count += 1
 
-    def give(self) -> None:
-        """A LAN of this process is gone."""
+    def release(self) -> None:
+        """Release the lock when this process's last LAN is gone."""
         self._count -= 1
         if self._count == 0:
             os.close(self._lock)
 
 
-_turn = _Turn()
+_lan_lock = _LanLock()
 
 
 @cache
 def unavailable() -> str | None:
-    """Why namespaces cannot be made here, None when they can: the `skip` of a test case."""
+    """Return why namespaces cannot be created here, or None; suitable as a test's `skip`."""
     if not hasattr(os, "setns") and not os.path.isdir("/proc/self/ns"):
         return "needs Linux's network namespaces"
     if os.geteuid() != 0:
@@ -80,19 +81,19 @@ class Host:
     interface: str = "eth0"
     _started: list[subprocess.Popen[Any]] = field(default_factory=list)
 
-    def command(self, *words: str) -> list[str]:
-        """The argument list that runs `words` in this namespace, with no process between."""
-        return ["ip", "netns", "exec", self.namespace, *words]
+    def command(self, *args: str) -> list[str]:
+        """Return the command line that executes a program directly in this namespace."""
+        return ["ip", "netns", "exec", self.namespace, *args]
 
     def run(
-        self, *words: str, check: bool = True, timeout: float = 200, **options: Any
+        self, *args: str, check: bool = True, timeout: float = 200, **options: Any
     ) -> subprocess.CompletedProcess[str]:
-        """Run a command to its end; text comes back in `stdout` and `stderr`.
+        """Run a command to completion, capturing `stdout` and `stderr` as text.
 
         :raises subprocess.CalledProcessError: its exit status is not 0, unless `check` is False.
         """
         return subprocess.run(
-            self.command(*words),
+            self.command(*args),
             check=check,
             timeout=timeout,
             text=True,
@@ -101,31 +102,31 @@ class Host:
             **options,
         )
 
-    def popen(self, *words: str, **options: Any) -> subprocess.Popen[Any]:
-        """Start a command; whatever still runs at the end of the LAN is killed."""
+    def popen(self, *args: str, **options: Any) -> subprocess.Popen[Any]:
+        """Start a command; it is killed when the LAN is closed."""
         process: subprocess.Popen[Any] = subprocess.Popen(
-            self.command(*words), **{"stdin": subprocess.DEVNULL, **options}
+            self.command(*args), **{"stdin": subprocess.DEVNULL, **options}
         )
         self._started.append(process)
         return process
 
     def addresses(self, interface: str | None = None) -> list[str]:
-        """The addresses on an interface (`interface` by default), each with its prefix length."""
+        """Return the addresses on an interface (`interface` by default), with prefix lengths."""
         listing = self.run("ip", "-o", "addr", "show", "dev", interface or self.interface)
         return [line.split()[3] for line in listing.stdout.splitlines()]
 
     def neighbour(self, address: str) -> str | None:
-        """The MAC address that this host remembers for an address."""
+        """Return the MAC address that this host has cached for an address."""
         words = self.run("ip", "neigh", "show", address).stdout.split()
         return words[words.index("lladdr") + 1] if "lladdr" in words else None
 
-    def never_ask_again(self) -> None:
-        """Who has an address is asked once, and is true until somebody tells otherwise."""
+    def pin_neighbours(self) -> None:
+        """Keep neighbour entries valid, so that only an announcement changes them."""
         times = f"/proc/sys/net/ipv4/neigh/{self.interface}/base_reachable_time_ms"
         self.run("sh", "-c", f"echo 86400000 >{times}")
 
     def mac(self) -> str:
-        """The MAC address of `interface`."""
+        """Return the MAC address of `interface`."""
         words = self.run("ip", "-o", "link", "show", "dev", self.interface).stdout.split()
         return words[words.index("link/ether") + 1]
 
@@ -133,11 +134,10 @@ class Host:
 class Lan:
     """`count` hosts on one bridge; a context manager.
 
-    The hosts have the addresses 10.77.0.1 ... and fd77::1 ..., in order. Everything
-    lives inside namespaces whose names hold this process's id: nothing outside of
-    them is touched.
+    The hosts have the addresses 10.77.0.1 ... and fd77::1 ..., in order. Everything is inside
+    namespaces whose names include this process's ID, and nothing outside is changed.
 
-    :param alone: whether it waits until no other process has one.
+    :param alone: whether to wait until no other process has a LAN.
     :ivar switch: the namespace of the bridge.
     """
 
@@ -153,7 +153,7 @@ class Lan:
 
     def __enter__(self) -> Lan:
         if self.alone:
-            _turn.take()
+            _lan_lock.acquire()
             self._open = True
         try:
             self._build()
@@ -185,14 +185,14 @@ class Lan:
             _ip("netns", "delete", namespace)
         if self._open:
             self._open = False
-            _turn.give()
+            _lan_lock.release()
 
     def isolate(self, hosts: Iterable[Host], isolated: bool = True) -> None:
-        """Let isolated hosts reach none but the hosts that are not isolated."""
+        """Restrict these hosts to reaching only hosts that are not isolated, or undo that."""
         for host in hosts:
-            words = ["link", "set", "dev", host.port, "isolated", "on" if isolated else "off"]
+            args = ["link", "set", "dev", host.port, "isolated", "on" if isolated else "off"]
             subprocess.run(
-                ["bridge", "-n", self.switch, *words], check=True, text=True, capture_output=True
+                ["bridge", "-n", self.switch, *args], check=True, text=True, capture_output=True
             )
 
     def unplug(self, host: Host, unplugged: bool = True) -> None:
@@ -201,7 +201,7 @@ class Lan:
         _ip("-n", self.switch, "link", "set", "dev", host.port, *master)
 
     def split(self, hosts: Iterable[Host], split: bool = True) -> None:
-        """Give hosts a bridge of their own, or put them back on that of the others."""
+        """Move hosts to a separate bridge, or back."""
         bridge = "lan2" if split else "lan"
         _batch([["link", "set", "dev", host.port, "master", bridge] for host in hosts], self.switch)
 
@@ -209,7 +209,7 @@ class Lan:
         names = [self.switch, *(host.namespace for host in self.hosts)]
         _batch([["netns", "add", name] for name in names])
         for name in names:
-            # Without duplicate address detection an IPv6 address serves at once.
+            # Without duplicate address detection, an IPv6 address is usable at once.
             _in(
                 name,
                 "for f in all default; do echo 0 > /proc/sys/net/ipv6/conf/$f/accept_dad; done",
@@ -235,13 +235,13 @@ class Lan:
             )
 
 
-def _ip(*words: str) -> str:
-    done = subprocess.run(["ip", *words], check=True, text=True, capture_output=True)
+def _ip(*args: str) -> str:
+    done = subprocess.run(["ip", *args], check=True, text=True, capture_output=True)
     return done.stdout
 
 
 def _batch(commands: Sequence[Sequence[str]], namespace: str | None = None) -> None:
-    text = "".join(" ".join(words) + "\n" for words in commands)
+    text = "".join(" ".join(args) + "\n" for args in commands)
     where = ["-n", namespace] if namespace else []
     subprocess.run(
         ["ip", *where, "-batch", "-"], input=text, check=True, text=True, capture_output=True

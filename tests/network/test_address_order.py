@@ -40,38 +40,37 @@ class AddressOrderTests(HostTestCase):
         self.ip(f"addr add {own}")
         self.eventually(self.roles, {self.host.address})
         self.client.run("ping", "-c1", "-w60", VIP)
-        assert_that(self.cluster.texts(NODE, "address-removed"), empty())
+        assert_that(self.cluster.event_texts(NODE, "address-removed"), empty())
 
-    def test_network_restart(self):
-        """The order is restored without a gap, which would delete a route from the VIP."""
+    def test_order_is_restored_without_a_gap_after_a_network_restart(self):
+        """A gap would delete a route whose source is the VIP."""
         self.start(MANY)
         self.ip(f"route add 10.9.0.0/16 dev eth0 src {VIP}")
         self.check_network_restarts()
         assert_that(self.ip("route show 10.9.0.0/16")[0]["prefsrc"], equal_to(VIP))
 
-    def test_shared_lease(self):
-        """The anchor follows the same rules, and the addresses share it again afterwards."""
+    def test_anchor_follows_the_order_and_is_shared_again(self):
         self.promote_secondaries(0)
         self.start(MANY, kernel_lease=12000, shared_lease=True)
         self.check_network_restarts()
         self.eventually(lambda: self.host.run("ip", "addr").stdout.count("peer 127."), len(MANY))
 
-    def test_unused_anchor(self):
-        """The anchor is removed with its last address, because nothing would keep it in place."""
+    def test_anchor_is_removed_with_its_last_address(self):
+        """Nothing would keep it in place."""
         self.promote_secondaries(0)
         before = self.addresses()
         self.start(kernel_lease=600_000, shared_lease=True)
         self.cluster.nodes[NODE].send(signal.SIGTERM)
         self.eventually(self.addresses, before)
 
-    def test_adopted(self):
-        """An address that an older flip left with scope host is moved behind the host's own."""
+    def test_adopted_address_is_moved_behind_the_hosts_own(self):
+        """An older flip left it with scope host."""
         self.ip(f"addr add {VIP}/32 dev eth0 scope host")
         self.start()
         self.eventually(self.roles, {self.host.address})
 
-    def test_host_address_without_subnet(self):
-        """The host's own address may be a /32, as on many cloud servers."""
+    def test_hosts_own_32_address_stays_first(self):
+        """Many cloud servers have such an address."""
         self.ip(f"addr del {self.host.address}/24 dev eth0")
         self.ip(f"addr add {self.host.address}/32 dev eth0")
         self.start()
@@ -100,13 +99,13 @@ class UplinkTests(HostTestCase):
             return None
         return [route[0].get("prefsrc") for route in routes]
 
-    def test_until_the_host_has_an_address(self):
+    def test_vips_are_sources_until_the_host_has_an_address(self):
         self.promote_secondaries(0)
         self.check_sources(kernel_lease=600_000, shared_lease=True)
         self.ip("addr add 203.0.113.2/32 dev wan0")
         self.ip("addr add 2001:db8:9::2/64 dev wan0 nodad")
         self.eventually(self.sources, ["203.0.113.2", "2001:db8:9::2"])
 
-    def test_virtual_mac(self):
+    def test_vips_with_a_virtual_mac_are_sources(self):
         self.cluster.system["type"] = "failover"
         self.check_sources(virtual_mac="02:00:00:00:00:77")

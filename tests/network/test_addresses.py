@@ -1,4 +1,4 @@
-"""The address layer on real interfaces: what the kernel has, and what the neighbours see."""
+"""`LinuxKernel` on real interfaces: the kernel's state, and the neighbours' view."""
 
 from __future__ import annotations
 
@@ -20,23 +20,23 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.kernel.arp_ndp import frames
 from tests.matchers import all_of, has_entries, has_item, has_items, not_
-from tests.network import addressing
+from tests.network import kernel_agent
 from tests.network.namespaces import Host, Lan, unavailable
 from tests.required import require
 
-PROGRAM = str(Path(addressing.__file__).resolve())
+PROGRAM = str(Path(kernel_agent.__file__).resolve())
 ROOT = str(Path(__file__).parent.parent.parent)
 FOUR, SIX = ["eth0", "10.77.9.1", 32], ["eth0", "fd77::9:1", 128]
 OWN4 = socket.inet_pton(socket.AF_INET, "10.77.9.1")
 OWN6 = socket.inet_pton(socket.AF_INET6, "fd77::9:1")
 FAR6 = ("fd77::2", "2001:db8::7")
-LATEST = 30.0  # seconds after its end until a busy host has removed an address, and says so
+EXPIRY_DELAY = 30.0  # seconds that a busy host may take to remove and report an expired address
 
 
 class Agent:
-    """The layer in a namespace.
+    """Controls a `LinuxKernel` in a namespace.
 
-    :ivar heard: what its observer heard: [what, text, seconds].
+    :ivar events: its observer's events, as [kind, text, seconds].
     """
 
     def __init__(self, host: Host, *capabilities: str) -> None:
@@ -45,31 +45,31 @@ class Agent:
         self.process = subprocess.Popen(
             host.command(sys.executable, PROGRAM, *capabilities), stdin=subprocess.PIPE, **pipes
         )
-        self.heard: list[list[Any]] = []
+        self.events: list[list[Any]] = []
         self._rest = b""
         assert self._line(100) == ["ready"]
 
     def ask(self, verb: str, *arguments: object, limit: float = 100) -> Any:
-        """Have something done; its result."""
+        """Execute a command and return its result."""
         assert self.process.stdin is not None
         self.process.stdin.write(json.dumps([verb, *arguments]).encode() + b"\n")
         self.process.stdin.flush()
         while True:
             kind, *rest = self._line(limit)
-            if kind == "heard":
-                self.heard.append(rest)
+            if kind == "event":
+                self.events.append(rest)
             elif kind == "failed":
                 raise RuntimeError(rest[0])
             else:
                 return rest[0]
 
     def wait(self, what: str, text: str, limit: float = 100) -> float:
-        """Wait until the observer has heard something; when that was."""
+        """Wait for an observer event, and return its time."""
         while True:
-            for heard, about, when in self.heard:
-                if (heard, about) == (what, text):
+            for kind, about, when in self.events:
+                if (kind, about) == (what, text):
                     return float(when)
-            self.heard.append(self._line(limit)[1:])
+            self.events.append(self._line(limit)[1:])
 
     def close(self) -> None:
         self.process.kill()
@@ -82,7 +82,7 @@ class Agent:
             ready, _, _ = select.select(
                 [self.process.stdout], [], [], max(0, deadline - time.monotonic())
             )
-            assert ready, f"nothing in {limit} s; heard: {self.heard[-5:]}"
+            assert ready, f"nothing in {limit} s; events: {self.events[-5:]}"
             data = os.read(self.process.stdout.fileno(), 65536)
             assert data, "the program has ended"
             self._rest += data
@@ -91,7 +91,7 @@ class Agent:
         return found
 
 
-class LayerTestCase(SynchronousTestCase):
+class KernelTestCase(SynchronousTestCase):
     """Two hosts on an Ethernet."""
 
     skip = unavailable()
@@ -104,18 +104,18 @@ class LayerTestCase(SynchronousTestCase):
         self.one, self.two = self.lan.hosts
 
     def agent(self, host: Host | None = None, *capabilities: str) -> Agent:
-        """A layer that has started."""
+        """Return a started agent."""
         agent = Agent(host or self.one, *capabilities)
         self.addCleanup(agent.close)
         agent.ask("start")
         return agent
 
 
-class AddressesTests(LayerTestCase):
-    """Addresses are put, announced, asked for and removed."""
+class AddressesTests(KernelTestCase):
+    """Addresses are added, announced, probed and removed."""
 
     def listing(self, host: Host, interface: str = "eth0") -> dict[str, Any]:
-        """What iproute2 says of a host's addresses."""
+        """Return a host's addresses as iproute2 lists them."""
         shown = host.run("ip", "-j", "-d", "addr", "show", "dev", interface).stdout
         return {entry["local"]: entry for entry in json.loads(shown)[0]["addr_info"]}
 
@@ -126,11 +126,10 @@ class AddressesTests(LayerTestCase):
             assert time.monotonic() < deadline, f"not in {limit} s"
             time.sleep(0.02)
 
-    def test_put_and_remove(self) -> None:
-        """What the layer says is there is there, as it should be; and then not."""
+    def test_added_and_removed_addresses_match_the_kernels_listing(self) -> None:
         require("ping")
         agent = self.agent()
-        assert_that(agent.ask("put", [FOUR, SIX], None, "flip"), equal_to([None, None]))
+        assert_that(agent.ask("add", [FOUR, SIX], None, "flip"), equal_to([None, None]))
         listing = self.listing(self.one)
         assert_that(
             listing["10.77.9.1"],
@@ -153,13 +152,12 @@ class AddressesTests(LayerTestCase):
         agent.wait("vanished", "fd77::9:1/128 on eth0")
         agent.wait("vanished", "10.77.9.1/32 on eth0")
 
-    def test_renewed_again(self) -> None:
-        """The kernel counts anew each time, and keeps the news of that to itself."""
+    def test_renewal_resets_lifetimes_and_its_events_are_filtered(self) -> None:
         agent = self.agent()
-        agent.ask("put", [FOUR, SIX], 100, "flip")
+        agent.ask("add", [FOUR, SIX], 100, "flip")
         for valid in (1000, 50):
             words = ("10.77.9.1/32", "dev", "eth0", "valid_lft", str(valid), "preferred_lft", "0")
-            self.one.run("ip", "addr", "change", *words)  # what somebody else does is news
+            self.one.run("ip", "addr", "change", *words)  # an external change is noticed
             assert_that(agent.ask("renew", [FOUR, SIX], 500), equal_to([None, None]))
             listing, known = self.listing(self.one), agent.ask("addresses")
             assert_that(listing["10.77.9.1"]["valid_life_time"], close_to(500, 10))
@@ -170,26 +168,24 @@ class AddressesTests(LayerTestCase):
         agent.ask("renew", [FOUR, SIX], 500)
         agent.wait("appeared", "10.77.9.1/32 on eth0")
 
-    def test_listed_at_once(self) -> None:
-        """Without a reactor, or a capability, the same is known as with them."""
+    def test_blocking_listing_matches_the_reactor_based_one(self) -> None:
         agent = self.agent()
-        agent.ask("put", [FOUR, SIX], None, "flip")
+        agent.ask("add", [FOUR, SIX], None, "flip")
         script = "from flip.kernel.blocking import listed; print(*listed().addresses, sep=';')"
         words = (sys.executable, "-c", script)
         environ = {**os.environ, "PYTHONPATH": ROOT}
         shown = self.one.run(*words, env=environ).stdout.strip().split(";")
         assert_that(sorted(shown), equal_to(sorted(agent.ask("addresses"))))
 
-    def test_never_a_source(self) -> None:
-        """In no order of the addresses does anything leave from a /32 or /128 by itself."""
+    def test_vip_is_never_a_source_address_in_any_order(self) -> None:
         own4, own6 = f"{self.one.address}/24", f"{self.one.address6}/64"
-        self.one.run("ip", "addr", "add", "10.77.9.1/32", "dev", "eth0")  # an earlier flip did so
+        self.one.run("ip", "addr", "add", "10.77.9.1/32", "dev", "eth0")  # as an older flip did
         agent = self.agent()
-        agent.ask("put", [FOUR, SIX], None, "flip")
+        agent.ask("add", [FOUR, SIX], None, "flip")
         self.one.run("ip", "route", "add", "198.51.100.0/24", "dev", "eth0")
         self.one.run("ip", "route", "add", "2001:db8::/32", "dev", "eth0")
-        for remade in (False, True):
-            if remade:  # as a restart of the network does
+        for recreated in (False, True):
+            if recreated:  # as a network restart does
                 for own in (own4, own6):
                     self.one.run("ip", "addr", "del", own, "dev", "eth0")
                 assert_that(self.sources(), not_(has_item("10.77.9.1")), "without another one")
@@ -197,11 +193,13 @@ class AddressesTests(LayerTestCase):
                 self.one.run("ip", "addr", "add", own6, "dev", "eth0", "nodad")
                 self.one.run("ip", "route", "replace", "2001:db8::/32", "dev", "eth0")
             assert_that(
-                self.sources(), equal_to([self.one.address] * 4 + [self.one.address6] * 2), remade
+                self.sources(),
+                equal_to([self.one.address] * 4 + [self.one.address6] * 2),
+                recreated,
             )
 
     def sources(self) -> list[str | None]:
-        """Where packets without a source leave from: to groups, neighbours and others."""
+        """Return the default source addresses for neighbours, remote hosts and multicast."""
         found = []
         for to in ("10.77.0.2", "198.51.100.7", "224.0.0.251", "255.255.255.255", *FAR6):
             words = self.one.run("ip", "route", "get", to, "oif", "eth0", check=False).stdout
@@ -209,33 +207,31 @@ class AddressesTests(LayerTestCase):
             found.append(rest.split()[0] if rest else None)
         return found
 
-    def test_lifetimes(self) -> None:
-        """A lifetime ends when it should, unless it is renewed; also of a process that is dead."""
+    def test_address_expires_unless_renewed_even_if_the_process_is_dead(self) -> None:
         agent = self.agent()
         other4, other6 = ["eth0", "10.77.9.2", 32], ["eth0", "fd77::9:2", 64]
         began = time.monotonic()
-        agent.ask("put", [FOUR, SIX, other4, other6], 2)
-        agent.ask("put", [other4, other6], 1000)
+        agent.ask("add", [FOUR, SIX, other4, other6], 2)
+        agent.ask("add", [other4, other6], 1000)
         for text in ("10.77.9.1/32 on eth0", "fd77::9:1/128 on eth0"):
             lasted = agent.wait("vanished", text) - began
-            assert_that(lasted, all_of(at_least(1.9), less_than(2 + LATEST)))
+            assert_that(lasted, all_of(at_least(1.9), less_than(2 + EXPIRY_DELAY)))
         left = {ip: entry.get("prefixlen") for ip, entry in self.listing(self.one).items()}
         assert_that(left, has_entries({"10.77.9.2": 32, "fd77::9:2": 64}))
         renewed = time.monotonic()
-        agent.ask("put", [other4, other6], 2)
+        agent.ask("add", [other4, other6], 2)
         agent.close()
         self.until(lambda: not {"10.77.9.2", "fd77::9:2"} & set(self.listing(self.one)))
         assert_that(time.monotonic() - renewed, at_least(1.9))
-        # The network of a host's own address does not go with one that ran out.
+        # An expired address does not take the subnet route of the host's own address with it.
         routes = self.one.run("ip", "-6", "route", "show", "dev", "eth0").stdout
         assert_that(routes, contains_string("fd77::/64"))
 
-    def test_announcement(self) -> None:
-        """The neighbours get a request, a reply and an advertisement, and believe them."""
+    def test_announcement_sends_three_frames_and_updates_neighbours(self) -> None:
         one, two = self.agent(), self.agent(self.two)
-        one.ask("put", [FOUR, SIX])
+        one.ask("add", [FOUR, SIX])
         for ip in ("10.77.9.1", "fd77::9:1"):
-            self.until(partial(self.mislead, self.two, ip))
+            self.until(partial(self.add_stale_neighbour, self.two, ip))
         two.ask("capture", "eth0")
         one.ask("announce", [FOUR, SIX])
         mac = bytes.fromhex(self.one.mac().replace(":", ""))
@@ -254,22 +250,20 @@ class AddressesTests(LayerTestCase):
         for ip in ("10.77.9.1", "fd77::9:1"):
             self.until(lambda ip=ip: self.two.neighbour(ip) == self.one.mac())  # type: ignore[misc]
 
-    def test_probe(self) -> None:
-        """Whoever has the address answers with his MAC, and his tables do not change."""
+    def test_probe_finds_the_owner_without_changing_its_neighbour_table(self) -> None:
         one, two = self.agent(), self.agent(self.two)
         for address in (FOUR, SIX):
             assert_that(one.ask("probe", address), equal_to(None))
-            two.ask("put", [address])
+            two.ask("add", [address])
             before = self.learned(self.two)
             assert_that(one.ask("probe", address), equal_to(self.two.mac()))
             assert_that(self.learned(self.two), equal_to(before))
-            one.ask("put", [address])  # both have it now
+            one.ask("add", [address])  # both hosts have it now
             assert_that(one.ask("probe", address), equal_to(self.two.mac()))
             two.ask("remove", [address])
             assert_that(one.ask("probe", address), equal_to(None))
 
-    def test_interfaces(self) -> None:
-        """A bridge is an interface as any; where there is no ARP, nobody is told or asked."""
+    def test_bridge_works_and_an_interface_without_arp_is_not_probed(self) -> None:
         script = (
             "ip link add br0 type bridge forward_delay 0; ip link set eth0 master br0;"
             "ip link set br0 up; ip link add v0 type veth peer name v1;"
@@ -281,7 +275,7 @@ class AddressesTests(LayerTestCase):
         assert_that(one.ask("links"), has_entries(v0=[True, False], lo=[True, False]))
         bridged, silent = ["br0", "10.77.9.1", 32], ["v0", "10.77.9.2", 32]
         two.ask("capture", "eth0")
-        assert_that(one.ask("put", [bridged, silent]), equal_to([None, None]))
+        assert_that(one.ask("add", [bridged, silent]), equal_to([None, None]))
         one.ask("announce", [bridged, silent])
         captured: list[str] = []
 
@@ -291,17 +285,17 @@ class AddressesTests(LayerTestCase):
 
         self.until(request_captured)
         assert_that(two.ask("probe", FOUR), equal_to(self.mac_of(self.one, "br0")))
-        two.ask("put", [FOUR])
+        two.ask("add", [FOUR])
         assert_that(one.ask("probe", bridged), equal_to(self.two.mac()))
         assert_that(one.ask("probe", silent), equal_to(None))
 
-    def mislead(self, host: Host, ip: str) -> bool:
-        """Let a host take an address for its former owner's; not while its kernel has no room."""
+    def add_stale_neighbour(self, host: Host, ip: str) -> bool:
+        """Give a host a stale neighbour entry; return False while the kernel's table is full."""
         words = ("lladdr", "02:00:00:00:00:99", "dev", "eth0", "nud", "stale")
         return host.run("ip", "neigh", "replace", ip, *words, check=False).returncode == 0
 
     def learned(self, host: Host) -> list[str]:
-        """What a host has learned about its neighbours; it knows groups by itself."""
+        """Return the neighbours that a host has learned, without multicast entries."""
         shown = host.run("ip", "neigh", "show", "nud", "all").stdout
         return [line for line in shown.splitlines() if "NOARP" not in line]
 
@@ -309,8 +303,7 @@ class AddressesTests(LayerTestCase):
         shown = json.loads(host.run("ip", "-j", "link", "show", "dev", interface).stdout)
         return str(shown[0]["address"])
 
-    def test_link(self) -> None:
-        """Loss of the carrier is heard at once, and so is its return."""
+    def test_loss_and_return_of_the_carrier_are_observed(self) -> None:
         agent = self.agent()
         port = ["ip", "-n", self.lan.switch, "link", "set", "dev", self.one.port]
         subprocess.run([*port, "down"], check=True)
@@ -320,37 +313,34 @@ class AddressesTests(LayerTestCase):
         subprocess.run([*port, "up"], check=True)
         agent.wait("up", "eth0")
 
-    def test_vanishes_and_returns(self) -> None:
-        """An interface that is taken away and made again is used under its new number."""
+    def test_recreated_interface_is_used_under_its_new_index(self) -> None:
         self.one.run("sh", "-c", "ip link add v0 type veth peer name v1; ip link set v0 up")
         agent = self.agent()
         four, six = ["v0", "10.78.0.1", 32], ["v0", "fd78::1", 128]
-        assert_that(agent.ask("put", [four, six], 60), equal_to([None, None]))
+        assert_that(agent.ask("add", [four, six], 60), equal_to([None, None]))
         self.one.run("ip", "link", "del", "v0")
         agent.wait("vanished", "10.78.0.1/32 on v0")
         agent.wait("vanished", "fd78::1/128 on v0")
         agent.wait("gone", "v0")
-        (error,) = agent.ask("put", [four])
+        (error,) = agent.ask("add", [four])
         assert_that(error, contains_string("no such interface (available: eth0"))
         assert_that(agent.ask("remove", [four]), equal_to([None]))
         self.one.run("sh", "-c", "ip link add v0 type veth peer name v1; ip link set v0 up")
-        assert_that(agent.ask("put", [four, six], 60), equal_to([None, None]))
+        assert_that(agent.ask("add", [four, six], 60), equal_to([None, None]))
         assert_that(set(self.listing(self.one, "v0")), has_items("10.78.0.1", "fd78::1"))
 
-    def test_renamed(self) -> None:
-        """What was put on an interface that has another name since is removed all the same."""
+    def test_address_is_removed_from_a_renamed_interface(self) -> None:
         self.one.run("sh", "-c", "ip link add v0 type veth peer name v1; ip link set v0 up")
         agent = self.agent()
         four, six = ["v0", "10.78.0.1", 32], ["v0", "fd78::1", 128]
-        agent.ask("put", [four, six], None, "flip")
+        agent.ask("add", [four, six], None, "flip")
         self.one.run("sh", "-c", "ip link set v0 down; ip link set v0 name v9; ip link set v9 up")
         agent.wait("gone", "v0")
         assert_that(self.listing(self.one, "v9"), has_item("10.78.0.1"))
         assert_that(agent.ask("remove", [four, six]), equal_to([None, None]))
         assert_that(self.listing(self.one, "v9"), not_(has_item("10.78.0.1")))
 
-    def test_neighbours_in_the_subnet(self) -> None:
-        """The others of a subnet stay when its first address is removed, or runs out."""
+    def test_secondaries_stay_when_the_primary_is_removed_or_expires(self) -> None:
         self.one.run("sh", "-c", "ip link add v0 type veth peer name v1; ip link set v0 up")
         setting = "/proc/sys/net/ipv4/conf/v0/promote_secondaries"
         self.one.run(
@@ -359,15 +349,14 @@ class AddressesTests(LayerTestCase):
             f"echo 0 > /proc/sys/net/ipv4/conf/all/promote_secondaries; echo 0 > {setting}",
         )
         agent = self.agent()
-        agent.ask("put", [["v0", "10.78.0.1", 24]])
-        agent.ask("put", [["v0", "10.78.0.2", 24]], 1)
+        agent.ask("add", [["v0", "10.78.0.1", 24]])
+        agent.ask("add", [["v0", "10.78.0.2", 24]], 1)
         self.one.run("ip", "addr", "add", "10.78.0.3/24", "dev", "v0")
         agent.ask("remove", [["v0", "10.78.0.1", 24]])
         agent.wait("vanished", "10.78.0.2/24 on v0")
         assert_that(self.listing(self.one, "v0"), has_item("10.78.0.3"))
 
-    def test_overrun(self) -> None:
-        """After a storm of changes, while this process stood still, it knows what is there."""
+    def test_listing_recovers_from_a_notification_overrun(self) -> None:
         agent = self.agent()
         many = "".join(
             f"addr add 10.{n >> 8}.{n & 255}.1/32 dev eth0\n" for n in range(256, 12_256)
@@ -376,16 +365,15 @@ class AddressesTests(LayerTestCase):
             self.one.command("ip", "-batch", "-"), stdin=subprocess.PIPE, text=True
         )
         storm.communicate(many)
-        agent.ask("stand_still", 0.1)
+        agent.ask("stall", 0.1)
         agent.ask("remove", [["eth0", "10.1.0.1", 32]])
-        there = len(self.listing(self.one))
-        self.until(lambda: len(on_eth0(agent)) == there)
-        assert_that(there, at_least(12_000))
+        count = len(self.listing(self.one))
+        self.until(lambda: len(on_eth0(agent)) == count)
+        assert_that(count, at_least(12_000))
 
-    def test_unprivileged(self) -> None:
-        """Nobody with two capabilities can do everything; with one it is said what is missing."""
+    def test_two_capabilities_suffice_and_a_missing_one_is_named(self) -> None:
         agent = self.agent(self.one, "net_admin", "net_raw")
-        assert_that(agent.ask("put", [FOUR, SIX, ["eth0", "10.77.9.3", 24]], 60), has_length(3))
+        assert_that(agent.ask("add", [FOUR, SIX, ["eth0", "10.77.9.3", 24]], 60), has_length(3))
         assert_that(agent.ask("addresses"), has_item("10.77.9.1/32 on eth0"))
         agent.ask("announce", [FOUR, SIX])
         assert_that(agent.ask("probe", ["eth0", "10.77.0.2", 32]), equal_to(self.two.mac()))
@@ -397,5 +385,5 @@ class AddressesTests(LayerTestCase):
 
 
 def on_eth0(agent: Agent) -> list[str]:
-    """The addresses on eth0 that an agent knows of."""
+    """Return the addresses on eth0 that an agent knows."""
     return [text for text in agent.ask("addresses") if text.endswith(" on eth0")]

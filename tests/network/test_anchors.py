@@ -1,4 +1,4 @@
-"""Addresses with one lifetime: that rests on what Linux does, so Linux is asked."""
+"""Addresses that share an anchor's lifetime, which depends on the real kernel's behaviour."""
 
 from __future__ import annotations
 
@@ -6,82 +6,77 @@ import json
 
 from hamcrest import assert_that, empty, equal_to
 
-from tests.network.test_addresses import LayerTestCase
+from tests.network.test_addresses import KernelTestCase
 from tests.required import require
 
 ANCHOR, OTHER = "127.128.0.1", "127.128.0.2"
-MANY = [["eth0", f"10.77.9.{n}", 32] for n in range(1, 34)]  # in bulk, and a few that are left
-LONG, FOR_EVER = 3000, 0xFFFFFFFF  # seconds
+MANY = [["eth0", f"10.77.9.{n}", 32] for n in range(1, 34)]  # full bulk requests and a remainder
+LONG, FOREVER = 3000, 0xFFFFFFFF  # seconds
 
 
-class AnchorTests(LayerTestCase):
+class AnchorTests(KernelTestCase):
     """A host whose addresses are tied to an anchor."""
 
     def setUp(self) -> None:
         super().setUp()
         self.promote(0)
-        self.layer = self.agent()
-        self.put(ANCHOR)
+        self.owner = self.agent()
+        self.add(ANCHOR)
 
     def promote(self, value: int) -> None:
         for name in ("all", "eth0"):
             setting = f"/proc/sys/net/ipv4/conf/{name}/promote_secondaries"
             self.one.run("sh", "-c", f"echo {value} > {setting}")
 
-    def put(self, anchor: str | None) -> None:
-        assert_that(set(self.layer.ask("put", MANY, LONG, "flip", anchor)), equal_to({None}))
+    def add(self, anchor: str | None) -> None:
+        assert_that(set(self.owner.ask("add", MANY, LONG, "flip", anchor)), equal_to({None}))
 
     def renew(self, valid: int = LONG) -> None:
-        assert_that(set(self.layer.ask("renew", MANY, valid, ANCHOR)), equal_to({None}))
+        assert_that(set(self.owner.ask("renew", MANY, valid, ANCHOR)), equal_to({None}))
 
-    def there(self) -> list[tuple[str | None, bool]]:
-        """Of each address in the kernel its peer, and whether it has a lifetime of its own."""
+    def listed(self) -> list[tuple[str | None, bool]]:
+        """Return each address's peer, and whether it has its own lifetime."""
         (link,) = json.loads(self.one.run("ip", "-4", "-j", "addr", "show", "eth0").stdout)
         ours = [one for one in link["addr_info"] if one["local"].startswith("10.77.9.")]
-        return [(one.get("address"), one["valid_life_time"] != FOR_EVER) for one in ours]
+        return [(one.get("address"), one["valid_life_time"] != FOREVER) for one in ours]
 
     def assert_tied(self, anchor: str | None) -> None:
-        assert_that(self.there(), equal_to([(anchor, anchor is None)] * len(MANY)))
-        known = [one for one in self.layer.ask("addresses") if one.startswith("10.77.9.")]
+        assert_that(self.listed(), equal_to([(anchor, anchor is None)] * len(MANY)))
+        known = [one for one in self.owner.ask("addresses") if one.startswith("10.77.9.")]
         assert_that(len(known), equal_to(len(MANY)))
 
-    def test_end_together(self) -> None:
-        """They answer, and end with the anchor's lifetime; observers hear of that."""
+    def test_addresses_answer_and_expire_with_their_anchor(self) -> None:
         require("ping")
         self.assert_tied(ANCHOR)
         self.two.run("ip", "route", "add", "10.77.9.0/24", "dev", "eth0")
         self.two.run("ping", "-c1", "-w30", "10.77.9.20")
         self.renew(1)
         for _, ip, _ in MANY:
-            self.layer.wait("vanished", f"{ip}/32 on eth0")
-        assert_that(self.there(), empty())
+            self.owner.wait("vanished", f"{ip}/32 on eth0")
+        assert_that(self.listed(), empty())
 
-    def test_removed(self) -> None:
-        """Each goes alone, also by the next process."""
-        self.layer.ask("remove", MANY[:1])
-        self.layer.ask("remove", MANY[1:20])
-        assert_that(len(self.there()), equal_to(len(MANY) - 20))
+    def test_addresses_are_removed_individually_even_by_a_new_process(self) -> None:
+        self.owner.ask("remove", MANY[:1])
+        self.owner.ask("remove", MANY[1:20])
+        assert_that(len(self.listed()), equal_to(len(MANY) - 20))
         self.agent().ask("remove", MANY[20:])
-        assert_that(self.there(), empty())
+        assert_that(self.listed(), empty())
 
-    def test_tied_anew(self) -> None:
-        """To another anchor, to none, and back: none is there twice, or missed."""
+    def test_changing_the_anchor_neither_duplicates_nor_drops_addresses(self) -> None:
         for anchor in (OTHER, None, ANCHOR):
-            self.put(anchor)
+            self.add(anchor)
             self.assert_tied(anchor)
-        vanished = {text.split("/")[0] for what, text, _ in self.layer.heard if what == "vanished"}
+        vanished = {text.split("/")[0] for what, text, _ in self.owner.events if what == "vanished"}
         assert_that(vanished - {ANCHOR, OTHER}, empty())
 
-    def test_promotion(self) -> None:
-        """While Linux would keep them without their anchor, each has a lifetime of its own."""
+    def test_addresses_have_own_lifetimes_while_secondaries_are_promoted(self) -> None:
         self.renew()
         for promotes, anchor in ((1, None), (0, ANCHOR)):
             self.promote(promotes)
             self.renew()
             self.assert_tied(anchor)
 
-    def test_outlived(self) -> None:
-        """So it is for good once they have outlived it."""
+    def test_addresses_that_outlived_their_anchor_keep_own_lifetimes(self) -> None:
         self.renew()
         self.promote(1)
         self.one.run("ip", "addr", "del", f"{ANCHOR}/32", "dev", "eth0")
@@ -89,8 +84,7 @@ class AnchorTests(LayerTestCase):
         self.renew()
         self.assert_tied(None)
 
-    def test_somebodys_copy(self) -> None:
-        """The same address without an anchor does not hide the one that has to go."""
+    def test_unanchored_copy_does_not_hide_the_address_to_remove(self) -> None:
         self.one.run("ip", "addr", "add", "10.77.9.5/32", "dev", "eth0")
-        self.layer.ask("remove", MANY)
-        assert_that(self.there(), empty())
+        self.owner.ask("remove", MANY)
+        assert_that(self.listed(), empty())

@@ -1,4 +1,4 @@
-"""A service that fails and recovers on a busy machine: what a client on the LAN sees of it."""
+"""A service fails and recovers, as a client on the LAN sees it."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.processes import FAST
-from tests.network.lan import HOME, PORT, LanCluster
+from tests.network.lan import DEFAULT_VIP, PORT, LanCluster
 from tests.network.namespaces import unavailable
 
-ONE, TWO = HOME["flip"], HOME["flip1"]
+ONE, TWO = DEFAULT_VIP["flip"], DEFAULT_VIP["flip1"]
 CHECK: dict[str, Any] = {
     "tcp": f"127.0.0.1:{PORT}",
     "interval": 200,
@@ -21,11 +21,11 @@ CHECK: dict[str, Any] = {
     "rise": 2,
     "fall": 2,
 }
-BUSY = 4  # loops, on two processors or more
+BUSY = 4  # busy loops, on at least two CPUs
 
 
 class ServiceTests(SynchronousTestCase):
-    """Three nodes, the service of one of which dies."""
+    """Three nodes; the service on one of them dies."""
 
     skip = unavailable() or (
         "needs two processors: on one it would measure how long Python takes to start"
@@ -34,13 +34,12 @@ class ServiceTests(SynchronousTestCase):
     )
 
     def setUp(self) -> None:
-        self.cluster = LanCluster(**FAST | {"ping_timeout": 3000})  # what is slow is not down
+        self.cluster = LanCluster(**FAST | {"ping_timeout": 3000})  # a slow node is not down
         self.addCleanup(self.cluster.close)
         self.cluster.system["check"] = CHECK
         self.cluster.__enter__()
 
-    def test_under_load(self) -> None:
-        """The address moves to a server that answers, and comes back; how fast, benchmarks say."""
+    def test_vip_follows_a_failing_service_under_cpu_load(self) -> None:
         cluster = self.cluster
         for _ in range(BUSY):
             cluster.client.popen(sys.executable, "-c", "while True: pass")
@@ -50,7 +49,7 @@ class ServiceTests(SynchronousTestCase):
         cluster.await_addresses({"flip": {ONE, TWO}, "flip1": set()})
         cluster.await_answer(TWO, "flip")
         cluster.serve("flip1")
-        cluster.await_home()
+        cluster.await_default_placement()
         cluster.await_answer(TWO, "flip1")
         for id in cluster.hosts:
             self.assertNotIn(TRACEBACK, cluster.logged(id))
@@ -62,19 +61,18 @@ class LinkTests(SynchronousTestCase):
 
     skip = unavailable()
 
-    def test_carrier_and_removal(self) -> None:
-        """A lost carrier and a missing interface each demote a node, until they are repaired."""
+    def test_lost_carrier_or_missing_interface_demotes_a_node_until_repaired(self) -> None:
         cluster = LanCluster(**FAST | {"ping_timeout": 3000})
         self.addCleanup(cluster.close)
         cluster.system["check"] = [{"name": "uplink", "link": "up0", "penalty": 10}]
         cluster.__enter__()  # the interface is missing everywhere, so no node is worse off
-        for id in HOME:
+        for id in DEFAULT_VIP:
             cluster.hosts[id].run("ip", "link", "add", "up0", "up", "type", "veth", "peer", "far0")
         cluster.hosts["flip"].run("ip", "link", "set", "far0", "up")
         cluster.await_addresses({"flip": {ONE, TWO}, "flip1": set()})
         self.assertEqual(cluster.status("flip1")["systems"]["ip"]["penalty"], 10)
         cluster.hosts["flip1"].run("ip", "link", "set", "far0", "up")
-        cluster.await_home()
+        cluster.await_default_placement()
         cluster.hosts["flip"].run("ip", "link", "delete", "up0")
         cluster.await_addresses({"flip": set(), "flip1": {ONE, TWO}})
         (check,) = cluster.status("flip")["systems"]["ip"]["checks"]

@@ -1,4 +1,4 @@
-"""The story on a real LAN: addresses move, and a neighbour keeps reaching them."""
+"""The demo's cluster on a real LAN: VIPs move, and a client keeps reaching them."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.processes import FAST
-from tests.network.lan import HOME, LanCluster
+from tests.network.lan import DEFAULT_VIP, LanCluster
 from tests.network.namespaces import unavailable
 
-ONE, TWO = HOME["flip"], HOME["flip1"]
+ONE, TWO = DEFAULT_VIP["flip"], DEFAULT_VIP["flip1"]
 
 
 class LanTestCase(SynchronousTestCase):
@@ -31,18 +31,17 @@ class LanTestCase(SynchronousTestCase):
             self.assertNotIn(TRACEBACK, self.cluster.logged(id))
 
 
-class MovingTests(LanTestCase):
-    """An address moves with its node's life."""
+class FailoverTests(LanTestCase):
+    """A node stops and returns."""
 
-    def test_killed_and_left(self) -> None:
-        """SIGKILL, back, SIGTERM, back: the client is answered by whoever holds the address."""
+    def test_client_reaches_the_owner_after_a_crash_and_a_graceful_stop(self) -> None:
         cluster = self.cluster
         cluster.await_answer(TWO, "flip1")
         cluster.kill("flip1")
-        # Nobody takes the dead node's address away: its announced successor counts.
+        # The dead node's address stays on its host, but the new owner's announcement wins.
         cluster.await_answer(TWO, "flip")
         cluster.start("flip1")
-        cluster.await_home()
+        cluster.await_default_placement()
         cluster.await_answer(TWO, "flip1")
         cluster.nodes["flip1"].send(signal.SIGTERM)
         cluster.nodes["flip1"].wait(10)
@@ -52,65 +51,66 @@ class MovingTests(LanTestCase):
 
 
 class PartitionTests(LanTestCase):
-    """The LAN falls apart, and is whole again."""
+    """The LAN is partitioned, and heals."""
 
-    def test_holder_cut_off(self) -> None:
-        """Both sides hold the address; healed, the client loses it to neither (R6)."""
+    def test_client_reaches_the_owner_after_a_split_brain_heals(self) -> None:
+        """R6."""
         cluster = self.cluster
-        # The client is on the majority's side, then on that of the one that was cut off.
+        # The client is first on the majority's side, then on the isolated node's.
         for id, with_client in (("flip1", False), ("flip", True)):
             other = "flip" if id == "flip1" else "flip1"
             away = [cluster.hosts[id], *([cluster.client] if with_client else [])]
-            cluster.await_home()
-            cluster.await_answer(HOME[id], id)
+            cluster.await_default_placement()
+            cluster.await_answer(DEFAULT_VIP[id], id)
             cluster.lan.split(away)
-            cluster.await_addresses({other: {ONE, TWO}, id: {HOME[id]}})
-            cluster.await_answer(HOME[id], id if with_client else other)
+            cluster.await_addresses({other: {ONE, TWO}, id: {DEFAULT_VIP[id]}})
+            cluster.await_answer(DEFAULT_VIP[id], id if with_client else other)
             cluster.lan.split(away, False)
-            cluster.await_home()
-            cluster.await_answer(HOME[id], id)
+            cluster.await_default_placement()
+            cluster.await_answer(DEFAULT_VIP[id], id)
         self.assert_no_traceback()
 
-    def test_nobody_reaches_anybody(self) -> None:
-        """The nodes are cut off from each other: nothing moves, and everything is reached."""
+    def test_nothing_moves_while_all_nodes_are_isolated(self) -> None:
         cluster = self.cluster
         nodes = list(cluster.hosts.values())
-        with cluster.asking(TWO) as answers:
+        with cluster.probing(TWO) as answers:
             cluster.lan.isolate(nodes)
             cluster.wait(
                 lambda: not any((cluster.status(id) or {}).get("in_touch") for id in cluster.hosts),
                 10,
-                "nobody is in touch",
+                "no node has quorum",
             )
             time.sleep(2)
             for id in cluster.hosts:
-                assert_that(cluster.addresses(id), equal_to({HOME[id]} if id in HOME else set()))
+                assert_that(
+                    cluster.addresses(id),
+                    equal_to({DEFAULT_VIP[id]} if id in DEFAULT_VIP else set()),
+                )
             cluster.await_answer(TWO, "flip1")
             cluster.lan.isolate(nodes, False)
-            cluster.await_home()
+            cluster.await_default_placement()
             cluster.await_answer(TWO, "flip1")
         assert_that({a.owner for a in answers if a.owner}, equal_to({"flip1"}))
         self.assert_no_traceback()
 
-    def test_switch_restarts(self) -> None:
-        """Everybody is cut off from everybody, and the client forgets where the address was."""
+    def test_client_finds_the_same_owner_after_a_switch_restart(self) -> None:
         cluster = self.cluster
-        everybody = [*cluster.hosts.values(), cluster.client]
-        with cluster.asking(TWO) as answers:
-            for host in everybody:
+        all_hosts = [*cluster.hosts.values(), cluster.client]
+        with cluster.probing(TWO) as answers:
+            for host in all_hosts:
                 cluster.lan.unplug(host)
             cluster.wait(
                 lambda: not any((cluster.status(id) or {}).get("in_touch") for id in cluster.hosts),
                 10,
-                "nobody is in touch",
+                "no node has quorum",
             )
             cluster.client.run("ip", "neigh", "flush", "dev", cluster.client.interface)
             time.sleep(1.5)
             assert_that(cluster.client.neighbour(TWO), equal_to(None))
-            for host in everybody:
+            for host in all_hosts:
                 cluster.lan.unplug(host, False)
-            cluster.await_home()
-            # Whoever announces first, or the client's own next question, ends the silence.
+            cluster.await_default_placement()
+            # An announcement, or the client's next ARP request, ends the outage.
             cluster.await_answer(TWO, "flip1")
         assert_that(cluster.client.neighbour(TWO), not_none())
         assert_that({a.owner for a in answers if a.owner}, equal_to({"flip1"}))

@@ -15,8 +15,7 @@ class DetectionTests(HostTestCase):
         status = self.cluster.status(NODE)
         return status and status["systems"]["ip"]["ineligible"]
 
-    def test_follows_the_subnet(self):
-        """The VIP and its route wait for the subnet, move with it, and go when it is gone."""
+    def test_vip_and_route_follow_the_subnet_between_interfaces(self):
         system = self.cluster.system
         system |= {"data": [VIP], "all_unfit": "release"}
         system["config"] = {"routes": [f"10.9.0.0/16 src {VIP}"]}
@@ -34,8 +33,7 @@ class DetectionTests(HostTestCase):
         self.ip(f"addr del {OWN} dev eth2")
         self.eventually(self.places, [])
 
-    def test_routed_through_a_dead_spare(self):
-        """A node that starts beside a spare without carrier serves only if Linux avoids that."""
+    def test_node_is_ineligible_while_routed_through_a_dead_spare(self):
         for name in ("eth1", "eth2"):  # the older route wins
             self.ip(f"link add {name} up type veth peer name far-{name}")
             self.ip(f"addr add {OWN} dev {name}")

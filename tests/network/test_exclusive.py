@@ -1,4 +1,4 @@
-"""An exclusive system on a LAN that falls apart: at most one owner, by the hooks' own clock."""
+"""An exclusive system on a partitioned LAN has at most one owner, by the hooks' own clock."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
 from flip.demo.workspace import TRACEBACK
-from tests.end_to_end.exclusive import ExclusiveCluster, now, numbers, overlaps
+from tests.end_to_end.exclusive import ExclusiveCluster, format_measurements, now, overlaps
 from tests.network.namespaces import Host, Lan, unavailable
 
 
 class ExclusiveLan(ExclusiveCluster):
-    """Three nodes in namespaces of their own.
+    """Three nodes, each in its own namespace.
 
     :ivar hosts: the namespace of each node.
     """
@@ -37,8 +37,8 @@ class ExclusiveLan(ExclusiveCluster):
         self.lan.close()
 
 
-class CutTests(SynchronousTestCase):
-    """The holder of a data point is cut off from the others."""
+class PartitionTests(SynchronousTestCase):
+    """The owner of a data point is isolated from its peers."""
 
     skip = unavailable()
 
@@ -47,12 +47,12 @@ class CutTests(SynchronousTestCase):
         self.addCleanup(self.cluster.close)
         self.cluster.lan.__enter__()
         self.cluster.start()
-        self.cluster.await_home()
+        self.cluster.await_default_placement()
 
-    def cut_off(self, *, stopped: bool) -> None:
-        """Cut flip1 off, and see who held its data point when.
+    def check_partition(self, *, stopped: bool) -> None:
+        """Isolate flip1, heal the partition, and check that ownership never overlapped.
 
-        :param stopped: its daemon stands still meanwhile, so that the guard has to act.
+        :param stopped: also stop its daemon, so that the guard has to act.
         """
         cluster = self.cluster
         datum, at = cluster.held_by("flip1"), now()
@@ -61,41 +61,45 @@ class CutTests(SynchronousTestCase):
         if stopped:
             cluster.nodes["flip1"].send(signal.SIGSTOP)
         cluster.await_served(without="flip1")
-        let_go = cluster.first(at, node="flip1", event="down", datum=datum, what="end")
-        taken = cluster.first(at, node=None, event="alive", datum=datum, what="begin")
+        released = cluster.seconds_until(at, node="flip1", event="down", datum=datum, phase="end")
+        taken = cluster.seconds_until(at, node=None, event="alive", datum=datum, phase="begin")
         cluster.lan.split([host], False)
         if stopped:
             cluster.nodes["flip1"].send(signal.SIGCONT)
-        cluster.await_home()
-        values = {"let_go": let_go, "taken": taken, "gap": taken - let_go, "lease": cluster.lease}
-        print(self.id().rsplit(".", 1)[-1], numbers(**values), file=sys.__stdout__)
-        assert_that(let_go, less_than(taken))
+        cluster.await_default_placement()
+        values = {
+            "released": released,
+            "taken": taken,
+            "gap": taken - released,
+            "lease": cluster.lease,
+        }
+        print(self.id().rsplit(".", 1)[-1], format_measurements(**values), file=sys.__stdout__)
+        assert_that(released, less_than(taken))
         assert_that(overlaps(cluster.spans()), empty())
         for id in IDS:
             self.assertNotIn(TRACEBACK, cluster.logged(id))
 
-    def test_cut_off(self) -> None:
-        """It lets go before its lease ends, the majority takes over later; healed, it is back."""
-        self.cut_off(stopped=False)
+    def test_isolated_owner_releases_before_the_majority_takes_over(self) -> None:
+        self.check_partition(stopped=False)
 
-    def test_cut_off_and_stopped(self) -> None:
-        """The same when its daemon stands still as well: the guard lets go."""
-        self.cut_off(stopped=True)
+    def test_guard_releases_for_an_isolated_and_stopped_daemon(self) -> None:
+        self.check_partition(stopped=True)
 
-    def test_nobody_reaches_anybody(self) -> None:
-        """Everybody lets go, for nobody has a quorum; healed, everything is served again."""
+    def test_all_nodes_release_without_quorum_and_serve_after_healing(self) -> None:
         cluster = self.cluster
         at = now()
         hosts = list(cluster.hosts.values())
         cluster.lan.isolate(hosts)
-        cluster.wait(lambda: not any(cluster.holders().values()), 10, "everybody lets go")
+        cluster.wait(lambda: not any(cluster.holders().values()), 10, "all nodes release")
         took = (now() - at) / 1e9
         cluster.lan.isolate(hosts, False)
         healed = now()
-        cluster.await_home()
+        cluster.await_default_placement()
         print(
             self.id().rsplit(".", 1)[-1],
-            numbers(let_go=took, served_again=(now() - healed) / 1e9, lease=cluster.lease),
+            format_measurements(
+                released=took, served_again=(now() - healed) / 1e9, lease=cluster.lease
+            ),
             file=sys.__stdout__,
         )
         assert_that(overlaps(cluster.spans()), empty())

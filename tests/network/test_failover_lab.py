@@ -1,4 +1,4 @@
-"""Tests for the lab of benchmarks/failover: what its instruments see is what happens."""
+"""The instruments of the lab in benchmarks/failover measure correctly."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ link.send(b"\\xff" * 6 + mac + b"\\x08\\x06\\0\\1\\x08\\0\\6\\4\\0\\1" + mac + i
 
 
 class Static(Program):
-    """Each address on one node, from the first moment, for ever."""
+    """Adds each address to one node at the start, and never moves it."""
 
     def configure(self) -> None:
-        """It has no files."""
+        """Write no files."""
 
     def command(self, node: int) -> Sequence[str]:
         mine = [one for n, one in enumerate(self.addresses) if n % len(self.network.nodes) == node]
@@ -44,8 +44,8 @@ class LabTests(TestCase):
 
     skip = unavailable()
 
-    def test_handoff(self) -> None:
-        """A gap is as long for the client as for the kernels, and its neighbours have none."""
+    def test_client_and_kernels_measure_the_same_gap(self) -> None:
+        """Other addresses have no gap."""
         with Lab(Static, Path(self.mktemp()), 3, 2) as lab:
             lab.start()
             old, new = lab.network.nodes
@@ -57,20 +57,19 @@ class LabTests(TestCase):
             new.run("python3", "-c", ANNOUNCE, INTERFACE, one)
             assert_that(lab.calm(0, 20), equal_to(True))
             silences = lab.finish()
-            gone, come = [event for event in lab.events if event.at > begin]
-        assert_that((gone.node, gone.present), equal_to((0, False)))
-        assert_that((come.node, come.present), equal_to((1, True)))
-        ((fell, heard),) = [silence for silence in silences[one] if silence[0] > begin]
-        assert heard is not None
-        assert_that(fell, close_to(gone.at, BUSY))
-        assert_that(heard - fell, greater_than(come.at - gone.at - 0.2))
-        assert_that(heard - fell, less_than(come.at - gone.at + BUSY))
+            removed, added = [event for event in lab.events if event.at > begin]
+        assert_that((removed.node, removed.present), equal_to((0, False)))
+        assert_that((added.node, added.present), equal_to((1, True)))
+        ((lost, restored),) = [silence for silence in silences[one] if silence[0] > begin]
+        assert restored is not None
+        assert_that(lost, close_to(removed.at, BUSY))
+        assert_that(restored - lost, greater_than(added.at - removed.at - 0.2))
+        assert_that(restored - lost, less_than(added.at - removed.at + BUSY))
         assert_that(
-            [fell for fell, _ in silences[other] + silences[third] if fell > begin], empty()
+            [lost for lost, _ in silences[other] + silences[third] if lost > begin], empty()
         )
 
-    def test_crash(self) -> None:
-        """A node that is off serves nothing; its agent is gone, and its client hears nobody."""
+    def test_crashed_node_serves_nothing_until_it_boots(self) -> None:
         with Lab(Static, Path(self.mktemp()), 2, 2) as lab:
             lab.start()
             lab.crash(0)
@@ -80,12 +79,11 @@ class LabTests(TestCase):
             lab.boot(0)
             assert_that(lab.calm(0, 20), equal_to(True))
             silences = lab.finish()
-        # Once before the program had started, and once while the node was off.
+        # One outage before the program had started, and one while the node was off.
         assert_that([one for one in silences[lab.addresses[0]] if one[1] is None], empty())
         assert_that(silences[lab.addresses[0]], has_length(greater_than(0)))
 
-    def test_prober_dies(self) -> None:
-        """A lab that cannot measure any more says so, instead of waiting for what will not come."""
+    def test_dead_prober_is_an_error_instead_of_a_hang(self) -> None:
         with Lab(Static, Path(self.mktemp()), 1, 1) as lab:
             lab.start()
             lab._prober.kill()
@@ -95,8 +93,7 @@ class LabTests(TestCase):
             with self.assertRaises(InstrumentFailed):
                 lab.finish()
 
-    def test_nothing_left(self) -> None:
-        """Whatever happens in a lab, its namespaces go with it."""
+    def test_namespaces_are_removed_after_an_exception(self) -> None:
         with self.assertRaises(ZeroDivisionError), Lab(Static, Path(self.mktemp()), 1, 1) as lab:
             namespace = lab.network.nodes[0].namespace
             raise ZeroDivisionError
@@ -105,10 +102,9 @@ class LabTests(TestCase):
 
 
 class EchoTests(TestCase):
-    """Answers on loopback, all of which is this host's."""
+    """The responder on loopback, where every address is local."""
 
-    def test_first(self) -> None:
-        """What came before anybody looked is answered from where it was asked, too."""
+    def test_early_request_is_answered_from_its_destination_address(self) -> None:
         with udp(0, asked=True) as server, socket.socket(type=socket.SOCK_DGRAM) as client:
             client.settimeout(10)
             client.sendto(NUMBER.pack(7), ("127.0.0.2", server.getsockname()[1]))

@@ -9,16 +9,15 @@ from hamcrest import assert_that, empty, equal_to, has_entries
 
 from flip.kernel.fib.routing import Route, Rule
 from tests.network.host import NODE, VIP, HostTestCase
-from tests.network.test_addresses import LayerTestCase
+from tests.network.test_addresses import KernelTestCase
 
 OURS, HOSTS, OTHER = "10.77.0.250", "10.77.0.251", "10.77.0.252"  # gateways
 
 
-class RoutePlanTests(LayerTestCase):
-    def test_any_transition(self):
-        """One pass leads from any list of similar routes and rules to exactly any other."""
+class RoutePlanTests(KernelTestCase):
+    def test_one_pass_turns_any_set_of_routes_and_rules_into_any_other(self):
         agent, rng = self.agent(), random.Random(0)
-        agent.ask("put", [["eth0", VIP, 32]])
+        agent.ask("add", [["eth0", VIP, 32]])
         routes = [
             Route("10.9.0.0/16", "eth0", via, src, 1000, 1, onlink)
             for via, onlink in ((None, False), (OURS, False), (OURS, True), (OTHER, False))
@@ -50,7 +49,7 @@ class HostRouteTests(HostTestCase):
 
         self.eventually(gateway, expected)
 
-    def test_host_manages_its_routes(self):
+    def test_flips_routes_override_the_hosts_without_disturbing_them(self):
         """The host's commands succeed, flip's routes win, and the host's apply again afterwards."""
         targets = {"default": "203.0.113.1", "10.9.0.0/16": "10.9.0.1"}
         self.start(routes=[f"{to} via {OURS} src {VIP}" for to in targets])
@@ -64,21 +63,20 @@ class HostRouteTests(HostTestCase):
             ):
                 self.ip(f"route {command}")
                 self.await_gateway(target, OURS)
-        assert_that(self.cluster.texts(NODE, "route-removed"), empty())
+        assert_that(self.cluster.event_texts(NODE, "route-removed"), empty())
         self.reload(routes=[])
         for target in targets.values():
             self.await_gateway(target, HOSTS)
 
-    def test_single_host_route(self):
-        """A /32 overrides the host's route too, and is removed at a clean stop."""
+    def test_32_route_overrides_the_hosts_until_a_graceful_stop(self):
         self.ip(f"route add 10.9.0.1 via {HOSTS}")
         self.start(routes=[f"10.9.0.1 via {OURS}"])
         self.await_gateway("10.9.0.1", OURS)
         self.cluster.nodes[NODE].send(signal.SIGTERM)
         self.await_gateway("10.9.0.1", HOSTS)
 
-    def test_vpn_not_bypassed(self):
-        """Rules like those of wg-quick still override the default route."""
+    def test_vpn_rules_still_override_the_default_route(self):
+        """The rules are like those of wg-quick."""
         self.ip(f"route add default via {HOSTS}")
         self.start(routes=[f"default via {OURS}"])
         self.await_gateway("203.0.113.1", OURS)
@@ -87,8 +85,7 @@ class HostRouteTests(HostTestCase):
         self.ip("rule add table main suppress_prefixlength 0")
         self.await_gateway("203.0.113.1", OTHER)
 
-    def test_rule_inserted(self):
-        """A rule that a reload inserts in front of an existing one takes precedence."""
+    def test_rule_inserted_by_a_reload_takes_precedence(self):
         rule, target = f"from {VIP} table 100", f"10.77.0.9 from {VIP}"
         self.start(routes=[f"default via {OURS} table 100"], rules=[rule])
         self.await_gateway(target, OURS)
@@ -96,8 +93,7 @@ class HostRouteTests(HostTestCase):
         self.await_gateway(target, None)
         self.await_gateway(f"10.9.0.1 from {VIP}", OURS)
 
-    def test_lease_ends_routes_in_main(self):
-        """After a crash the lease ends the routes in table main, and a restart the others."""
+    def test_after_a_crash_the_lease_ends_main_routes_and_a_restart_the_rest(self):
         self.ip(f"route add default via {HOSTS}")
         route = f"default via {OURS} src {VIP}"
         self.start(kernel_lease=3000, routes=[route, f"{route} table 100"])
@@ -109,8 +105,7 @@ class HostRouteTests(HostTestCase):
 
 
 class HostAlarmTests(HostTestCase):
-    def test_route_link(self):
-        """A route is an alarm while its interface is down or has no carrier."""
+    def test_route_raises_an_alarm_while_its_link_is_down(self):
         self.ip("link add eth1 up type veth peer name cable")
         self.ip("link set cable up")
         self.start(routes=["10.9.0.0/16 dev eth1"])
@@ -121,16 +116,14 @@ class HostAlarmTests(HostTestCase):
             self.eventually(self.alarms, [])
             assert_that(self.ip("route get 10.9.0.1")[0], has_entries(dev="eth1"))
 
-    def test_metric_taken(self):
-        """An IPv6 route is an alarm while the host has a different one with its metric."""
+    def test_ipv6_route_raises_an_alarm_while_its_metric_is_taken(self):
         self.ip("route add fd09::/64 via fd77::8 metric 1")
         self.start(routes=["fd09::/64 via fd77::9"])
         self.eventually(self.alarms, ["route-failed"])
         self.ip("route del fd09::/64 via fd77::8")
         self.eventually(self.alarms, [])
 
-    def test_bridge_port(self):
-        """IPv6 addresses leave an interface while it is a bridge port."""
+    def test_ipv6_addresses_leave_an_interface_while_it_is_a_bridge_port(self):
         self.cluster.system["all_unfit"] = "release"
         self.start(["fd77::101"])
         self.ip("link add br0 up type bridge")
@@ -139,8 +132,7 @@ class HostAlarmTests(HostTestCase):
             self.eventually(lambda: "interface-is-port" in (self.alarms() or ()), port)
             self.eventually(lambda: "fd77::101" not in self.addresses(), port)
 
-    def test_lease_not_shared(self):
-        """The alarm follows promote_secondaries, and ends when the setting is removed."""
+    def test_lease_not_shared_alarm_follows_promote_secondaries(self):
         self.start(kernel_lease=30000, shared_lease=True)
         for value in (1, 0, 1):
             self.promote_secondaries(value)

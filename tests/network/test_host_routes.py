@@ -11,7 +11,7 @@ from hamcrest import assert_that, empty, equal_to, has_entries, has_key
 from flip.kernel.addressing.subnet_routes import ADVERTISED
 from tests.matchers import not_
 from tests.network.namespaces import Lan
-from tests.network.test_addresses import LayerTestCase
+from tests.network.test_addresses import KernelTestCase
 from tests.waiting import wait_until
 
 SEQUENCES = 4  # for each kind of host
@@ -25,60 +25,60 @@ OWN6, OWN4 = "2001:db8::1/64 dev up0", "198.51.100.1/24 dev up0"
 BEHIND4 = "route add 203.0.113.0/24 via 198.51.100.254 dev up0"
 
 
-class HostRouteTests(LayerTestCase):
+class HostRouteTests(KernelTestCase):
     """Each test configures both hosts alike, and runs generated operations on the first."""
 
     def setUp(self):
         self.lan = Lan(2, alone=False)
         self.addCleanup(self.lan.close)
         self.one, self.two = self.lan.__enter__().hosts
-        self.layer, self.twin = self.agent(self.one), self.agent(self.two)
+        self.owner, self.twin = self.agent(self.one), self.agent(self.two)
 
-    def test_static(self):
+    def test_static_ipv6_host_is_unchanged(self):
         self.check(SIX, [f"addr add {OWN6}", "route add default via 2001:db8::fe dev up0"])
 
-    def test_static_with_metric(self):
+    def test_static_ipv6_host_with_a_metric_is_unchanged(self):
         self.check(SIX, [f"addr add {OWN6} metric 100"])
 
-    def test_static_comes_and_goes(self):
+    def test_host_that_toggles_its_ipv6_address_is_unchanged(self):
         self.check(SIX, [f"addr add {OWN6}"], own=OWN6)
 
-    def test_lifetime(self):
+    def test_host_with_an_expiring_ipv6_address_is_unchanged(self):
         self.check(SIX, [f"addr add {OWN6} {LIFETIME}"])
 
-    def test_slaac(self):
+    def test_slaac_host_is_unchanged(self):
         self.check(SIX, advertised=ON_LINK | AUTONOMOUS)
 
-    def test_dhcpv6(self):
+    def test_dhcpv6_host_is_unchanged(self):
         self.check(SIX, [f"addr add 2001:db8::1/128 dev up0 noprefixroute {LIFETIME}"], ON_LINK)
 
-    def test_network_manager(self):
+    def test_ipv6_network_manager_host_is_unchanged(self):
         route = "route add 2001:db8::/64 dev up0 proto kernel metric 100"
         self.check(SIX, [f"addr add {OWN6} noprefixroute", route])
 
-    def test_route_without_address(self):
+    def test_host_with_a_subnet_route_but_no_address_is_unchanged(self):
         self.check(SIX, ["route add 2001:db8::/64 dev up0 proto static metric 100"])
 
-    def test_no_subnet(self):
+    def test_host_without_the_subnet_is_unchanged(self):
         self.check(SIX)
 
-    def test_link_local(self):
+    def test_host_with_a_link_local_address_is_unchanged(self):
         self.check(LINK_LOCAL, ["addr add fe80::1/64 dev up0"])
 
-    def test_only_link_local(self):
+    def test_host_whose_only_link_local_addresses_are_vips_is_unchanged(self):
         self.check(LINK_LOCAL)
 
-    def test_ipv4(self):
+    def test_static_ipv4_host_is_unchanged(self):
         self.check(FOUR, [f"addr add {OWN4}", f"{BEHIND4} src 198.51.100.1"])
 
-    def test_ipv4_comes_and_goes(self):
+    def test_host_that_toggles_its_ipv4_address_is_unchanged(self):
         self.check(FOUR, [f"addr add {OWN4}"], own=OWN4)
 
-    def test_ipv4_network_manager(self):
+    def test_ipv4_network_manager_host_is_unchanged(self):
         route = "route add 198.51.100.0/24 dev up0 proto kernel src 198.51.100.1 metric 100"
         self.check(FOUR, [f"addr add {OWN4} noprefixroute", route, BEHIND4])
 
-    def test_ipv4_unnumbered(self):
+    def test_unnumbered_ipv4_host_is_unchanged(self):
         """Linux deletes these routes if the last VIP expires, so none does."""
         routes = ["route add 10.8.0.1 dev up0", "route add 10.7.0.0/16 via 10.8.0.1 table 7"]
         self.check(FOUR, [*routes, f"{BEHIND4} onlink mtu 1400"], expires=False)
@@ -94,7 +94,7 @@ class HostRouteTests(LayerTestCase):
             inherits = seed % 2
             if inherits:
                 self.inherit(leased=seed % 4 == 3)
-            steps = [self.put, self.put, self.renew, self.remove, self.hand_over]
+            steps = [self.add, self.add, self.renew, self.remove, self.hand_over]
             steps += [self.toggle_own] * 2 if own else [self.restart, self.hook]
             for step in self.rng.choices(steps, k=8):
                 self.run_step(step)
@@ -116,21 +116,21 @@ class HostRouteTests(LayerTestCase):
             "addr add fe80::fe/64 dev router nodad",
             *commands,
         )
-        wait_until(lambda: self.layer.ask("links").get("up0", [False])[0], "the link is up")
+        wait_until(lambda: self.owner.ask("links").get("up0", [False])[0], "the link is up")
         wait_until(lambda: self.twin.ask("links").get("up0", [False])[0], "the link is up")
         self.advertise()
-        self.layer.ask("supervise")
+        self.owner.ask("supervise")
 
     def advertise(self):
         for agent, host in (
-            ((self.layer, self.one), (self.twin, self.two)) if self.advertised else ()
+            ((self.owner, self.one), (self.twin, self.two)) if self.advertised else ()
         ):
 
-            def heard(agent=agent, host=host):
+            def received(agent=agent, host=host):
                 agent.ask("advertise", "router", "2001:db8::", self.advertised, LONG)
                 return any("2001:db8::/64" in one and "expires" in one for one in self.state(host))
 
-            wait_until(heard, "the advertisement is heard")
+            wait_until(received, "the advertisement is received")
 
     def both(self, *commands):
         for host in (self.one, self.two):
@@ -157,8 +157,8 @@ class HostRouteTests(LayerTestCase):
 
     def run_step(self, step):
         self.done.append((step.__name__, step()))
-        for address in self.layer.ask("misplaced"):
-            self.ask("put", [address], self.held[tuple(address)])
+        for address in self.owner.ask("misplaced"):
+            self.ask("add", [address], self.held[tuple(address)])
         if ":" in self.vips[0][1] and not (self.own or self.outlived):
             assert_that(self.state(self.two) - self.state(self.one), empty(), str(self.done))
         for _, ip, prefix in self.held:
@@ -170,7 +170,7 @@ class HostRouteTests(LayerTestCase):
 
     def ask(self, verb, *arguments):
         assert_that(
-            [one for one in self.layer.ask(verb, *arguments) if one], empty(), str(self.done)
+            [one for one in self.owner.ask(verb, *arguments) if one], empty(), str(self.done)
         )
 
     def some(self, among):
@@ -185,22 +185,22 @@ class HostRouteTests(LayerTestCase):
         # Recent kernels then forget that a router has advertised it.
         routes = map(str.split, self.one.run("cat", "/proc/net/ipv6_route").stdout.splitlines())
         advertised = any(one[-1] == "up0" and int(one[8], 16) & ADVERTISED for one in routes)
-        self.layer.ask("supervise")
+        self.owner.ask("supervise")
         kept = self.some(vips)
         self.done.append(("inherit", leased, kept))
         first, *others = [one for one in vips if one not in kept] or [None]
         if first:
-            assert_that(self.layer.ask("hook", False, first), equal_to(0))
+            assert_that(self.owner.ask("hook", False, first), equal_to(0))
         valid = self.rng.choice([None, LEASE])
-        self.ask("put", kept, valid)
+        self.ask("add", kept, valid)
         self.ask("remove", others)
         self.held = dict.fromkeys(map(tuple, kept), valid)
         if advertised and not leased:
             assert any("2001:db8::/64" in one and ": 256" in one for one in self.state(self.one))
 
-    def put(self):
+    def add(self):
         vips, valid = self.some(self.vips), self.rng.choice([None, LEASE])
-        self.ask("put", vips, valid)
+        self.ask("add", vips, valid)
         self.held |= dict.fromkeys(map(tuple, vips), valid)
         return vips, valid
 
@@ -224,12 +224,12 @@ class HostRouteTests(LayerTestCase):
 
     def expire(self):
         """All VIPs expire, as after kill -9."""
-        self.ask("put", self.vips, 1)
+        self.ask("add", self.vips, 1)
         self.one.run("sysctl", "-w", "net.ipv4.conf.up0.promote_secondaries=0")
-        self.ask("put", self.vips, 2)
+        self.ask("add", self.vips, 2)
         ips = [f"{ip}/" for _, ip, _ in self.vips]
         wait_until(
-            lambda: not any(one.startswith(tuple(ips)) for one in self.layer.ask("addresses")),
+            lambda: not any(one.startswith(tuple(ips)) for one in self.owner.ask("addresses")),
             "the VIPs have expired",
         )
         self.held = {}
@@ -237,14 +237,14 @@ class HostRouteTests(LayerTestCase):
             self.ask("remove", self.vips)
 
     def restart(self):
-        self.layer.ask("supervise")
+        self.owner.ask("supervise")
         for vip, valid in self.held.items():
-            self.ask("put", [vip], valid)
+            self.ask("add", [vip], valid)
 
     def hook(self):
         """ip_up or ip_down replaces the provider, which then takes over again."""
         vip, up = self.rng.choice(self.vips), self.rng.random() < 0.5
-        self.layer.ask("hook", up, vip)
+        self.owner.ask("hook", up, vip)
         self.held.pop(tuple(vip), None)
         self.held |= {tuple(vip): None} if up else {}
         self.restart()
@@ -255,6 +255,6 @@ class HostRouteTests(LayerTestCase):
         self.both(f"addr {'add' if self.has_own else 'del'} {self.own}")
         for host in (self.one, self.two) if self.has_own else ():
             host.run("sysctl", "-w", "net.ipv4.conf.up0.promote_secondaries=0")
-        self.ask("put", [one for one in self.held if self.held[one] is None])
+        self.ask("add", [one for one in self.held if self.held[one] is None])
         if leased := [one for one in self.held if self.held[one]]:
             self.ask("renew_twice", leased, LEASE)

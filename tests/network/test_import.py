@@ -25,7 +25,7 @@ from tests.required import require
 from tests.waiting import LIMIT
 
 ENVIRON = {**os.environ, "PYTHONPATH": str(Path(flip.__file__).parent.parent)}
-STEADY = 1.5  # seconds for which owners must stay, so that a move that is not expected shows
+STABLE_FOR = 1.5  # seconds for which owners must be stable, so that an unexpected move shows
 TOPICS = {
     "start": "Owner at start",
     "crash": "Owner after a crash",
@@ -156,9 +156,9 @@ class Site:
             self._ip(id, "link add svc up type veth peer name svc-end", "link set svc-end up")
 
     def _ip(self, id: str, *commands: str) -> str:
-        words = ["ip", "-n", self.hosts[id].namespace, "-o", "-batch", "-"]
+        args = ["ip", "-n", self.hosts[id].namespace, "-o", "-batch", "-"]
         text = "\n".join(commands)
-        return subprocess.run(words, input=text, text=True, capture_output=True, check=True).stdout
+        return subprocess.run(args, input=text, text=True, capture_output=True, check=True).stdout
 
     def act(self, verb: str, id: str) -> None:
         if verb in ("fail", "recover"):
@@ -172,7 +172,7 @@ class Site:
                 )
 
     def _crash(self, id: str) -> None:
-        """End a node without a word, and leave its host as a reboot would."""
+        """Kill a node, and leave its host as a reboot would."""
         process = self._running.pop(id)
         os.killpg(process.pid, signal.SIGKILL)
         process.wait()
@@ -209,10 +209,10 @@ class SideBySideTests(SynchronousTestCase):
         self.addCleanup(rmtree, self.directory)
         self.file = self.directory / "keepalived.conf"
 
-    def test_pair(self):
+    def test_two_hosts_choose_the_predicted_owners(self):
         self.compare("ab", PAIR, PAIR_STEPS, GROUPS)
 
-    def test_trio(self):
+    def test_three_hosts_choose_the_predicted_owners(self):
         self.compare("abc", TRIO, TRIO_STEPS)
 
     def compare(self, ids, setups, steps, more=""):
@@ -231,13 +231,15 @@ class SideBySideTests(SynchronousTestCase):
                 # Without preemption, the first node to start stays the owner.
                 self.act(verb, "a")
                 alone = "a" if len(ids) == 2 else "-"
-                self.settle("a alone", dict.fromkeys(setups, "a"), dict.fromkeys(setups, alone))
+                self.await_owners(
+                    "a alone", dict.fromkeys(setups, "a"), dict.fromkeys(setups, alone)
+                )
                 assert_that(report, contains_string("- Quorum"))
             for one in id or ids[1:]:
                 self.act(verb, one)
             old = {name: setup.keepalived[at] for name, setup in setups.items()}
             new = {name: (setup.flip or setup.keepalived)[at] for name, setup in setups.items()}
-            self.settle(step, old, new)
+            self.await_owners(step, old, new)
             predicted = self.instances_in(report, TOPICS[verb])
             unpredicted += (
                 (step, name) for name in setups if old[name] != new[name] and name not in predicted
@@ -247,13 +249,13 @@ class SideBySideTests(SynchronousTestCase):
     def run_import(self):
         """Import on the first host, repeat its line on the others, and return the report."""
         hosts = self.new.hosts
-        words = ["import", str(self.file), *(f"--node={id}={hosts[id].address}" for id in hosts)]
+        args = ["import", str(self.file), *(f"--node={id}={hosts[id].address}" for id in hosts)]
         if len(hosts) == 2:
-            words.append(f"--witness={self.new.witness.address}")
+            args.append(f"--witness={self.new.witness.address}")
         for id, host in hosts.items():
             home = self.directory / id
-            done = host.run(str(BIN / "flip"), *words, f"--directory={home}", env=ENVIRON)
-            words = shlex.split(done.stdout)[1:] or words
+            done = host.run(str(BIN / "flip"), *args, f"--directory={home}", env=ENVIRON)
+            args = shlex.split(done.stdout)[1:] or args
             file = home / "flip.json"
             paths = json.dumps({"state_dir": "state", "control": "control"})
             file.write_text(file.read_text().replace("\n{", f"\n{paths[:-1]},", 1))
@@ -271,10 +273,10 @@ class SideBySideTests(SynchronousTestCase):
         for site in (self.old, self.new):
             site.act(verb, id)
 
-    def settle(self, step, old, new):
+    def await_owners(self, step, old, new):
         """Wait until both programs have had the expected owners for a while."""
         start = since = time.monotonic()
-        while time.monotonic() - since < STEADY:
+        while time.monotonic() - since < STABLE_FOR:
             wrong = {
                 (program, name): f"{owner} instead of {expected[name]}"
                 for program, site, expected in (

@@ -1,4 +1,4 @@
-"""What `flip.consensus.host.LocalHost` finds out from a real kernel."""
+"""`flip.consensus.host.LocalHost` on a real kernel."""
 
 import json
 import os
@@ -29,22 +29,19 @@ class InspectionTests(SynchronousTestCase):
             "import json; from flip.consensus.host import LocalHost; host = LocalHost('');"
             f" print(json.dumps({expression}))"
         )
-        words = ["unshare", "--net", "sh", "-ec", f'{SETUP} "$0" -c "$1"', sys.executable, code]
-        return json.loads(subprocess.run(words, capture_output=True, check=True).stdout)
+        args = ["unshare", "--net", "sh", "-ec", f'{SETUP} "$0" -c "$1"', sys.executable, code]
+        return json.loads(subprocess.run(args, capture_output=True, check=True).stdout)
 
-    def test_own_addresses(self):
-        """Secondary addresses count; those that `ip_nonlocal_bind` merely allows do not."""
+    def test_secondary_addresses_are_local_but_nonlocal_binds_are_not(self):
         own = ["192.0.2.1", "192.0.2.2", "127.0.0.2", "2001:db8::1", "2001:db8::2"]
         foreign = ["192.0.2.3", "198.51.100.1", "2001:db8::3", "2001:db9::1"]
         found = self.evaluate(f"[ip for ip in {own + foreign} if host.has_address(ip)]")
         assert_that(found, equal_to(own))
 
-    def test_interfaces(self):
-        """A port and a link that is down cannot carry addresses."""
+    def test_port_and_down_link_cannot_carry_addresses(self):
         found = self.evaluate("host.interfaces()")
         assert_that(found, has_entries(lo=None, off="is down", port="is a bridge port"))
 
-    def test_routes(self):
-        """An address without a route is reported."""
+    def test_address_without_a_route_is_reported(self):
         found = self.evaluate("[host.route_error(ip) for ip in ('192.0.2.9', '198.51.100.1')]")
         assert_that(found, equal_to([None, "Network is unreachable"]))

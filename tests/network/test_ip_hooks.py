@@ -24,7 +24,7 @@ from tests.waiting import wait_until
 
 CONFIG = json.dumps({"interface": "eth0"})
 ADDRESS, ADDRESS6 = "10.77.0.100", "fd77::100"
-# Sends one datagram to each address: then the host knows their hardware addresses.
+# Sends one datagram to each address, so that the host resolves it.
 ASK = """\
 import socket, sys
 for address in sys.argv[1:]:
@@ -64,15 +64,15 @@ class IpHooksTests(SynchronousTestCase):
         hook = str(OWN / f"ip_{event}")
         return host.run(*before, sys.executable, "-IS", hook, datum, config, check=False)
 
-    def done(self, host: Host, event: str, datum: str, *before: str) -> None:
-        """Run a hook that must end well, without a word."""
-        done = self.hook(host, event, datum, *before)
-        assert_that((done.returncode, done.stderr, done.stdout), equal_to((0, "", "")))
+    def succeed(self, host: Host, event: str, datum: str, *before: str) -> None:
+        """Run a hook that must succeed without output."""
+        succeed = self.hook(host, event, datum, *before)
+        assert_that((succeed.returncode, succeed.stderr, succeed.stdout), equal_to((0, "", "")))
 
     def announcing(self, host: Host) -> list[int]:
-        """What hooks have left behind: who announces again."""
-        words = ["ip", "netns", "pids", host.namespace]
-        return [int(pid) for pid in subprocess.check_output(words, text=True).split()]
+        """Return the PIDs of the processes that hooks left to repeat announcements."""
+        args = ["ip", "netns", "pids", host.namespace]
+        return [int(pid) for pid in subprocess.check_output(args, text=True).split()]
 
     def ask(self, *addresses: str) -> None:
         self.neighbour.run(sys.executable, "-ISc", ASK, *addresses)
@@ -90,11 +90,11 @@ class IpHooksTests(SynchronousTestCase):
         mac = host.mac()
         wait_until(lambda: self.neighbour.neighbour(address) == mac, f"{address} is at {mac}")
 
-    def record(self, host: Host, *words: str) -> Path:
+    def record(self, host: Host, *args: str) -> Path:
         """Start a program, and return the file that receives its output."""
         path = Path(self.mktemp())
         with path.open("w") as output:
-            host.popen(*words, stdout=output)
+            host.popen(*args, stdout=output)
         return path
 
     def capture(self) -> Path:
@@ -116,8 +116,7 @@ class IpHooksTests(SynchronousTestCase):
 
         wait_until(printed, f"ip monitor prints {marker}")
 
-    def test_up_and_down(self) -> None:
-        """An address comes and goes, alone without a prefix length; both ways twice is once."""
+    def test_up_and_down_are_idempotent_and_default_to_a_single_address(self) -> None:
         for datum, listed in (
             (ADDRESS, f"{ADDRESS}/32"),
             (f"{ADDRESS}/24", f"{ADDRESS}/24"),
@@ -126,26 +125,24 @@ class IpHooksTests(SynchronousTestCase):
         ):
             before = self.one.addresses()
             for _ in range(2):
-                self.done(self.one, "up", datum)
+                self.succeed(self.one, "up", datum)
                 assert_that(sorted(self.one.addresses()), equal_to(sorted([*before, listed])))
             for _ in range(2):
-                self.done(self.one, "down", datum)
+                self.succeed(self.one, "down", datum)
                 assert_that(sorted(self.one.addresses()), equal_to(sorted(before)))
 
-    def test_neighbours_learn(self) -> None:
-        """A neighbour that remembers the old owner sends to the new one at once."""
+    def test_neighbour_learns_the_new_owner_at_once(self) -> None:
         for datum, address in ((ADDRESS, ADDRESS), (ADDRESS6, ADDRESS6)):
-            self.done(self.one, "up", datum)
+            self.succeed(self.one, "up", datum)
             self.ask(address)
             self.await_owner(address, self.one)
-            self.done(self.one, "down", datum)
-            self.done(self.two, "up", datum)
+            self.succeed(self.one, "down", datum)
+            self.succeed(self.two, "up", datum)
             self.await_owner(address, self.two)
 
-    def test_announced_again(self) -> None:
-        """Somebody who heard nothing at first does so later; not of what is gone by then."""
+    def test_announcements_repeat_until_the_address_is_removed(self) -> None:
         for datum in (ADDRESS, ADDRESS6):
-            self.done(self.one, "up", datum)
+            self.succeed(self.one, "up", datum)
         capture = self.capture()
         own = {frames.gratuitous_request, frames.gratuitous_reply}
         mac = bytes.fromhex(self.one.mac().replace(":", ""))
@@ -153,12 +150,11 @@ class IpHooksTests(SynchronousTestCase):
         own6 = socket.inet_pton(socket.AF_INET6, ADDRESS6)
         expected.add(frames.unsolicited_advertisement(mac, own6, False).hex())
         self.await_frames(capture, expected)
-        self.done(self.one, "down", ADDRESS)
-        self.done(self.one, "down", ADDRESS6)
+        self.succeed(self.one, "down", ADDRESS)
+        self.succeed(self.one, "down", ADDRESS6)
         wait_until(lambda: not self.announcing(self.one), "the announcer exits")
 
-    def test_made_by_the_kernel(self) -> None:
-        """A header that the kernel makes is the one that Ethernet has."""
+    def test_kernel_built_header_matches_ethernet(self) -> None:
         capture = self.capture()
         script = (
             "import socket; from flip.kernel import headless\n"
@@ -169,44 +165,41 @@ class IpHooksTests(SynchronousTestCase):
         frame = "ff" * 6 + self.one.mac().replace(":", "") + "0806" + "02" * 28
         self.await_frames(capture, {frame})
 
-    def test_last_word(self) -> None:
-        """`up` for an address that is there announces it again (a partition healed)."""
+    def test_up_announces_an_existing_address_again(self) -> None:
+        """This is needed after a partition heals."""
         for host in (self.two, self.one):
-            self.done(host, "up", ADDRESS)
-            self.done(host, "up", ADDRESS6)
+            self.succeed(host, "up", ADDRESS)
+            self.succeed(host, "up", ADDRESS6)
         self.ask(ADDRESS, ADDRESS6)
         for host in (self.two, self.one):
-            self.stop_repeats()  # both have it here: one would contradict the other
-            self.done(host, "up", ADDRESS)
-            self.done(host, "up", ADDRESS6)
+            self.stop_repeats()  # both hosts have the address, and would contradict each other
+            self.succeed(host, "up", ADDRESS)
+            self.succeed(host, "up", ADDRESS6)
             for address in (ADDRESS, ADDRESS6):
                 self.await_owner(address, host)
 
-    def test_gateway_learns(self) -> None:
-        """A gateway that ignores gratuitous packets is asked something, and so remembers."""
+    def test_gateway_that_ignores_gratuitous_packets_learns_the_address(self) -> None:
         self.one.run("ip", "route", "add", "default", "via", self.neighbour.address)
         self.one.run("ip", "route", "add", "default", "via", self.neighbour.address6)
         for address in (ADDRESS, ADDRESS6):
             assert_that(self.neighbour.neighbour(address), equal_to(None))
-            self.done(self.one, "up", address)
+            self.succeed(self.one, "up", address)
             self.await_owner(address, self.one)
 
-    def three(self) -> list[str]:
-        """Three addresses of one subnet; the kernel ties the latter two to the first."""
+    def add_three(self) -> list[str]:
+        """Add three addresses of one subnet; the kernel makes the last two secondaries."""
         data = [f"10.78.0.{n}/24" for n in (1, 2, 3)]
         for datum in data:
-            self.done(self.one, "up", datum)
+            self.succeed(self.one, "up", datum)
         return data
 
-    def test_neighbours_in_the_subnet_stay(self) -> None:
-        """To remove the first of three addresses of a subnet leaves the other two."""
-        first, *others = self.three()
-        self.done(self.one, "down", first)
+    def test_removing_the_primary_keeps_the_secondaries(self) -> None:
+        first, *others = self.add_three()
+        self.succeed(self.one, "down", first)
         assert_that(self.one.addresses(), all_of(has_items(*others), not_(has_item(first))))
 
-    def test_neighbours_stay_without_sysctl(self) -> None:
-        """So it does where /proc/sys cannot be written; labels and routes stay, too."""
-        first, *others = self.three()
+    def test_secondaries_labels_and_routes_stay_with_read_only_sysctls(self) -> None:
+        first, *others = self.add_three()
         self.one.run("ip", "addr", "del", others[1], "dev", "eth0")
         labelled = ["ip", "addr", "add", others[1], "dev", "eth0", "label", "eth0:x"]
         self.one.run(*labelled, "brd", "+", "valid_lft", "500", "preferred_lft", "400")
@@ -215,7 +208,7 @@ class IpHooksTests(SynchronousTestCase):
         self.one.run("sh", "-c", "echo 0 > /proc/sys/net/ipv4/conf/eth0/promote_secondaries")
         events = self.record(self.one, "ip", "monitor", "addr")
         self.sync_monitor(events, "192.0.2.1/32")
-        self.done(self.one, "down", first, *READ_ONLY)
+        self.succeed(self.one, "down", first, *READ_ONLY)
         addresses = self.one.addresses()
         assert_that(addresses, all_of(has_items(*others), not_(has_item(first))))
         listing = self.one.run("ip", "-o", "addr", "show", "dev", "eth0").stdout
@@ -225,14 +218,13 @@ class IpHooksTests(SynchronousTestCase):
         gone = [line for line in events.read_text().splitlines() if "Deleted" in line]
         assert_that(gone, contains_exactly(contains_string(first)))
 
-    def test_up_and_down_without_sysctl(self) -> None:
-        """Two at once neither lose nor keep what the other one removes."""
-        data = self.three()
+    def test_concurrent_hooks_do_not_interfere_with_read_only_sysctls(self) -> None:
+        data = self.add_three()
         self.one.run("sh", "-c", "echo 0 > /proc/sys/net/ipv4/conf/eth0/promote_secondaries")
-        words = [*READ_ONLY, sys.executable, "-IS"]
+        args = [*READ_ONLY, sys.executable, "-IS"]
         for _ in range(5):
             running = [
-                self.one.popen(*words, str(OWN / hook), datum, CONFIG, stderr=subprocess.PIPE)
+                self.one.popen(*args, str(OWN / hook), datum, CONFIG, stderr=subprocess.PIPE)
                 for hook, datum in (
                     ("ip_down", data[0]),
                     ("ip_down", data[1]),
@@ -245,30 +237,29 @@ class IpHooksTests(SynchronousTestCase):
                 [a for a in self.one.addresses() if a.startswith("10.78.")],
                 equal_to([data[2], "10.78.0.4/24"]),
             )
-            self.done(self.one, "down", data[2], *READ_ONLY)
-            self.done(self.one, "down", "10.78.0.4/24", *READ_ONLY)
+            self.succeed(self.one, "down", data[2], *READ_ONLY)
+            self.succeed(self.one, "down", "10.78.0.4/24", *READ_ONLY)
             for datum in data:
-                self.done(self.one, "up", datum, *READ_ONLY)
+                self.succeed(self.one, "up", datum, *READ_ONLY)
 
-    def test_never_a_source(self) -> None:
-        """A /128 is not what the host's own connections come from."""
+    def test_128_address_is_never_a_source(self) -> None:
         far = "2001:db8::1"
         self.one.run("ip", "route", "add", "default", "via", self.neighbour.address6)
         self.one.run("ip", "addr", "add", "2001:db8:1::1/64", "dev", "eth0", "nodad")
         # Without preferred_lft 0 this would be chosen: it shares a longer prefix with `far`.
-        self.done(self.one, "up", "2001:db8::2")
+        self.succeed(self.one, "up", "2001:db8::2")
         source = self.one.run(sys.executable, "-ISc", SOURCE, far).stdout
         assert_that(source, equal_to("2001:db8:1::1\n"))
-        self.done(self.one, "up", "2001:db8::3/64")
+        self.succeed(self.one, "up", "2001:db8::3/64")
         source = self.one.run(sys.executable, "-ISc", SOURCE, far).stdout
-        assert_that(source, equal_to("2001:db8::3\n"), "the test would have noticed")
+        assert_that(source, equal_to("2001:db8::3\n"), "control: a /64 is a source")
 
-    def test_never_a_source_in_any_order(self) -> None:
-        """Nor is a /32, when the interface's own address was made anew, or an old hook put it."""
+    def test_32_address_is_never_a_source_in_any_order(self) -> None:
+        """The host's own address is added again, and an old hook has added the VIP."""
         own = f"{self.one.address}/24"
         self.one.run("ip", "addr", "add", f"{ADDRESS}/32", "dev", "eth0")
         for _ in range(2):
-            self.done(self.one, "up", ADDRESS)
+            self.succeed(self.one, "up", ADDRESS)
             self.one.run("ip", "addr", "del", own, "dev", "eth0")
             self.one.run("ip", "addr", "add", own, "dev", "eth0")
             for to in ("224.0.0.251", "255.255.255.255"):
@@ -278,8 +269,7 @@ class IpHooksTests(SynchronousTestCase):
             sorted(a for a in self.one.addresses() if "." in a), equal_to([own, f"{ADDRESS}/32"])
         )
 
-    def test_interfaces(self) -> None:
-        """No interface, one that is down, the loopback."""
+    def test_missing_or_down_interface_fails_and_loopback_works(self) -> None:
         missing = self.hook(self.one, "up", ADDRESS, config='{"interface": "lo0"}')
         assert_that(missing.returncode, equal_to(2))
         assert_that(missing.stderr, contains_string("no such interface: lo0 (available: lo, eth0)"))
@@ -292,86 +282,83 @@ class IpHooksTests(SynchronousTestCase):
         assert_that(down.returncode, equal_to(1))
         assert_that(down.stderr, contains_string("ip link set dev eth0 up"))
 
-    def test_ipv6_disabled(self) -> None:
-        """The kernel says "permission denied", which is no capability that lacks."""
+    def test_disabled_ipv6_is_not_reported_as_a_missing_capability(self) -> None:
+        """The kernel reports "permission denied"."""
         self.one.run("sh", "-c", "echo 1 > /proc/sys/net/ipv6/conf/eth0/disable_ipv6")
-        done = self.hook(self.one, "up", ADDRESS6)
-        assert_that(done.returncode, equal_to(1))
-        assert_that(done.stderr, contains_string("IPv6 is disabled on eth0"))
-        self.done(self.one, "down", ADDRESS6)
+        succeed = self.hook(self.one, "up", ADDRESS6)
+        assert_that(succeed.returncode, equal_to(1))
+        assert_that(succeed.stderr, contains_string("IPv6 is disabled on eth0"))
+        self.succeed(self.one, "down", ADDRESS6)
 
-    def test_routers_stay_routers(self) -> None:
-        """Neighbours of a router keep their routes: its announcement says that it is one."""
+    def test_announcement_of_a_router_has_the_router_flag(self) -> None:
+        """Neighbours would otherwise drop their routes through it."""
         self.neighbour.run("sh", "-c", "echo 0 > /proc/sys/net/ipv6/conf/eth0/forwarding")
         self.one.run("sh", "-c", "echo 1 > /proc/sys/net/ipv6/conf/all/forwarding")
-        self.done(self.one, "up", ADDRESS6)
+        self.succeed(self.one, "up", ADDRESS6)
         self.ask(ADDRESS6)
-        self.done(self.one, "up", ADDRESS6)
+        self.succeed(self.one, "up", ADDRESS6)
         known = self.neighbour.run("ip", "neigh", "show", ADDRESS6).stdout
         assert_that(known, contains_string(" router "))
 
-    def test_no_carrier(self) -> None:
-        """Nobody would reach an address behind a dead cable."""
+    def test_up_fails_without_a_carrier(self) -> None:
         self.one.run("ip", "link", "add", "v0", "type", "veth", "peer", "name", "v1")
         self.one.run("ip", "link", "set", "v0", "up")
-        done = self.hook(self.one, "up", ADDRESS, config='{"interface": "v0"}')
-        assert_that(done.returncode, equal_to(1))
-        assert_that(done.stderr, contains_string("has no carrier"))
+        succeed = self.hook(self.one, "up", ADDRESS, config='{"interface": "v0"}')
+        assert_that(succeed.returncode, equal_to(1))
+        assert_that(succeed.stderr, contains_string("has no carrier"))
 
-    def test_elsewhere(self) -> None:
-        """What else answers for the address is named and left alone."""
+    def test_other_copies_of_the_address_are_reported_and_kept(self) -> None:
         self.one.run("ip", "addr", "add", f"{ADDRESS}/24", "dev", "eth0")
         self.one.run("ip", "addr", "add", f"{ADDRESS}/32", "dev", "lo")
         for event in ("up", "down"):
-            done = self.hook(self.one, event, ADDRESS)
-            assert_that(done.returncode, equal_to(0))
+            succeed = self.hook(self.one, event, ADDRESS)
+            assert_that(succeed.returncode, equal_to(0))
             text = f"also on this host as {ADDRESS}/32 on lo, {ADDRESS}/24 on eth0"
-            assert_that(done.stderr, contains_string(text))
+            assert_that(succeed.stderr, contains_string(text))
         assert_that(self.one.addresses(), has_item(f"{ADDRESS}/24"))
         assert_that(self.one.addresses("lo"), has_item(f"{ADDRESS}/32"))
 
-    def test_other_prefix_length(self) -> None:
-        """Linux keeps one prefix length per IPv6 address: the other one is in the way."""
+    def test_ipv6_address_with_a_different_prefix_length_conflicts(self) -> None:
+        """Linux keeps one prefix length per IPv6 address."""
         self.one.run("ip", "addr", "add", f"{ADDRESS6}/64", "dev", "eth0", "nodad")
-        done = self.hook(self.one, "up", ADDRESS6)
-        assert_that(done.returncode, equal_to(2))
-        assert_that(done.stderr, contains_string(f"conflicts with {ADDRESS6}/64 on eth0"))
+        succeed = self.hook(self.one, "up", ADDRESS6)
+        assert_that(succeed.returncode, equal_to(2))
+        assert_that(succeed.stderr, contains_string(f"conflicts with {ADDRESS6}/64 on eth0"))
 
-    def test_capabilities(self) -> None:
-        """Without CAP_NET_ADMIN nothing works; without CAP_NET_RAW only the announcement fails."""
+    def test_net_admin_is_required_and_net_raw_only_for_announcements(self) -> None:
         nobody = ["setpriv", "--reuid", "65534", "--clear-groups"]
-        python = "/usr/bin/python3"  # an interpreter that nobody may run
-        words = [python, "-IS", str(OWN / "ip_up"), ADDRESS, CONFIG]
-        if self.one.run(*nobody, *words[:-2], check=False).returncode != 2:
+        python = "/usr/bin/python3"  # an interpreter that the user nobody can run
+        args = [python, "-IS", str(OWN / "ip_up"), ADDRESS, CONFIG]
+        if self.one.run(*nobody, *args[:-2], check=False).returncode != 2:
             self.skipTest("nobody cannot run the hooks here: needs setpriv and /usr/bin/python3")
-        done = self.one.run(*nobody, *words, check=False)
-        assert_that(done.returncode, equal_to(1))
-        assert_that(done.stderr, contains_string("CAP_NET_ADMIN is missing"))
+        succeed = self.one.run(*nobody, *args, check=False)
+        assert_that(succeed.returncode, equal_to(1))
+        assert_that(succeed.stderr, contains_string("CAP_NET_ADMIN is missing"))
         some = [*nobody, "--inh-caps", "+net_admin", "--ambient-caps", "+net_admin"]
-        done = self.one.run(*some, *words, check=False)
-        assert_that(done.returncode, equal_to(0))
+        succeed = self.one.run(*some, *args, check=False)
+        assert_that(succeed.returncode, equal_to(0))
         assert_that(
-            done.stderr, all_of(contains_string("NOT ANNOUNCED"), contains_string("CAP_NET_RAW"))
+            succeed.stderr, all_of(contains_string("NOT ANNOUNCED"), contains_string("CAP_NET_RAW"))
         )
         assert_that(self.one.addresses(), has_item(f"{ADDRESS}/32"))
         every = "+net_admin,+net_raw"
-        done = self.one.run(
-            *nobody, "--inh-caps", every, "--ambient-caps", every, *words, check=False
+        succeed = self.one.run(
+            *nobody, "--inh-caps", every, "--ambient-caps", every, *args, check=False
         )
-        assert_that((done.returncode, done.stderr), equal_to((0, "")))
+        assert_that((succeed.returncode, succeed.stderr), equal_to((0, "")))
 
-    def test_time(self) -> None:
-        """A failover waits for the hook: tens of milliseconds of work, and no waiting."""
+    def test_hook_uses_little_cpu_and_does_not_wait(self) -> None:
+        """A failover waits for the hook."""
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
         times = []
         while len(times) < 5 or (min(times) >= 0.5 and len(times) < 50):
             started = time.monotonic()
-            self.done(self.one, "up", ADDRESS)
+            self.succeed(self.one, "up", ADDRESS)
             times.append(time.monotonic() - started)
         after = resource.getrusage(resource.RUSAGE_CHILDREN)
         used = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
         assert_that(used / len(times), less_than(0.3), "seconds of CPU")
-        # Once is enough, for this machine may be busy; arping alone would take a second.
+        # One fast run suffices, because the machine may be busy; arping alone takes a second.
         assert_that(min(times), less_than(0.5), "seconds in all")
 
 

@@ -21,7 +21,7 @@ from hamcrest import (
 from flip.kernel.arp_ndp.frames import reverse_request
 from flip.kernel.interface import Macvlan
 from tests.network.namespaces import Host
-from tests.network.test_addresses import Agent, LayerTestCase
+from tests.network.test_addresses import Agent, KernelTestCase
 from tests.required import require
 from tests.waiting import wait_until
 
@@ -54,12 +54,12 @@ sock.sendto(message, ("ff02::1", 0, 0, socket.if_nametoindex("eth0")))
 
 
 def macvlans(host: Host) -> dict[str, Any]:
-    """What iproute2 says of a host's macvlans, by name."""
+    """Return a host's macvlans by name, as iproute2 lists them."""
     shown = host.run("ip", "-j", "-s", "link", "show", "type", "macvlan").stdout
     return {link["ifname"]: link for link in json.loads(shown) if link}
 
 
-class MacvlanTests(LayerTestCase):
+class MacvlanTests(KernelTestCase):
     """The first host has the addresses, and the second is a neighbour."""
 
     def setUp(self) -> None:
@@ -67,12 +67,12 @@ class MacvlanTests(LayerTestCase):
         super().setUp()
         self.owner = self.agent(self.one, "net_admin", "net_raw")
 
-    def put(self, *addresses: list[Any], valid: int | None = None, by: Agent | None = None) -> None:
-        errors = (by or self.owner).ask("put_virtual", addresses, "eth0", MAC, valid)
+    def add(self, *addresses: list[Any], valid: int | None = None, by: Agent | None = None) -> None:
+        errors = (by or self.owner).ask("add_virtual", addresses, "eth0", MAC, valid)
         assert_that(errors, equal_to([None] * len(addresses)))
 
     def assert_reached(self, *ips: str) -> None:
-        """The neighbour resolves the addresses to the virtual MAC, and gets answers."""
+        """Assert that the neighbour resolves the addresses to the virtual MAC, and gets replies."""
         for ip in ips:
             self.two.run("ip", "neigh", "flush", "all")
             self.one.run("ip", "neigh", "flush", "all")
@@ -82,19 +82,17 @@ class MacvlanTests(LayerTestCase):
     def await_deletion(self) -> None:
         wait_until(lambda: not macvlans(self.one), "the macvlan is deleted")
 
-    def test_release(self) -> None:
-        """A removal does not wait for the deletion, and the addresses can return at any time."""
-        self.put(FOUR, SIX)
+    def test_removal_does_not_wait_for_the_deletion_and_can_be_undone(self) -> None:
+        self.add(FOUR, SIX)
         assert_that(self.owner.ask("remove_and_list", [FOUR, SIX]), has_item(NAME))
-        self.put(FOUR, SIX)
+        self.add(FOUR, SIX)
         self.assert_reached(*VIPS)
         self.owner.ask("remove", [FOUR, SIX])
         self.await_deletion()
 
-    def test_life(self) -> None:
-        """It exists from the first address to the last, and is repaired in between."""
+    def test_macvlan_exists_and_is_repaired_while_it_has_addresses(self) -> None:
         self.one.run("sh", "-c", "echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter")
-        self.put(FOUR, SIX)
+        self.add(FOUR, SIX)
         self.assert_reached(*VIPS)
         for damage in (
             f"ip link del {NAME}",
@@ -103,7 +101,7 @@ class MacvlanTests(LayerTestCase):
             f"ip link set {NAME} down && ip link set {NAME} name other",
         ):
             self.one.run("sh", "-c", damage)
-            self.put(FOUR, SIX)
+            self.add(FOUR, SIX)
             self.assert_reached(*VIPS)
         self.owner.ask("remove", [FOUR])
         assert_that(macvlans(self.one), contains_exactly(NAME))
@@ -111,18 +109,16 @@ class MacvlanTests(LayerTestCase):
         self.owner.ask("remove", [SIX])
         assert_that(macvlans(self.one), empty())
 
-    def test_subnet_stays_on_parent(self) -> None:
-        """A VIP with a prefix length does not draw the host's own traffic to the virtual MAC."""
+    def test_vip_prefix_does_not_divert_the_hosts_own_traffic(self) -> None:
         self.one.run(
             "ip", "addr", "change", f"{self.one.address}/24", "dev", "eth0", "metric", "100"
         )
-        self.put([NAME, VIPS[0], 24])
+        self.add([NAME, VIPS[0], 24])
         route = self.one.run("ip", "route", "get", self.two.address).stdout
         assert_that(route, contains_string(f"dev eth0 src {self.one.address}"))
 
-    def test_leftover(self) -> None:
-        """Once its addresses have expired it sends nothing, and the next start deletes it."""
-        self.put(FOUR, SIX, valid=3)
+    def test_leftover_is_silent_and_deleted_by_the_next_start(self) -> None:
+        self.add(FOUR, SIX, valid=3)
         self.owner.close()
         self.two.run("sh", "-c", "echo 0 >/proc/sys/net/ipv6/conf/eth0/accept_ra")
         witness = self.agent(self.two)
@@ -140,38 +136,34 @@ class MacvlanTests(LayerTestCase):
         self.agent(self.one)
         assert_that(macvlans(self.one), empty())
 
-    def test_refresh(self) -> None:
-        """Switches get a frame."""
-        self.put(FOUR)
+    def test_refresh_sends_one_frame_for_the_switches(self) -> None:
+        self.add(FOUR)
         self.owner.ask("capture", "eth0")
         self.owner.ask("refresh", "eth0", MAC)
         assert_that(
             self.owner.ask("captured").count(reverse_request(MACVLAN.mac).hex()), equal_to(1)
         )
 
-    def test_second_owner(self) -> None:
-        """A probe finds a host with the same MAC address, without sending from that address."""
-        self.put(FOUR, SIX)
+    def test_probe_finds_a_second_owner_without_using_the_virtual_mac(self) -> None:
+        self.add(FOUR, SIX)
         probes = [["eth0", *address[1:]] for address in (FOUR, SIX)]
         assert_that([self.owner.ask("probe", one) for one in probes], equal_to([None, None]))
-        self.put(FOUR, SIX, by=self.agent(self.two))
+        self.add(FOUR, SIX, by=self.agent(self.two))
         self.owner.ask("capture", "eth0")
         assert_that([self.owner.ask("probe", one) for one in probes], equal_to([MAC, MAC]))
         assert_that(
             self.owner.ask("captured").count(reverse_request(MACVLAN.mac).hex()), equal_to(0)
         )
 
-    def test_refused(self) -> None:
-        """A parent that cannot have a macvlan is named, and nothing is left behind."""
+    def test_refused_macvlan_is_reported_and_leaves_nothing(self) -> None:
         name = Macvlan("lo", MACVLAN.mac).name
-        (error,) = self.owner.ask("put_virtual", [[name, VIPS[0], 32]], "lo", MAC, None)
+        (error,) = self.owner.ask("add_virtual", [[name, VIPS[0], 32]], "lo", MAC, None)
         assert_that(error, contains_string("the parent must be an Ethernet interface"))
-        (error,) = self.owner.ask("put_virtual", [FOUR], "eth0", MAC, 0)
+        (error,) = self.owner.ask("add_virtual", [FOUR], "eth0", MAC, 0)
         assert_that(error, contains_string("invalid lifetime"))
         self.await_deletion()
 
-    def test_keepalived(self) -> None:
-        """The macvlan of a killed keepalived is taken over, and replaced only to enable IPv6."""
+    def test_keepaliveds_macvlan_is_adopted_and_replaced_only_for_ipv6(self) -> None:
         require("keepalived")
         directory = Path(self.mktemp()).resolve()
         directory.mkdir()
@@ -182,10 +174,10 @@ class MacvlanTests(LayerTestCase):
         before = macvlans(self.one)["vrrp.51"]
         pids = [(directory / name).read_text().strip() for name in ("pid", "vrrp")]
         self.one.run("sh", "-c", 'kill -STOP "$@" && kill -KILL "$@"', "sh", *pids)
-        self.put(FOUR)
+        self.add(FOUR)
         assert_that(macvlans(self.one), has_entries({NAME: has_entries(ifindex=before["ifindex"])}))
         self.assert_reached(VIPS[0])
-        self.put(FOUR, SIX)
+        self.add(FOUR, SIX)
         self.assert_reached(*VIPS)
         self.owner.ask("remove", [FOUR, SIX])
         self.await_deletion()

@@ -13,7 +13,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, is_
 
 from flip.control.client import request
 from flip.hooks.reannounce import AGAIN
-from tests.network.addresses import STEADY, AddressLan
+from tests.network.addresses import TOLERANT, AddressLan
 from tests.network.namespaces import Host
 from tests.network.test_macvlans import MAC
 from tests.network.test_provider import AddressTestCase
@@ -28,7 +28,7 @@ class PassiveLan(AddressLan):
     """A failover system whose VIPs the provider or the hooks manage."""
 
     def __init__(self, data: tuple[str, ...] = VIPS, hooks: bool = False, **config: Any) -> None:
-        super().__init__(data, config, {"type": "failover"}, **STEADY)
+        super().__init__(data, config, {"type": "failover"}, **TOLERANT)
         if hooks:
             del self.system["provider"]
             self.system.update(alive="ip_up", down="ip_down")
@@ -74,8 +74,8 @@ class PassiveLan(AddressLan):
 
         return counted
 
-    def on_switch(self, *words: str) -> str:
-        return Host(self.lan.switch, "", "", "").run("nft", *words).stdout
+    def on_switch(self, *args: str) -> str:
+        return Host(self.lan.switch, "", "", "").run("nft", *args).stdout
 
     def resolve(self, ip: str) -> str | None:
         """Make the client look a VIP up again and reach it; return the MAC address that it got."""
@@ -113,7 +113,7 @@ class PassiveTests(AddressTestCase):
         return cluster
 
     def assert_passive(self, cluster: PassiveLan, until: float = 0.0) -> None:
-        """The old owner has the VIPs, and sends nothing from them although the client asks."""
+        """Assert that the old owner keeps the VIPs but stays silent when the client asks."""
         cluster.await_on(NEW, set(VIPS))
         cluster.await_muted(OLD, cluster.data)
         counted = cluster.count(
@@ -134,7 +134,7 @@ class PassiveTests(AddressTestCase):
         assert_that(cluster.addresses(OLD), equal_to(set(VIPS)))
 
     def assert_takes_back(self, cluster: PassiveLan) -> None:
-        """The new owner's host fails, and the client is told where the VIPs remain."""
+        """Fail the new owner's host, and assert that the old owner announces the VIPs."""
         counted = cluster.count(OLD, announced=f"arp saddr ip {VIPS[0]} arp daddr ip {VIPS[0]}")
         cluster.lan.unplug(cluster.hosts[NEW])
         cluster.wait(lambda: counted("announced"), 60, "the sole owner announces")
@@ -143,36 +143,32 @@ class PassiveTests(AddressTestCase):
             self.assertIn(cluster.resolve(ip), (cluster.hosts[OLD].mac(), MAC))
         self.assert_no_traceback(cluster)
 
-    def behind_firewall(self, **options: Any) -> None:
+    def check_blocked_gossip(self, **options: Any) -> None:
         cluster = self.lan(**options)
         cluster.block_gossip(OLD)
         self.assert_passive(cluster)
         self.assert_takes_back(cluster)
 
-    def test_firewall(self) -> None:
-        """With gossip blocked, the old owner is silent for as long as the new one is there."""
-        self.behind_firewall(announce={"count": 1, "repeat": 1000})
+    def test_old_owner_is_silent_while_the_new_owner_is_present(self) -> None:
+        self.check_blocked_gossip(announce={"count": 1, "repeat": 1000})
 
-    def test_virtual_mac(self) -> None:
-        """No frame leaves from the virtual MAC, because it would move the switch's entry."""
-        self.behind_firewall(virtual_mac=MAC)
+    def test_old_owner_sends_no_frame_from_the_virtual_mac(self) -> None:
+        """Such a frame would move the switch's entry."""
+        self.check_blocked_gossip(virtual_mac=MAC)
 
-    def test_hooks(self) -> None:
-        """The same holds for `ip_up`, whose repeats are still running."""
+    def test_repeats_of_ip_up_are_muted_too(self) -> None:
         cluster = self.lan(hooks=True)
         cluster.block_gossip(OLD)
         self.assert_passive(cluster, until=time.monotonic() + AGAIN[2] + 1)
         self.assert_takes_back(cluster)
 
-    def test_gossip_link_lost(self) -> None:
-        """Neighbours are found on the VIPs' link, although the host has no address there."""
+    def test_new_owner_is_found_on_a_link_without_an_own_address(self) -> None:
         cluster = self.lan(TwoLinkLan)
         cluster.hosts[OLD].run("ip", "link", "set", "eth1", "down")
         self.assert_passive(cluster)
         self.assert_takes_back(cluster)
 
-    def test_own_address_lost(self) -> None:
-        """An owner that cannot reply leaves the clients alone, and serves again with quorum."""
+    def test_owner_without_its_own_address_is_silent_until_it_has_quorum(self) -> None:
         cluster = self.lan()
         old = cluster.hosts[OLD]
         old.run("ip", "addr", "del", f"{old.address}/24", "dev", "eth0")
@@ -183,8 +179,7 @@ class PassiveTests(AddressTestCase):
         for ip in cluster.addresses(OLD):
             assert_that(cluster.resolve(ip), equal_to(old.mac()))
 
-    def test_killed_and_started(self) -> None:
-        """The muting ends with the process, and the next run mutes the VIPs that were left."""
+    def test_muting_ends_with_the_process_and_resumes_in_the_next(self) -> None:
         cluster = self.lan()
         cluster.block_gossip(OLD)
         cluster.await_muted(OLD, cluster.data)
@@ -193,13 +188,13 @@ class PassiveTests(AddressTestCase):
         cluster.start(OLD)
         self.assert_passive(cluster)
 
-    def restarted(self, **options: Any) -> None:
+    def check_restart(self, **options: Any) -> None:
         cluster = self.lan(**options)
         cluster.block_gossip(OLD)
         cluster.await_on(NEW, set(VIPS))
         cluster.await_muted(OLD, cluster.data)
         boot = cluster.status(OLD)["boot"]
-        request(cluster.workplace.control(OLD), "restart", timeout=120)
+        request(cluster.workspace.control(OLD), "restart", timeout=120)
 
         def resumed() -> bool:
             assert_that(cluster.muted(OLD), equal_to(cluster.data))
@@ -211,15 +206,14 @@ class PassiveTests(AddressTestCase):
         cluster.kill(OLD)
         assert_that(cluster.hosts[OLD].run("nft", "list", "tables").stdout.count("flip"), is_(0))
 
-    def test_restart(self) -> None:
-        """The VIPs stay muted through `flip restart`, and the tables still end with the process."""
-        self.restarted()
+    def test_vips_stay_muted_through_a_restart(self) -> None:
+        """The nftables tables still end with the process."""
+        self.check_restart()
 
-    def test_restart_with_hooks(self) -> None:
-        self.restarted(hooks=True)
+    def test_vips_of_hooks_stay_muted_through_a_restart(self) -> None:
+        self.check_restart(hooks=True)
 
-    def test_deaf(self) -> None:
-        """A host that receives nothing cannot find the new owner, so it announces nothing."""
+    def test_host_that_receives_nothing_announces_nothing(self) -> None:
         cluster = self.lan(announce={"count": 1, "repeat": 1000})
         cluster.on_switch(
             "add table bridge fault;"
@@ -235,8 +229,7 @@ class PassiveTests(AddressTestCase):
         assert_that(counted("arp"), equal_to(0))
         assert_that(cluster.client.neighbour(VIPS[1]) == cluster.hosts[OLD].mac(), equal_to(False))
 
-    def test_sole_owner(self) -> None:
-        """With only the client left to answer, a repaired VIP is announced."""
+    def test_sole_owner_without_quorum_announces_a_repaired_vip(self) -> None:
         cluster = self.lan(announce={"count": 1})
         old = cluster.hosts[OLD]
         cluster.resolve(VIPS[0])
@@ -252,8 +245,7 @@ class PassiveTests(AddressTestCase):
         )
         self.assert_no_traceback(cluster)
 
-    def test_thousand(self) -> None:
-        """A thousand VIPs are muted, and resumed."""
+    def test_thousand_vips_are_muted_and_resumed(self) -> None:
         cluster = self.lan(data=THOUSAND)
         cluster.block_gossip(OLD)
         cluster.await_muted(OLD, cluster.data)

@@ -38,8 +38,8 @@ class FilteredLan(PassiveLan):
         return {ip for one in kept for ip in one[name]}
 
     def alarms(self, id: str) -> list[str]:
-        troubles = (self.status(id) or {"troubles": []})["troubles"]
-        return [one["text"] for one in troubles if one["code"] == "address-unanswered"]
+        alarms = (self.status(id) or {"troubles": []})["troubles"]
+        return [one["text"] for one in alarms if one["code"] == "address-unanswered"]
 
 
 class PeerProbeTests(AddressTestCase):
@@ -57,9 +57,9 @@ class PeerProbeTests(AddressTestCase):
         cluster.wait(lambda: not any(map(cluster.alarms, cluster.hosts)), 10, "it is cleared")
         self.assert_no_traceback(cluster)
 
-    def test_firewall(self) -> None:
+    def test_filtered_vips_raise_an_alarm_on_every_node(self) -> None:
         """The owner's announcements, which still pass, are not taken for answers."""
         self.check()
 
-    def test_firewall_with_virtual_mac(self) -> None:
+    def test_filtered_vips_with_a_virtual_mac_raise_an_alarm(self) -> None:
         self.check(virtual_mac=MAC)

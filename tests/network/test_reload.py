@@ -1,4 +1,4 @@
-"""Another configuration on a real LAN: what it does not concern, no kernel hears of."""
+"""A configuration change on a real LAN causes no kernel event for unaffected VIPs."""
 
 from __future__ import annotations
 
@@ -9,48 +9,47 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
 from flip.demo.workspace import TRACEBACK
-from tests.network.addresses import DATA, STEADY, AddressLan
+from tests.network.addresses import DATA, TOLERANT, AddressLan
 from tests.network.namespaces import unavailable
 
 ANOTHER = "10.77.0.103"
 
 
 class ReloadTests(SynchronousTestCase):
-    """Three nodes that keep addresses, and get another file."""
+    """Three nodes with the address provider reload their file."""
 
     skip = unavailable()
 
     def setUp(self) -> None:
-        self.cluster = AddressLan(**STEADY)
+        self.cluster = AddressLan(**TOLERANT)
         self.addCleanup(self.cluster.close)
         self.cluster.__enter__()
 
-    def lives(self) -> dict[str, str]:
-        """The process behind each node, by its own word."""
+    def boots(self) -> dict[str, str]:
+        """Return the boot ID of each node."""
         return {id: (self.cluster.status(id) or {})["boot"] for id in IDS}
 
     def holders(self) -> list[str]:
-        """Which hosts have the address that comes and goes."""
+        """Return the hosts that have the added address."""
         hosts = self.cluster.hosts
         return [id for id, host in hosts.items() if f"{ANOTHER}/32" in host.addresses()]
 
-    def test_others_stay(self) -> None:
-        """An address more, an address less: no other one is removed, or put again."""
+    def test_adding_and_removing_a_vip_does_not_touch_the_others(self) -> None:
         cluster = self.cluster
-        lives, before = self.lives(), cluster.told()
+        boots, before = self.boots(), cluster.sync_monitors()
         self.reload(1, (*DATA, ANOTHER))
         cluster.await_all()
         self.reload(2, DATA)
         cluster.await_all()
         cluster.wait(lambda: not self.holders(), 20, f"{ANOTHER} is gone")
-        cluster.told()
+        cluster.sync_monitors()
         assert_that(cluster.events()[before:], empty())
-        assert_that(self.lives(), equal_to(lives))
+        assert_that(self.boots(), equal_to(boots))
         for id in IDS:
             self.assertNotIn(TRACEBACK, cluster.logged(id))
 
     def reload(self, version: int, data: tuple[str, ...]) -> None:
-        """Have all nodes go by a file with these addresses, by SIGHUP."""
+        """Write a file with these addresses, and reload all nodes with SIGHUP."""
         cluster = self.cluster
         cluster.configuration["config_version"] = version
         cluster.system["data"] = list(data)

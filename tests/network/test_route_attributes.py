@@ -6,7 +6,7 @@ from hamcrest import assert_that, contains_string, equal_to
 
 from flip.kernel.fib.routing import WHOLE_MARK, Route, Rule
 from tests.network.host import NODE, HostTestCase
-from tests.network.test_addresses import LayerTestCase
+from tests.network.test_addresses import KernelTestCase
 
 ROUTES = (
     "blackhole 10.1.0.0/16 metric 5",
@@ -40,7 +40,7 @@ class AttributeTests(HostTestCase):
         # `ip netns exec` gives each command a mount namespace of its own.
         mount = ("sh", "-ec", 'mount --bind "$0" /etc/iproute2; exec "$@"')
         command = self.host.command
-        self.host.command = lambda *words: command(*mount, str(self.names.parents[1]), *words)
+        self.host.command = lambda *args: command(*mount, str(self.names.parents[1]), *args)
 
     def listed(self):
         """Return flip's routes and rules as `ip` lists them."""
@@ -55,8 +55,7 @@ class AttributeTests(HostTestCase):
             self.ip(f"{family} route flush table all proto 241")
             self.ip(f"{family} rule flush protocol 241")
 
-    def test_same_as_ip(self):
-        """flip installs what `ip` would, restores it, and removes it."""
+    def test_flip_installs_restores_and_removes_what_ip_would(self):
         routes = [one.format(four=self.host.address, six=self.host.address6) for one in ROUTES]
         for kind, entries in (("route", routes), ("rule", RULES)):
             for one in entries:
@@ -74,8 +73,7 @@ class AttributeTests(HostTestCase):
         self.reload(routes=[], rules=[])
         self.eventually(self.listed, [])
 
-    def test_table_name(self):
-        """An unknown name is an alarm until it is defined, and a change cannot introduce one."""
+    def test_unknown_table_name_raises_an_alarm_and_is_refused_in_a_change(self):
         self.start(routes=["blackhole 10.1.0.0/16 table later"])
         self.eventually(self.alarms, ["route-failed"])
         self.names.write_text("5 later\n")
@@ -87,9 +85,8 @@ class AttributeTests(HostTestCase):
         assert_that([one["table"] for one in self.listed()], equal_to(["5"]))
 
 
-class TransitionTests(LayerTestCase):
-    def test_similar_entries(self):
-        """A deletion never hits an entry that differs only in an additional attribute."""
+class TransitionTests(KernelTestCase):
+    def test_deletion_spares_entries_that_differ_in_one_attribute(self):
         agent, rng = self.agent(), random.Random(0)
         routes = [
             Route("10.9.0.0/16", dev, None, None, 1000, 1, False, kind, scope, *mtu)

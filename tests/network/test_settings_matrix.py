@@ -54,7 +54,7 @@ class SettingsLan(VirtualMacLan):
             self.hosts[id].run("sh", "-ec", ";".join(writes))
         self.before = {id: self.network(id) for id in (FIRST, SECOND)}
 
-    def is_home(self):
+    def has_converged(self):
         return all((self.status(id) or {}).get("settled") for id in IDS)
 
     def network(self, id):
@@ -95,9 +95,9 @@ class SettingsLan(VirtualMacLan):
             self.await_reached(host.address, host.mac())
             self.await_reached(host.address6, host.mac())
 
-    def order(self, id, *words):
+    def run_command(self, id, *args):
         """Run a command on a node's host; it must succeed."""
-        done = self.flip(*words, "-c", str(self.write()), "--id", id)
+        done = self.flip(*args, "-c", str(self.write()), "--id", id)
         assert_that(done.returncode, equal_to(0), done.stdout + done.stderr)
 
     def await_critical(self, names):
@@ -122,13 +122,13 @@ class MatrixTests(AddressTestCase):
         working = [name for name in SYSTEMS if name not in obstacles]
         cluster.await_answers(FIRST, working)
 
-        cluster.order(FIRST, "drain")
+        cluster.run_command(FIRST, "drain")
         cluster.await_answers(SECOND, working)
         cluster.await_intact(FIRST)
 
         for name in working:
             cluster.systems[name]["config"]["kernel_lease"] = not case["lease"] and LEASE
-        cluster.order(SECOND, "reload")
+        cluster.run_command(SECOND, "reload")
         cluster.await_answers(SECOND, working)
         for id, (name, setting) in product((FIRST, SECOND), obstacles.items()):
             assert_that(cluster.status(id)["systems"][name]["ineligible"], contains_string(setting))
@@ -141,7 +141,7 @@ class MatrixTests(AddressTestCase):
             assert_that(texts, has_item(contains_string(setting)))
         cluster.await_critical(set(obstacles))
 
-        cluster.order(FIRST, "undrain")
+        cluster.run_command(FIRST, "undrain")
         cluster.await_answers(FIRST, working)
         cluster.await_intact(SECOND)
         self.assert_no_traceback(cluster)

@@ -8,10 +8,10 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
-from tests.network.addresses import FOUR, STEADY, AddressLan
+from tests.network.addresses import FOUR, TOLERANT, AddressLan
 from tests.network.host import NODE, HostTestCase
 from tests.network.namespaces import unavailable
-from tests.network.test_addresses import LayerTestCase
+from tests.network.test_addresses import KernelTestCase
 from tests.waiting import wait_until
 
 
@@ -27,7 +27,7 @@ class OneHost(AddressLan):
     def command(self, id, path, *options):
         return self.host.command(*super(AddressLan, self).command(id, path, *options))
 
-    def is_home(self):
+    def has_converged(self):
         statuses = [self.status(id) for id in IDS]
         if not all(status and status["settled"] for status in statuses):
             return False
@@ -43,7 +43,7 @@ class SharedHostTests(SynchronousTestCase):
     skip = unavailable()
 
     def check_returns(self, cluster):
-        """A killed owner returns with and without its state, and deletes nothing."""
+        """Check that a killed owner deletes nothing when it returns, with or without its state."""
         returning = IDS[1]
         with cluster:
             for keeps_state in (True, False):
@@ -57,22 +57,21 @@ class SharedHostTests(SynchronousTestCase):
                     shutil.rmtree(cluster.root / returning / "state")
                 cluster.start(returning)
                 cluster.await_all()
-            cluster.told()
-            assert_that([event for event in cluster.events() if not event.there], empty())
+            cluster.sync_monitors()
+            assert_that([event for event in cluster.events() if not event.present], empty())
 
-    def test_provider(self):
-        self.check_returns(OneHost(FOUR, system={"failback": "manual"}, **STEADY))
+    def test_provider_keeps_the_vips_of_another_node_on_the_host(self):
+        self.check_returns(OneHost(FOUR, system={"failback": "manual"}, **TOLERANT))
 
-    def test_hooks(self):
+    def test_hooks_keep_the_vips_of_another_node_on_the_host(self):
         hooks = {"alive": "ip_up", "down": "ip_down", "failback": "manual"}
-        cluster = OneHost(FOUR, system=hooks, **STEADY)
+        cluster = OneHost(FOUR, system=hooks, **TOLERANT)
         del cluster.system["provider"]
         self.check_returns(cluster)
 
 
 class TwoLinkTests(HostTestCase):
-    def test_link_local(self):
-        """Each link keeps its address while a second system acquires and releases the same IP."""
+    def test_link_keeps_its_address_when_another_link_releases_the_same_ip(self):
         self.ip("link add eth1 up type veth peer name other")
         self.ip("link set other up")
         ips = ["169.254.0.1", "fe80::1"]
@@ -91,16 +90,15 @@ class TwoLinkTests(HostTestCase):
         self.start(ips)
         self.eventually(on_eth1, [])
         assert_that(set(ips) - set(self.addresses()), empty())
-        assert_that(self.cluster.texts(NODE, "address-removed"), equal_to([]))
+        assert_that(self.cluster.event_texts(NODE, "address-removed"), equal_to([]))
 
 
-class MutingTests(LayerTestCase):
-    def test_link_local(self):
-        """Muting an IPv4 link-local address on one link leaves it answering on the other."""
+class MutingTests(KernelTestCase):
+    def test_muting_a_link_local_address_affects_only_its_link(self):
         self.one.run("ip", "link", "add", "eth1", "up", "type", "veth", "peer", "name", "other")
         owner, client = self.agent(), self.agent(self.two)
         here, there = (["eth0", "169.254.0.1", 32], ["eth1", "169.254.0.1", 32])
-        owner.ask("put", [here, there])
+        owner.ask("add", [here, there])
         owner.ask("mute", [there], [there])
         wait_until(lambda: client.ask("probe", here), "the address answers")
         owner.ask("mute", [here], [])

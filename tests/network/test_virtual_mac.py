@@ -9,7 +9,7 @@ from typing import Any
 
 from hamcrest import assert_that, empty, equal_to
 
-from tests.network.addresses import STEADY, AddressLan
+from tests.network.addresses import TOLERANT, AddressLan
 from tests.network.test_macvlans import MAC, NAME, VIPS, macvlans
 from tests.network.test_provider import AddressTestCase
 from tests.required import require
@@ -26,7 +26,7 @@ class VirtualMacLan(AddressLan):
     """A failover system with a virtual MAC, and a client with static neighbour entries."""
 
     def __init__(self, **config: Any) -> None:
-        super().__init__(VIPS, {"virtual_mac": MAC, **config}, {"type": "failover"}, **STEADY)
+        super().__init__(VIPS, {"virtual_mac": MAC, **config}, {"type": "failover"}, **TOLERANT)
 
     def prepare(self) -> None:
         for host in self.hosts.values():
@@ -36,8 +36,8 @@ class VirtualMacLan(AddressLan):
 
     def command(self, id: str, path: Path, *options: str) -> list[str]:
         enter = self.hosts[id].command()  # `ip netns exec` also gives it mounts of its own
-        words = super().command(id, path, *options)[len(enter) :]
-        return [*enter, "sh", "-c", SANDBOX, "sh", *words]
+        args = super().command(id, path, *options)[len(enter) :]
+        return [*enter, "sh", "-c", SANDBOX, "sh", *args]
 
     def addresses(self, id: str, interface: str | None = None) -> set[str]:
         links = json.loads(self.hosts[id].run("ip", "-j", "addr").stdout)
@@ -60,8 +60,8 @@ class VirtualMacLan(AddressLan):
 class StaticNeighbourTests(AddressTestCase):
     """The MAC address moves with the VIPs."""
 
-    def test_stop_kill_and_crash(self) -> None:
-        """The client reaches the next owner, and the next start deletes what was left behind."""
+    def test_client_reaches_the_next_owner_after_a_stop_kill_or_crash(self) -> None:
+        """The next start deletes the leftover macvlan."""
         require("ping", "setpriv")
         cluster = VirtualMacLan(kernel_lease=2000)
         cluster.__enter__()

@@ -14,11 +14,11 @@ from twisted.trial.unittest import SynchronousTestCase
 import flip
 from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.processes import FAST
-from tests.network.lan import HOME, LanCluster
+from tests.network.lan import DEFAULT_VIP, LanCluster
 from tests.network.namespaces import Host, Lan, unavailable
 
 PAIR = ("flip", "flip1")
-ONE, TWO = HOME["flip"], HOME["flip1"]
+ONE, TWO = DEFAULT_VIP["flip"], DEFAULT_VIP["flip1"]
 CS6 = 0xC0
 SOURCE = str(Path(flip.__file__).parent.parent)
 NOBODY = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
@@ -39,7 +39,7 @@ def end():
 reactor.callLater(1.5, end)
 reactor.run()
 """
-# What a host sends: which protocol, from or to flip's port or not, with which TOS.
+# Prints the protocol and TOS of the packets that a host sends.
 SNIFF = """
 import socket, struct, sys, time
 line = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(3))
@@ -74,12 +74,12 @@ class TwoNodes(LanCluster):
     def start(self, *ids: str, path: Path | None = None) -> None:
         super().start(*(ids or PAIR), path=path)
 
-    def await_home(self, limit: float = 30) -> None:
+    def await_default_placement(self, limit: float = 30) -> None:
         self.await_addresses({"flip": {ONE}, "flip1": {TWO}}, limit)
 
 
 class WitnessTests(SynchronousTestCase):
-    """What the pair does in the faults that a witness is for."""
+    """The pair under the faults that a witness exists for."""
 
     skip = unavailable()
 
@@ -96,8 +96,7 @@ class WitnessTests(SynchronousTestCase):
         status = self.cluster.status(id)
         return status and status["witness"]["reached"]
 
-    def test_node_dies(self) -> None:
-        """The survivor takes over."""
+    def test_survivor_takes_over_from_a_dead_node(self) -> None:
         cluster = self.cluster
         cluster.wait(lambda: self.reached("flip"), 10, "a witness answers")
         cluster.lan.unplug(cluster.hosts["flip1"])
@@ -105,20 +104,18 @@ class WitnessTests(SynchronousTestCase):
         cluster.await_addresses({"flip": {ONE, TWO}})
         self.assert_no_traceback()
 
-    def test_cable(self) -> None:
-        """Whose cable is pulled takes nothing, and says why; the other takes over."""
+    def test_unplugged_node_acquires_nothing_and_its_peer_takes_over(self) -> None:
         cluster = self.cluster
         cluster.wait(lambda: self.reached("flip"), 10, "a witness answers")
         cluster.lan.unplug(cluster.hosts["flip"])
         cluster.await_addresses({"flip1": {ONE, TWO}})
-        cluster.wait(lambda: self.reached("flip") is False, 10, "the witness is missed")
+        cluster.wait(lambda: self.reached("flip") is False, 10, "the witness is unreachable")
         assert_that(cluster.addresses("flip"), equal_to({ONE}))
         cluster.lan.unplug(cluster.hosts["flip"], False)
-        cluster.await_home()
+        cluster.await_default_placement()
         self.assert_no_traceback()
 
-    def test_marked(self) -> None:
-        """All that a node sends to members and witnesses is marked as network control."""
+    def test_all_traffic_is_marked_as_network_control(self) -> None:
         sniffer = self.cluster.hosts["flip1"]
         self.cluster.kill("flip")
         sniffing = sniffer.popen(sys.executable, "-c", SNIFF, stdout=subprocess.PIPE, text=True)
@@ -132,7 +129,7 @@ class WitnessTests(SynchronousTestCase):
 
 
 class PingTests(SynchronousTestCase):
-    """Who may ping, and what is heard."""
+    """Permissions for pings, and their results."""
 
     skip = unavailable()
 
@@ -140,39 +137,35 @@ class PingTests(SynchronousTestCase):
         self.lan = Lan(2)
         self.lan.__enter__()
         self.addCleanup(self.lan.close)
-        self.here, self.there = self.lan.hosts
+        self.sender, self.target = self.lan.hosts
 
     def ask(self, host: Host, *addresses: str, by: tuple[str, ...] = ()) -> str:
-        words = (*by, sys.executable, "-c", ASK, SOURCE, *addresses)
-        return host.run(*words).stdout.strip()
+        args = (*by, sys.executable, "-c", ASK, SOURCE, *addresses)
+        return host.run(*args).stdout.strip()
 
-    def test_raw(self) -> None:
-        """Root where no group may ping has raw sockets; both families answer."""
-        self.here.run("sysctl", "-qw", f"{RANGE}=1 0")
-        there = self.there
-        expected = f"{sorted([(there.address, 0), (there.address6, 1)])} [True, True] None"
-        assert_that(self.ask(self.here, there.address, there.address6), equal_to(expected))
+    def test_root_falls_back_to_raw_sockets_for_both_families(self) -> None:
+        self.sender.run("sysctl", "-qw", f"{RANGE}=1 0")
+        target = self.target
+        expected = f"{sorted([(target.address, 0), (target.address6, 1)])} [True, True] None"
+        assert_that(self.ask(self.sender, target.address, target.address6), equal_to(expected))
 
-    def test_unprivileged(self) -> None:
-        """Anybody has ping sockets where the groups may."""
-        self.here.run("sysctl", "-qw", f"{RANGE}=0 2147483647")
-        there = self.there
-        expected = f"{sorted([(there.address, 0), (there.address6, 1)])} [False, False] None"
-        said = self.ask(self.here, there.address, there.address6, by=NOBODY)
-        assert_that(said, equal_to(expected))
+    def test_unprivileged_user_pings_if_its_group_is_permitted(self) -> None:
+        self.sender.run("sysctl", "-qw", f"{RANGE}=0 2147483647")
+        target = self.target
+        expected = f"{sorted([(target.address, 0), (target.address6, 1)])} [False, False] None"
+        output = self.ask(self.sender, target.address, target.address6, by=NOBODY)
+        assert_that(output, equal_to(expected))
 
-    def test_not_permitted(self) -> None:
-        """Who has neither hears what is missing."""
-        self.here.run("sysctl", "-qw", f"{RANGE}=1 0")
-        said = self.ask(self.here, self.there.address, by=NOBODY)
+    def test_missing_permission_is_reported_with_remedies(self) -> None:
+        self.sender.run("sysctl", "-qw", f"{RANGE}=1 0")
+        output = self.ask(self.sender, self.target.address, by=NOBODY)
         for word in ("[] [] ", "CAP_NET_RAW", f"sysctl -w {RANGE}=", "65534"):
-            assert_that(said, contains_string(word))
+            assert_that(output, contains_string(word))
 
-    def test_unreachable(self) -> None:
-        """The kernel's reasons, and those that come back from the way, are told."""
-        self.here.run("ip", "route", "add", "10.78.0.0/24", "via", self.there.address)
-        self.there.run("sysctl", "-qw", "net.ipv4.ip_forward=1")
-        self.there.run("ip", "route", "add", "unreachable", "10.78.0.0/24")
-        said = self.ask(self.here, "10.78.0.1", "10.79.0.1")
+    def test_local_and_remote_unreachable_errors_are_reported(self) -> None:
+        self.sender.run("ip", "route", "add", "10.78.0.0/24", "via", self.target.address)
+        self.target.run("sysctl", "-qw", "net.ipv4.ip_forward=1")
+        self.target.run("ip", "route", "add", "unreachable", "10.78.0.0/24")
+        output = self.ask(self.sender, "10.78.0.1", "10.79.0.1")
         for reason in ("10.78.0.1: No route to host", "10.79.0.1: Network is unreachable"):
-            assert_that(said, contains_string(reason))
+            assert_that(output, contains_string(reason))

@@ -8,8 +8,8 @@ import signal
 from hamcrest import assert_that, contains_string, empty, has_item
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.end_to_end.alone import Alone
 from tests.end_to_end.processes import LOOPBACK
+from tests.end_to_end.single_node import SingleNode
 from tests.ports import free_ports
 
 LIMIT = 60.0  # seconds
@@ -31,7 +31,7 @@ class LogNoiseTests(SynchronousTestCase):
     """Each test starts a node with an HTTP listener, and stops it with SIGTERM."""
 
     def setUp(self) -> None:
-        self.node = Alone("p1")
+        self.node = SingleNode("p1")
         self.addCleanup(self.node.close)
         [port] = free_ports(LOOPBACK, 1)
         self.node.configuration["http"] = {"listen": f"{LOOPBACK}:{port}"}

@@ -35,7 +35,9 @@ SLOW = (
     "tests.web.test_prometheus.PrometheusTests.test_rules",
 )
 # Exception: a failover of real processes.
-REAL_FAILOVERS = ("tests.end_to_end.test_daemon.StoryTests.test_killed_and_back",)
+REAL_FAILOVERS = (
+    "tests.end_to_end.test_daemon.FailoverTests.test_killed_node_fails_over_and_back",
+)
 # Exceptions: the only tests that fail without certain safety rules.
 RULE_TESTS = (
     "tests.simulation.test_address_invariants.ExclusiveTests.test_margin",

@@ -1,10 +1,9 @@
-"""The address layer in a namespace of its own; run there as a program.
+"""A program that runs a `LinuxKernel` in a namespace, under the control of a test.
 
-``python addressing.py [CAPABILITY...]`` starts a `LinuxKernel`; with capabilities it first
-becomes the user nobody, who has just these. It reads lines of JSON from its standard input,
-``[VERB, ARGUMENT...]``, and answers each with a line: ``["done", RESULT]`` or ``["failed", TEXT]``.
-What its observer hears comes in between as ``["heard", WHAT, TEXT, SECONDS]``, in seconds of
-the monotonic clock.
+Usage: ``python kernel_agent.py [CAPABILITY...]``. With capabilities, it first becomes the user
+nobody and keeps only those. It reads JSON lines, ``[VERB, ARGUMENT...]``, from its standard input,
+and answers each with ``["done", RESULT]`` or ``["failed", TEXT]``. Observer events come in between
+as ``["event", KIND, TEXT, SECONDS]``, in seconds of the monotonic clock.
 """
 
 from __future__ import annotations
@@ -53,8 +52,8 @@ ETH_P_ALL = 3
 
 
 def become_nobody(capabilities: list[str]) -> None:
-    """Keep these capabilities and nothing else of root."""
-    missing()  # what Python imports for it, nobody may not be allowed to read
+    """Drop root, and keep only these capabilities."""
+    missing()  # triggers imports, which the user nobody may be unable to read
     libc = ctypes.CDLL(None, use_errno=True)
     libc.prctl(PR_SET_KEEPCAPS, 1, 0, 0, 0)
     os.setgroups([])
@@ -67,12 +66,12 @@ def become_nobody(capabilities: list[str]) -> None:
 
 
 def texts(errors: Sequence[AddressError | None]) -> list[str | None]:
-    """What is wrong with each change, or None."""
+    """Return the error text of each change, or None."""
     return [str(error) if error else None for error in errors]
 
 
 class Session(LineOnlyReceiver):
-    """Does what it is told, one line after another; also the observer."""
+    """Executes one command per line, and observes the kernel."""
 
     delimiter = b"\n"
 
@@ -88,31 +87,31 @@ class Session(LineOnlyReceiver):
         verb, *arguments = json.loads(line)
         done = Deferred.fromCoroutine(getattr(self, f"do_{verb}")(*arguments))
         done.addCallbacks(
-            lambda result: self.say("done", result),
-            lambda failure: self.say("failed", str(failure.value)),
+            lambda result: self.send("done", result),
+            lambda failure: self.send("failed", str(failure.value)),
         )
 
     def connectionLost(self, reason: Any = None) -> None:
         self.ended.callback(None)
 
-    def say(self, *words: object) -> None:
+    def send(self, *args: object) -> None:
         assert self.transport is not None
-        self.transport.write(json.dumps(words).encode() + b"\n")
+        self.transport.write(json.dumps(args).encode() + b"\n")
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
-        self.say("heard", "appeared", str(address), time.monotonic())
+        self.send("event", "appeared", str(address), time.monotonic())
 
     def vanished(self, address: Address) -> None:
-        self.say("heard", "vanished", str(address), time.monotonic())
+        self.send("event", "vanished", str(address), time.monotonic())
 
     def link_changed(self, name: str, link: Link | None) -> None:
         state = "gone" if link is None else "up" if link.up else "down"
-        self.say("heard", state, name, time.monotonic())
+        self.send("event", state, name, time.monotonic())
 
     async def do_start(self) -> None:
         await self.kernel.start()
 
-    async def do_put(
+    async def do_add(
         self,
         addresses: list[list[Any]],
         valid: int | None = None,
@@ -124,7 +123,7 @@ class Session(LineOnlyReceiver):
         ]
         return texts(await self.kernel.apply(changes))
 
-    async def do_put_virtual(
+    async def do_add_virtual(
         self, addresses: list[list[Any]], parent: str, mac: str, valid: int | None
     ) -> list[str | None]:
         macvlan = Macvlan(parent, bytes.fromhex(mac.replace(":", "")))
@@ -149,7 +148,7 @@ class Session(LineOnlyReceiver):
     async def do_renew(
         self, addresses: list[list[Any]], valid: int, anchor: str | None = None
     ) -> list[str | None]:
-        """The same ones, each time."""
+        """Renew addresses; later calls reuse the first call's `Renewal`."""
         if self.renewal is None:
             self.renewal = Renewal(
                 AddAddress(Address(*address), valid, anchor=anchor) for address in addresses
@@ -232,7 +231,7 @@ class Session(LineOnlyReceiver):
     async def do_mute(self, entirely: list[list[Any]], requests: list[list[Any]]) -> None:
         self.kernel.mute(*([Address(*one) for one in some] for some in (entirely, requests)))
 
-    async def do_stand_still(self, seconds: float) -> None:
+    async def do_stall(self, seconds: float) -> None:
         time.sleep(seconds)
 
     async def do_capture(self, interface: str) -> None:
@@ -255,7 +254,7 @@ async def serve(reactor: Any) -> None:
     reactor.seconds = time.monotonic
     session = Session(reactor)
     StandardIO(session, reactor=reactor)
-    session.say("ready")
+    session.send("ready")
     await session.ended
 
 

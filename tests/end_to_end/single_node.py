@@ -1,4 +1,4 @@
-"""One real node that is its whole cluster: for what concerns the process, and nobody else."""
+"""A real single-node cluster, for tests of the process itself."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ from flip.control.client import request
 from flip.demo.cluster import environment
 from flip.demo.workspace import Workspace
 from flip.errors import ControlUnavailable
-from tests.end_to_end.processes import BIN, LOOPBACK, POLL, NotInTime, prepare, tail
+from tests.end_to_end.processes import BIN, LOOPBACK, POLL, NotInTime, tail, tie_to_parent
 from tests.ports import free_ports
 
 ID = "a"
 
 
-class Alone:
-    """A directory, a configuration with the data points `data`, and a process at most.
+class SingleNode:
+    """A directory, a configuration with the data points `data`, and at most one process.
 
-    Its hooks make the file `held-DATUM`, and remove it.
+    The hooks create and remove the file `held-DATUM`.
 
     :ivar configuration: the file's content; change it before `start`.
     """
 
     def __init__(self, *data: str) -> None:
-        self.workplace = Workspace.make()
-        self.root = self.workplace.root
+        self.workspace = Workspace.make()
+        self.root = self.workspace.root
         self.log = self.root / "log"
         self.control = self.root / "control"
         self.path = self.root / "flip.json"
@@ -57,42 +57,42 @@ class Alone:
         path.chmod(0o700)
         return str(path)
 
-    def words(self, *options: str, program: str = "twistd") -> list[str]:
-        """The command line; `options` are twistd's."""
+    def command(self, *options: str, program: str = "twistd") -> list[str]:
+        """Write the configuration and return the command line; `options` are twistd's."""
         self.path.write_text(json.dumps(self.configuration))
         return [str(BIN / program), *options, "flip", "-c", str(self.path)]
 
     def start(
         self, *options: str, output: Any = None, program: str = "twistd"
     ) -> subprocess.Popen[bytes]:
-        """Start it in the foreground.
+        """Start the node in the foreground.
 
-        :param options: those of the program; twistd needs -n.
-        :param output: standard output and error; None: the file `log`.
+        :param options: the program's options; twistd needs -n.
+        :param output: standard output and error; None for the file `log`.
         """
         with self.log.open("ab") as file:
             self.process = subprocess.Popen(
-                self.words(*options, program=program),
+                self.command(*options, program=program),
                 stdin=subprocess.DEVNULL,
                 stdout=output or file,
                 stderr=output or file,
                 cwd=self.root,
                 env=environment(os.environ),
-                preexec_fn=prepare,
+                preexec_fn=tie_to_parent,
             )
         return self.process
 
     @property
     def held(self) -> set[str]:
-        """The data points that are here."""
+        """The data points that the node holds, according to its hooks."""
         return {path.name.partition("-")[2] for path in self.root.glob("held-*")}
 
-    def serve(self) -> None:
-        """Wait until it holds everything."""
-        self.wait(lambda: self.held == {*self.system["data"]}, "holds its data")
+    def await_served(self) -> None:
+        """Wait until the node holds all its data points."""
+        self.wait(lambda: self.held == {*self.system["data"]}, "the node holds its data points")
 
     def status(self) -> dict[str, Any] | None:
-        """What it answers to ``flip status``; None if it does not."""
+        """Return the node's status, or None if it does not respond."""
         try:
             answer: dict[str, Any] = request(self.control, "status")
         except ControlUnavailable:
@@ -110,13 +110,13 @@ class Alone:
                 raise NotInTime(f"not within {limit} s: {what}\n{tail(self.log)}")
             time.sleep(POLL)
 
-    def logged(self, text: str) -> None:
-        """Wait until its log has a text."""
+    def await_log(self, text: str) -> None:
+        """Wait until the node has logged a text."""
         self.wait(lambda: text in self.log.read_text(errors="replace"), f"logs {text!r}")
 
     def close(self) -> None:
-        """End it, whatever state it is in, and remove the directory."""
+        """Kill the node and remove the directory."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
-        self.workplace.remove()
+        self.workspace.remove()
