@@ -1,4 +1,4 @@
-"""A sentry for tests: hooks that the test ends, a turn that it gives, and all that is told."""
+"""A `GuardCore` for tests, with a fake clock, hooks and lock."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ A, B = ("ip", "a"), ("ip", "b")
 
 
 def call(event: str, datum: str = "a", *, timeout: float = TIMEOUT, system: str = "ip") -> HookCall:
-    """A run of a hook that is named like its event."""
+    """Return a call of a hook that is named after its event."""
     hook = Hook(event, (f"/hooks/{event}",))
     return HookCall(hook, event, system, datum, "{}", "me", timeout, (datum,))
 
@@ -27,7 +27,7 @@ class RecordedHooks:
     """Hooks that end when the test says so.
 
     :ivar running: the number and the call of each, by data point.
-    :ivar signals: what was sent, as "TERM a".
+    :ivar signals: the signals sent, as "TERM a".
     """
 
     def __init__(self) -> None:
@@ -52,7 +52,7 @@ class RecordedHooks:
 
 
 class GivenTurn:
-    """A lock that another guard has until the test frees it."""
+    """A lock that the test can mark as held by a different guard."""
 
     def __init__(self) -> None:
         self.free = True
@@ -80,9 +80,9 @@ class GivenTurn:
 
 
 class Bed:
-    """A sentry and all around it.
+    """A `GuardCore` with its fake collaborators.
 
-    :ivar told: every report, in order.
+    :ivar reports: every report, in order.
     """
 
     def __init__(self) -> None:
@@ -98,20 +98,20 @@ class Bed:
         self._orders = 0
 
     def arm(self, *points: Point, after: float = 10.0) -> None:
-        """Set deadlines, so many seconds from now."""
+        """Set deadlines `after` seconds from now."""
         times = tuple((point, self.clock.seconds() + after) for point in points)
         self.core.receive(Arm(times, tuple(call("down", datum) for _, datum in points)))
         self.core.act()
 
     def order(self, event: str, datum: str = "a") -> int:
-        """Order a hook; returns the number of the order."""
+        """Order a hook and return the order's number."""
         self._orders += 1
         self.core.receive(Run(self._orders, call(event, datum)))
         self.core.act()
         return self._orders
 
     def hold(self, *points: Point, after: float = 10.0) -> None:
-        """Arm data points and make them live."""
+        """Arm and acquire data points."""
         self.arm(*points, after=after)
         for _, datum in points:
             self.order("alive", datum)
@@ -119,18 +119,18 @@ class Bed:
         self.news()
 
     def end(self, datum: str = "a", failure: str | None = None, said: str = "") -> None:
-        """A hook ends."""
+        """End a hook."""
         number, _ = self.hooks.running.pop(datum)
         self.core.ended(number, failure, said)
         self.core.act()
 
     def lose(self) -> None:
-        """The daemon is gone."""
+        """Lose the connection to the daemon."""
         self.core.lost()
         self.core.act()
 
     def wait(self, seconds: float) -> None:
-        """Let time pass as the loop does: from one thing that is due to the next."""
+        """Advance time as the guard's loop does, from one deadline to the next."""
         end = self.clock.seconds() + seconds
         for _ in range(10_000):
             due = self.core.due()
@@ -143,16 +143,16 @@ class Bed:
         self.clock.rightNow = end
 
     def news(self) -> list[str]:
-        """The hooks that were started since the last time."""
+        """Return the hooks started since the last call."""
         started, self.hooks.started = self.hooks.started, []
         return started
 
     def ended(self, number: int) -> list[str | None]:
-        """How an order has ended: nothing, or one reason, None when it is well."""
+        """Return the results reported for an order: a failure reason, or None for success."""
         return [r.failure for r in self.told if isinstance(r, Ended) and r.number == number]
 
     def let_go(self) -> list[tuple[str, ReleaseStage]]:
-        """What was told of letting go."""
+        """Return the reported stages of forced releases."""
         return [(r.point[1], r.stage) for r in self.told if isinstance(r, ForcedRelease)]
 
     def notes(self) -> list[str]:

@@ -16,7 +16,7 @@ LINE = Said("ip", "down", "a", False, "x" * 1000)
 
 
 class ChannelTests(SynchronousTestCase):
-    """Nothing ever waits."""
+    """The channel never blocks."""
 
     def setUp(self) -> None:
         self.selector = selectors.DefaultSelector()
@@ -32,48 +32,44 @@ class ChannelTests(SynchronousTestCase):
     def lost(self) -> None:
         self.losses += 1
 
-    def turn(self) -> None:
-        """What the loop does once, without waiting."""
+    def poll(self) -> None:
+        """Run one iteration of the loop without waiting."""
         for key, _ in self.selector.select(0):
             key.data()
 
-    def test_lines(self) -> None:
-        """Orders come out one by one, however they were cut."""
+    def test_fragmented_input_is_split_into_lines(self) -> None:
         for piece in (b"one\ntw", b"", b"o", b"\nthr", b"ee\n"):
             self.daemon.sendall(piece)
-            self.turn()
+            self.poll()
         assert_that(self.lines, equal_to([b"one", b"two", b"three"]))
 
-    def test_end(self) -> None:
-        """Is told once, after all that was said before it."""
+    def test_disconnect_is_reported_once_after_the_last_line(self) -> None:
         self.daemon.sendall(b"one\n")
         self.daemon.close()
         for _ in range(3):
-            self.turn()
+            self.poll()
         assert_that((self.lines, self.losses), equal_to(([b"one"], 1)))
         self.channel.send(LINE)
         self.channel.close()
         assert_that(self.losses, equal_to(1))
 
-    def test_orders_of_a_dead_daemon(self) -> None:
-        """They are not followed before its end is known: all is read at once."""
+    def test_backlog_and_disconnect_are_read_in_one_iteration(self) -> None:
+        """Orders of a dead daemon must not be executed before its death is known."""
         self.daemon.sendall(b"one\n" * MANY)
         self.daemon.close()
-        self.turn()
+        self.poll()
         assert_that((len(self.lines), self.losses), equal_to((MANY, 1)))
 
-    def test_end_with_unread_reports(self) -> None:
-        """A daemon that died without reading has still given its orders."""
+    def test_orders_arrive_although_the_daemon_died_with_unread_reports(self) -> None:
         self.channel.send(LINE)
         self.daemon.sendall(b"one\n")
         self.daemon.close()
         for _ in range(3):
             self.channel.send(LINE)
-            self.turn()
+            self.poll()
         assert_that((self.lines, self.losses), equal_to(([b"one"], 1)))
 
-    def test_daemon_does_not_read(self) -> None:
-        """Hooks' output is dropped beyond a megabyte, results never."""
+    def test_full_buffer_drops_hook_output_but_never_results(self) -> None:
         for _ in range(3 * KEPT // 1000):
             self.channel.send(LINE)
         self.channel.send(Ended(7, None, 0.5))
@@ -81,7 +77,7 @@ class ChannelTests(SynchronousTestCase):
         last = encode(Ended(7, None, 0.5)) + b"\n"
         while not received.endswith(last):
             received += self.daemon.recv(1 << 20)
-            self.turn()
+            self.poll()
         assert_that(len(received), greater_than(KEPT))
         assert_that(len(received), less_than(2 * KEPT))
         reports = [decode_report(line) for line in received.splitlines()]

@@ -1,4 +1,4 @@
-"""What the guard does, by its clock and with hooks that the test ends."""
+"""Tests for `GuardCore`, on a fake clock and with hooks that the test ends."""
 
 from __future__ import annotations
 
@@ -30,18 +30,17 @@ from tests.guard.post import TIMEOUT, A, B, Bed, call
 from tests.samples import examples
 
 
-class SentryTestCase(SynchronousTestCase):
-    """A sentry that knows of nothing."""
+class GuardCoreTestCase(SynchronousTestCase):
+    """A guard with nothing armed."""
 
     def setUp(self) -> None:
         self.bed = Bed()
 
 
-class SignalTests(SentryTestCase):
-    """When the guard obeys a signal to exit."""
+class SignalTests(GuardCoreTestCase):
+    """Conditions under which the guard obeys a signal to exit."""
 
-    def test_host_stopping(self) -> None:
-        """A failing `down` keeps it running, but not at the end of the host's shutdown."""
+    def test_failing_down_prevents_exit_until_the_host_shuts_down(self) -> None:
         core = self.bed.core
         self.bed.arm(A)
         core.lost()
@@ -52,47 +51,42 @@ class SignalTests(SentryTestCase):
         assert_that(core.dispensable, equal_to(True))
 
 
-class OrderTests(SentryTestCase):
+class OrderTests(GuardCoreTestCase):
     """Hooks that the daemon orders."""
 
-    def test_down(self) -> None:
-        """Runs at once, armed or not; its pid and its end are told."""
+    def test_down_runs_unarmed_and_reports_its_pid_and_result(self) -> None:
         number = self.bed.order("down")
         assert_that(self.bed.news(), equal_to(["down a"]))
         self.bed.clock.advance(0.25)
         self.bed.end()
         assert_that(self.bed.told, equal_to([Started(number, 1001), Ended(number, None, 0.25)]))
 
-    def test_failure(self) -> None:
-        """Names the hook, the reason and what it said last."""
+    def test_failure_names_the_hook_reason_and_last_output(self) -> None:
         number = self.bed.order("down")
         self.bed.end(failure="exit status 1", said="no such device")
         reason = "down: exit status 1 (last output: no such device)"
         assert_that(self.bed.ended(number), equal_to([reason]))
 
-    def test_cannot_be_started(self) -> None:
-        """Is a failure like any other, and says what to do."""
+    def test_spawn_error_is_reported_as_a_failure(self) -> None:
         self.bed.hooks.refuses = OSError(errno.EMFILE, "too many")
         number = self.bed.order("down")
         (reason,) = self.bed.ended(number)
         self.assertIn("too many open files", reason or "")
 
-    def test_alive(self) -> None:
-        """Runs when a deadline lies ahead."""
+    def test_alive_runs_before_its_deadline(self) -> None:
         self.bed.arm(A)
         number = self.bed.order("alive")
         self.bed.end()
         assert_that(self.bed.news(), equal_to(["alive a"]))
         assert_that(self.bed.ended(number), equal_to([None]))
 
-    def test_alive_not_armed(self) -> None:
-        """Does not start: nobody would let go in time."""
+    def test_alive_is_refused_without_a_deadline(self) -> None:
+        """Nothing would release the resource in time."""
         number = self.bed.order("alive")
         assert_that(self.bed.ended(number), equal_to(["alive: no lease deadline is set"]))
         assert_that(self.bed.news(), empty())
 
-    def test_alive_too_late(self) -> None:
-        """Does not start when the deadline passed on the way."""
+    def test_queued_alive_is_refused_after_its_deadline(self) -> None:
         self.bed.turn.free = False
         self.bed.arm(A, after=0.005)
         number = self.bed.order("alive")
@@ -101,8 +95,7 @@ class OrderTests(SentryTestCase):
         assert_that(self.bed.ended(number), equal_to(["alive: the lease deadline passed"]))
         assert_that(self.bed.news(), equal_to(["down a"]))
 
-    def test_one_at_a_time(self) -> None:
-        """`down` kills an `alive` that runs and follows it."""
+    def test_down_kills_a_running_alive_and_follows_it(self) -> None:
         self.bed.arm(A)
         alive = self.bed.order("alive")
         down = self.bed.order("down")
@@ -116,8 +109,7 @@ class OrderTests(SentryTestCase):
         self.bed.end()
         assert_that(self.bed.ended(down), equal_to([None]))
 
-    def test_alive_twice(self) -> None:
-        """One after the other; the end of each is told."""
+    def test_repeated_alive_orders_each_get_a_result(self) -> None:
         self.bed.arm(A)
         self.bed.order("down")
         self.bed.arm(A)
@@ -130,8 +122,7 @@ class OrderTests(SentryTestCase):
         ended = [self.bed.ended(number) for number in numbers]
         assert_that(ended, equal_to([*[["alive: no lease deadline is set"]] * 2, [None], [None]]))
 
-    def test_kill(self) -> None:
-        """Ends an `alive` with its group, once, and nothing else."""
+    def test_kill_signals_only_a_running_alive_and_only_once(self) -> None:
         self.bed.arm(A)
         self.bed.order("alive")
         self.bed.core.receive(Kill(A))
@@ -143,8 +134,7 @@ class OrderTests(SentryTestCase):
         self.bed.core.receive(Kill(A))
         assert_that(self.bed.hooks.signals, equal_to(["KILL a"]))
 
-    def test_kill_of_what_waits(self) -> None:
-        """An `alive` that has not started does not start any more."""
+    def test_kill_cancels_a_queued_alive(self) -> None:
         self.bed.turn.free = False
         self.bed.arm(A)
         number = self.bed.order("alive")
@@ -154,8 +144,7 @@ class OrderTests(SentryTestCase):
         self.bed.wait(1)
         assert_that(self.bed.news(), empty())
 
-    def test_done_elsewhere(self) -> None:
-        """A `down` that waits is not run any more when nothing is left of the data point."""
+    def test_disarm_completes_a_queued_down_without_running_it(self) -> None:
         self.bed.turn.free = False
         number = self.bed.order("down")
         self.bed.core.receive(Disarm((A,)))
@@ -164,17 +153,16 @@ class OrderTests(SentryTestCase):
         self.bed.wait(1)
         assert_that(self.bed.news(), empty())
 
-    def test_ping(self) -> None:
-        """Is answered at once."""
+    def test_ping_is_answered_at_once(self) -> None:
         self.bed.core.receive(GuardPing(7))
         assert_that(self.bed.told, equal_to([GuardPong(7)]))
 
 
-class TimeoutTests(SentryTestCase):
+class TimeoutTests(GuardCoreTestCase):
     """Hooks that do not end."""
 
-    def test_pressed(self) -> None:
-        """TERM at three quarters of a short timeout, KILL at its end, then an alarm, once."""
+    def test_timeout_sends_term_then_kill_then_warns_once(self) -> None:
+        """TERM comes at three quarters of a short timeout, and KILL at its end."""
         number = self.bed.order("down")
         self.bed.wait(0.74)
         assert_that(self.bed.hooks.signals, empty())
@@ -192,8 +180,7 @@ class TimeoutTests(SentryTestCase):
         (reason,) = self.bed.ended(number)
         self.assertIn("timed out after 1 s: terminated, then killed", reason or "")
 
-    def test_grace_of_long_timeouts(self) -> None:
-        """Is a second, not more."""
+    def test_grace_period_is_at_most_one_second(self) -> None:
         self.bed.core.receive(Run(1, call("down", timeout=10.0)))
         self.bed.core.act()
         self.bed.wait(8.99)
@@ -201,25 +188,23 @@ class TimeoutTests(SentryTestCase):
         self.bed.wait(0.02)
         assert_that(self.bed.hooks.signals, equal_to(["TERM a"]))
 
-    def test_success_after_term(self) -> None:
-        """Is none: nobody knows what it has left undone."""
+    def test_exit_status_zero_after_term_is_a_failure(self) -> None:
+        """The hook may have left work undone."""
         number = self.bed.order("down")
         self.bed.wait(0.8)
         self.bed.end()
         (reason,) = self.bed.ended(number)
         self.assertIn("terminated", reason or "")
 
-    def test_limit(self) -> None:
-        """Each hook is told when it must have been killed: just after its timeout."""
+    def test_hook_gets_a_hard_limit_just_after_its_timeout(self) -> None:
         self.bed.order("down")
         assert_that(self.bed.hooks.limits[0] - self.bed.clock.seconds(), close_to(1.1, 0.001))
 
 
-class DeadlineTests(SentryTestCase):
-    """What is armed is let go of in time."""
+class DeadlineTests(GuardCoreTestCase):
+    """Armed resources are released in time."""
 
-    def test_passed(self) -> None:
-        """`down` starts at the deadline, not before, and everything is told."""
+    def test_down_starts_exactly_at_the_deadline_and_is_reported(self) -> None:
         self.bed.hold(A, after=2.0)
         self.bed.wait(1.999)
         assert_that(self.bed.news(), empty())
@@ -238,8 +223,7 @@ class DeadlineTests(SentryTestCase):
         )
         assert_that(self.bed.core.armed, equal_to(False))
 
-    def test_due(self) -> None:
-        """The loop sleeps until the deadline, and for ever when there is none."""
+    def test_loop_is_due_only_at_the_deadline(self) -> None:
         assert_that(self.bed.core.due(), equal_to(None))
         self.bed.arm(A, after=2.0)
         assert_that(self.bed.core.due(), equal_to(102.0))
@@ -247,8 +231,7 @@ class DeadlineTests(SentryTestCase):
         self.bed.wait(5)
         assert_that(self.bed.core.due(), equal_to(None))
 
-    def test_renewed(self) -> None:
-        """A later deadline takes the place of the former, an earlier one too."""
+    def test_new_deadline_replaces_the_old_one_in_both_directions(self) -> None:
         self.bed.hold(A, after=2.0)
         self.bed.arm(A, after=4.0)
         self.bed.wait(3.9)
@@ -257,13 +240,12 @@ class DeadlineTests(SentryTestCase):
         self.bed.wait(0.06)
         assert_that(self.bed.news(), equal_to(["down a"]))
 
-    def test_past(self) -> None:
-        """A deadline that has passed means now."""
+    def test_past_deadline_releases_at_once(self) -> None:
         self.bed.arm(A, after=-5.0)
         assert_that(self.bed.news(), equal_to(["down a"]))
 
-    def test_all_at_once(self) -> None:
-        """However many there are: no limit, but orders are read in between."""
+    def test_many_releases_start_in_batches_without_a_limit(self) -> None:
+        """Orders are read between the batches."""
         points = [("ip", f"p{n}") for n in range(3 * BATCH)]
         self.bed.hold(*points, after=1.0)
         self.bed.clock.advance(1.0)
@@ -274,8 +256,7 @@ class DeadlineTests(SentryTestCase):
         self.bed.core.act()
         assert_that(self.bed.news(), has_length(2 * BATCH))
 
-    def test_alive_runs(self) -> None:
-        """It is killed, and `down` follows."""
+    def test_deadline_kills_a_running_alive_and_runs_down(self) -> None:
         self.bed.arm(A, after=0.5)
         number = self.bed.order("alive")
         self.bed.wait(0.5)
@@ -285,8 +266,7 @@ class DeadlineTests(SentryTestCase):
         self.assertIn("the lease deadline passed", reason or "")
         assert_that(self.bed.news(), equal_to(["alive a", "down a"]))
 
-    def test_ordered_down_runs(self) -> None:
-        """That one counts: when it ends well, nothing more is done or told."""
+    def test_successful_ordered_down_satisfies_the_deadline(self) -> None:
         self.bed.hold(A, after=0.5)
         self.bed.order("down")
         self.bed.wait(0.6)
@@ -296,8 +276,7 @@ class DeadlineTests(SentryTestCase):
         assert_that(self.bed.let_go(), empty())
         assert_that(self.bed.core.armed, equal_to(False))
 
-    def test_ordered_down_fails(self) -> None:
-        """Then the guard goes on with it, if the deadline has passed."""
+    def test_failed_ordered_down_is_followed_by_a_forced_release(self) -> None:
         self.bed.hold(A, after=0.5)
         self.bed.order("down")
         self.bed.wait(0.6)
@@ -305,8 +284,7 @@ class DeadlineTests(SentryTestCase):
         assert_that(self.bed.news(), equal_to(["down a", "down a"]))
         assert_that(self.bed.let_go(), equal_to([("a", ReleaseStage.BEGAN)]))
 
-    def test_shared(self) -> None:
-        """A `down` that the daemon orders meanwhile is the one that runs."""
+    def test_ordered_down_shares_a_running_forced_release(self) -> None:
         self.bed.hold(A, after=0.5)
         self.bed.wait(0.5)
         number = self.bed.order("down")
@@ -314,8 +292,7 @@ class DeadlineTests(SentryTestCase):
         assert_that(self.bed.news(), equal_to(["down a"]))
         assert_that(self.bed.ended(number), equal_to([None]))
 
-    def test_gone(self) -> None:
-        """One that is ordered afterwards has been done."""
+    def test_down_ordered_after_a_forced_release_succeeds_without_a_hook(self) -> None:
         self.bed.hold(A, after=0.5)
         self.bed.wait(0.5)
         self.bed.end()
@@ -323,8 +300,8 @@ class DeadlineTests(SentryTestCase):
         number = self.bed.order("down")
         assert_that((self.bed.ended(number), self.bed.news()), equal_to(([None], [])))
 
-    def test_gone_is_not_armed_again(self) -> None:
-        """Deadlines that were on their way mean nothing before the daemon knows of it."""
+    def test_released_data_point_cannot_be_armed_until_disarmed(self) -> None:
+        """Renewals in transit were sent before the daemon knew of the release."""
         self.bed.hold(A, after=0.5)
         self.bed.wait(0.5)
         self.bed.arm(A)
@@ -342,8 +319,7 @@ class DeadlineTests(SentryTestCase):
         self.bed.end()
         assert_that(self.bed.ended(number), equal_to([None]))
 
-    def test_failing(self) -> None:
-        """`down` runs again after half a second, then one, then two, until it ends well."""
+    def test_failed_forced_release_is_retried_with_backoff(self) -> None:
         self.bed.hold(A, after=0.5)
         times = []
         self.bed.wait(0.5)
@@ -362,8 +338,7 @@ class DeadlineTests(SentryTestCase):
             stages, equal_to([ReleaseStage.BEGAN, *[ReleaseStage.FAILED] * 3, ReleaseStage.ENDED])
         )
 
-    def test_failing_and_ordered(self) -> None:
-        """An order does not wait for the next try."""
+    def test_ordered_down_skips_the_backoff(self) -> None:
         self.bed.hold(A, after=0.5)
         self.bed.wait(0.5)
         self.bed.end(failure="exit status 1")
@@ -371,8 +346,7 @@ class DeadlineTests(SentryTestCase):
         self.bed.order("down")
         assert_that(self.bed.news(), equal_to(["down a"]))
 
-    def test_forsaken(self) -> None:
-        """Who disarms what fails has it left alone."""
+    def test_disarm_stops_the_retries(self) -> None:
         self.bed.hold(A, after=0.5)
         self.bed.wait(0.5)
         self.bed.end(failure="exit status 1")
@@ -382,11 +356,10 @@ class DeadlineTests(SentryTestCase):
         assert_that(self.bed.news(), empty())
 
 
-class LostTests(SentryTestCase):
+class LostTests(GuardCoreTestCase):
     """The daemon is gone."""
 
-    def test_everything(self) -> None:
-        """Is let go of at once, and then the process may end."""
+    def test_everything_is_released_before_the_guard_finishes(self) -> None:
         self.bed.hold(A, B)
         self.bed.lose()
         assert_that(sorted(self.bed.news()), equal_to(["down a", "down b"]))
@@ -396,13 +369,11 @@ class LostTests(SentryTestCase):
         assert_that(self.bed.core.finished, equal_to(True))
         assert_that(self.bed.turn.held, equal_to(False))
 
-    def test_nothing(self) -> None:
-        """With nothing armed there is nothing to wait for."""
+    def test_guard_finishes_at_once_if_nothing_is_armed(self) -> None:
         self.bed.lose()
         assert_that(self.bed.core.finished, equal_to(True))
 
-    def test_alive_runs(self) -> None:
-        """It is killed first."""
+    def test_running_alive_is_killed_before_down(self) -> None:
         self.bed.arm(A)
         self.bed.order("alive")
         self.bed.lose()
@@ -410,16 +381,15 @@ class LostTests(SentryTestCase):
         self.bed.end(failure="killed by SIGKILL")
         assert_that(self.bed.news(), equal_to(["down a"]))
 
-    def test_disarmed_alive_runs(self) -> None:
-        """It is killed all the same: nobody would ever let go of what it makes live."""
+    def test_running_alive_is_killed_even_if_disarmed(self) -> None:
+        """Nothing would ever release the resource that it starts."""
         self.bed.arm(A)
         self.bed.order("alive")
         self.bed.core.receive(Disarm((A,)))
         self.bed.lose()
         assert_that(self.bed.hooks.signals, equal_to(["KILL a"]))
 
-    def test_downs_that_wait(self) -> None:
-        """Are for the next daemon to order, which knows more."""
+    def test_queued_down_is_left_to_the_next_daemon(self) -> None:
         self.bed.turn.free = False
         self.bed.order("down", "b")
         self.bed.lose()
@@ -427,8 +397,7 @@ class LostTests(SentryTestCase):
         self.bed.wait(1)
         assert_that((self.bed.news(), self.bed.core.finished), equal_to(([], True)))
 
-    def test_orders_that_wait(self) -> None:
-        """Are forgotten: nobody is there for whom an `alive` would be."""
+    def test_queued_alive_is_discarded(self) -> None:
         self.bed.turn.free = False
         self.bed.arm(A)
         self.bed.order("alive")
@@ -437,8 +406,7 @@ class LostTests(SentryTestCase):
         self.bed.wait(0.02)
         assert_that(self.bed.news(), equal_to(["down a"]))
 
-    def test_ordered_down_runs(self) -> None:
-        """It is seen to its end, also of what is not armed."""
+    def test_running_down_is_supervised_to_its_end_even_if_unarmed(self) -> None:
         self.bed.order("down", "b")
         self.bed.lose()
         assert_that(self.bed.core.finished, equal_to(False))
@@ -447,8 +415,7 @@ class LostTests(SentryTestCase):
         self.bed.end("b", failure="killed by SIGKILL")
         assert_that(self.bed.core.finished, equal_to(True))
 
-    def test_failing(self) -> None:
-        """It stays until `down` has ended well; between two tries another guard may take over."""
+    def test_failing_down_is_retried_until_a_newer_guard_takes_over(self) -> None:
         self.bed.hold(A)
         self.bed.lose()
         self.bed.end(failure="exit status 1")
@@ -463,11 +430,10 @@ class LostTests(SentryTestCase):
         self.assertIn("a newer instance has taken over", note)
 
 
-class StallTests(SentryTestCase):
-    """The guard got no processor for a while."""
+class StallTests(GuardCoreTestCase):
+    """The guard was not scheduled for a while."""
 
-    def test_renewed_meanwhile(self) -> None:
-        """A deadline has passed only when no renewal can wait unread."""
+    def test_deadline_does_not_expire_while_a_renewal_may_be_unread(self) -> None:
         self.bed.hold(A, after=1.0)
         read = self.bed.clock.seconds()
         self.bed.clock.advance(5.0)
@@ -479,11 +445,10 @@ class StallTests(SentryTestCase):
         assert_that(self.bed.news(), equal_to(["down a"]))
 
 
-class ShortOfTimeTests(SentryTestCase):
-    """Hooks that do not end in time: they hang, or get no processor."""
+class TimeoutExtensionTests(GuardCoreTestCase):
+    """Hooks that time out, because they hang or get no CPU time."""
 
-    def test_longer_each_time(self) -> None:
-        """The next run has more of it, up to a limit; one that ends well ends that."""
+    def test_timeout_doubles_up_to_a_limit_and_resets_on_success(self) -> None:
         taken = []
         for _ in range(6):
             self.bed.order("down")
@@ -498,8 +463,8 @@ class ShortOfTimeTests(SentryTestCase):
             assert_that(took, close_to(limit, 0.001))
             self.bed.end()
 
-    def test_down_after_alive(self) -> None:
-        """What an `alive` lacked gives no `down` longer than the margin of a lease."""
+    def test_alive_timeouts_do_not_extend_the_down_timeout(self) -> None:
+        """`down` must fit within the lease margin."""
         self.bed.arm(A, after=1000.0)
         for event in ("alive", "alive", "down"):
             self.bed.order(event)
@@ -509,16 +474,14 @@ class ShortOfTimeTests(SentryTestCase):
             self.bed.end(failure="killed by SIGTERM")
         assert_that(took, close_to(TIMEOUT, 0.001))
 
-    def test_long_enough(self) -> None:
-        """A generous limit stays as it is."""
+    def test_long_timeout_is_not_extended(self) -> None:
         assert_that(extended(30.0, 5), equal_to(30.0))
 
 
-class TurnTests(SentryTestCase):
-    """Another guard may still be letting go."""
+class LockTests(GuardCoreTestCase):
+    """A previous guard may still be releasing resources."""
 
-    def test_waits(self) -> None:
-        """Nothing starts before it is our turn; that is told once."""
+    def test_hooks_wait_for_the_lock_with_one_note(self) -> None:
         self.bed.turn.free = False
         self.bed.order("down")
         self.bed.wait(0.5)
@@ -528,8 +491,7 @@ class TurnTests(SentryTestCase):
         self.bed.wait(0.02)
         assert_that(self.bed.news(), equal_to(["down a"]))
 
-    def test_given_up(self) -> None:
-        """What neither runs nor is armed needs no turn."""
+    def test_lock_is_held_only_while_something_runs_or_is_armed(self) -> None:
         self.bed.order("down")
         assert_that(self.bed.turn.held, equal_to(True))
         self.bed.end()
@@ -537,8 +499,7 @@ class TurnTests(SentryTestCase):
         self.bed.arm(A)
         assert_that(self.bed.turn.held, equal_to(True))
 
-    def test_evicted(self) -> None:
-        """A guard that does not end is ended: it may be frozen."""
+    def test_guard_that_holds_the_lock_too_long_is_evicted(self) -> None:
         self.bed.turn.free = False
         self.bed.order("down")
         self.bed.wait(TIMEOUT + EVICTION - 0.05)
@@ -546,8 +507,7 @@ class TurnTests(SentryTestCase):
         self.bed.wait(0.1)
         assert_that(self.bed.turn.evictions, equal_to(1))
 
-    def test_left_running(self) -> None:
-        """What a killed guard left running is waited for, and only that."""
+    def test_orphaned_hook_delays_only_its_own_data_point(self) -> None:
         self.bed.turn.left = {A: OrphanedHook(self.bed.clock.seconds() + 0.7, None)}
         self.bed.order("down", "a")
         self.bed.order("down", "b")
@@ -557,8 +517,7 @@ class TurnTests(SentryTestCase):
         self.bed.wait(0.02)
         assert_that(self.bed.news(), equal_to(["down a"]))
 
-    def test_left_running_and_ended(self) -> None:
-        """Where its process is known, its end is enough."""
+    def test_wait_ends_when_the_orphaned_process_exits(self) -> None:
         self.bed.turn.left = {A: OrphanedHook(self.bed.clock.seconds() + 0.7, 17)}
         self.bed.turn.remaining = {17}
         self.bed.order("down", "a")
@@ -568,16 +527,15 @@ class TurnTests(SentryTestCase):
         self.bed.wait(0.02)
         assert_that(self.bed.news(), equal_to(["down a"]))
 
-    def test_left_running_before_a_reboot(self) -> None:
-        """Times of another clock do not keep it for ever."""
+    def test_wait_is_bounded_for_a_deadline_from_before_a_reboot(self) -> None:
         self.bed.turn.left = {A: OrphanedHook(1e9, 17)}
         self.bed.turn.remaining = {17}
         self.bed.order("down")
         self.bed.wait(LONGEST + EVICTION + 0.01)
         assert_that(self.bed.news(), equal_to(["down a"]))
 
-    def test_noted(self) -> None:
-        """What runs is written down, and until when at most; an `alive` may survive as well."""
+    def test_running_hooks_are_recorded_with_pid_and_deadline(self) -> None:
+        """This includes `alive`, which can also outlive the guard."""
         self.bed.arm(A)
         for event in ("alive", "down"):
             self.bed.order(event)
@@ -588,8 +546,8 @@ class TurnTests(SentryTestCase):
             assert_that(self.bed.turn.noted[A], equal_to((0.0, None)))
 
 
-class LawTests(SynchronousTestCase):
-    """Whatever is ordered, and however hooks end."""
+class InvariantTests(SynchronousTestCase):
+    """Arbitrary sequences of orders and hook results."""
 
     STEPS = st.lists(
         st.one_of(
@@ -603,11 +561,10 @@ class LawTests(SynchronousTestCase):
 
     @settings(max_examples=examples(500), deadline=None)
     @given(steps=STEPS)
-    def test_one_hook_and_every_order_ends(self, steps: list[tuple[object, ...]]) -> None:
-        """Hooks of a data point never overlap, each order ends once, and nothing stays live.
-
-        `live` is what an `alive` began to make so and no `down` has ended well since:
-        once the daemon is lost and hooks end well, nothing of it is left.
+    def test_every_order_ends_once_and_nothing_stays_active(self, steps: list[tuple[object, ...]]) -> None:
+        """Hooks of a data point never overlap. `live` has the data points for which `alive` started
+        and no `down` has succeeded since; it must be empty once the daemon is lost and hooks
+        succeed.
         """
         bed = Bed()
         live: set[str] = set()
@@ -621,9 +578,9 @@ class LawTests(SynchronousTestCase):
             if call.event == "down" and good and not killed:
                 live.discard(datum)
 
-        def look() -> None:
-            for word in bed.news():
-                event, datum = word.split()
+        def track_started() -> None:
+            for hook in bed.news():
+                event, datum = hook.split()
                 if event == "alive":
                     live.add(datum)
 
@@ -641,18 +598,18 @@ class LawTests(SynchronousTestCase):
                     end(datum, good=good)
                 case ("wait", float(seconds)):
                     bed.wait(seconds)
-            look()
+            track_started()
         while bed.hooks.running:
             end(next(iter(bed.hooks.running)), good=True)
-            look()
+            track_started()
         assert_that([n for n in numbers if len(bed.ended(n)) != 1], empty())
         bed.core.lost()
         for _ in range(100):
             bed.wait(0.6)
-            look()
+            track_started()
             for datum in list(bed.hooks.running):
                 end(datum, good=True)
-            look()
+            track_started()
             if bed.core.finished:
                 break
         assert_that((bed.core.finished, live), equal_to((True, set())))

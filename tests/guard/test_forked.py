@@ -1,4 +1,4 @@
-"""The guard's hooks where the system refuses something."""
+"""The guard's hooks when the operating system refuses an operation."""
 
 from __future__ import annotations
 
@@ -19,30 +19,30 @@ class ForkedTests(SynchronousTestCase):
     """A hook that runs until it is killed."""
 
     def setUp(self) -> None:
-        self.said: list[Said] = []
+        self.output: list[Said] = []
         selector = selectors.DefaultSelector()
         self.addCleanup(selector.close)
-        self.hooks = ForkedHooks(time.monotonic, selector, os.environb, self.said.append)
+        self.hooks = ForkedHooks(time.monotonic, selector, os.environb, self.output.append)
         hook = Hook("down", ("/bin/sh", "-c", "exec sleep 60"))
         call = HookCall(hook, "down", "ip", "a", "{}", "me", 60.0, ("a",))
         self.pid = self.hooks.start(1, call, time.monotonic() + 60)
 
     def end(self) -> list[str | None]:
-        """It is killed; what the guard hears of it."""
+        """Kill the hook and return the failures that the guard reaps."""
         os.kill(self.pid, signal.SIGKILL)
         os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
         failures: list[str | None] = []
-        self.hooks.reap(lambda number, failure, said: failures.append(failure))
+        self.hooks.reap(lambda number, failure, output: failures.append(failure))
         return failures
 
-    def test_may_not_be_signalled(self) -> None:
-        """One that became another user's is reported and waited for; the guard lives on."""
+    def test_refused_signal_is_reported_and_the_hook_is_still_reaped(self) -> None:
+        """A hook can become a different user's process."""
 
         def refuse(group: int, number: int) -> None:
             raise PermissionError
 
         self.patch(os, "killpg", refuse)
         self.hooks.signal(1, signal.SIGTERM)
-        assert_that(self.said, has_length(1))
-        assert_that(self.said[0].line, contains_string("cannot send SIGTERM"))
+        assert_that(self.output, has_length(1))
+        assert_that(self.output[0].line, contains_string("cannot send SIGTERM"))
         assert_that(self.end(), equal_to(["killed by SIGKILL"]))

@@ -1,4 +1,4 @@
-"""How the daemon starts the guard's process and talks to it: a reactor that the test plays."""
+"""Tests for `ProcessLink`, with a real guard process and a fake reactor."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.waiting import wait_until
 
 
 class Transport(StringTransport):
-    """Notes that it was closed, and how."""
+    """A transport that records whether it was aborted."""
 
     aborted = False
 
@@ -35,9 +35,9 @@ class Transport(StringTransport):
 
 
 class AdoptingReactor(Clock):
-    """Takes connections over: the test moves what is on them.
+    """A reactor that adopts a connection, whose data the test transfers.
 
-    :ivar end: the connection.
+    :ivar end: the adopted socket.
     """
 
     end: socket.socket
@@ -52,7 +52,6 @@ class AdoptingReactor(Clock):
 
 
 class ProcessLinkTests(SynchronousTestCase):
-    """A real guard behind it."""
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).absolute()
@@ -60,8 +59,8 @@ class ProcessLinkTests(SynchronousTestCase):
         self.reactor = AdoptingReactor()
         self.reports: list[Report] = []
         self.losses = 0
-        words = ["me", str(self.directory / "guard")]
-        self.link = ProcessLink(self.reactor, words, os.environ, self.reports.append, self.lost)
+        arguments = ["me", str(self.directory / "guard")]
+        self.link = ProcessLink(self.reactor, arguments, os.environ, self.reports.append, self.lost)
         self.addCleanup(self.reap)
         self.addCleanup(self.reactor.end.close)
 
@@ -69,7 +68,7 @@ class ProcessLinkTests(SynchronousTestCase):
         self.losses += 1
 
     def reap(self) -> None:
-        """The process ends, whatever the test has done; nobody else waits for it."""
+        """Kill and reap the process, unless the test already has."""
         if not self.link._reaped:
             os.kill(self.link.pid, signal.SIGKILL)
             wait_until(self.ended, "the process ends")
@@ -79,39 +78,37 @@ class ProcessLinkTests(SynchronousTestCase):
         link.reapProcess()
         return link._reaped
 
-    def pass_on(self) -> None:
-        """What was written so far goes to the guard."""
+    def forward(self) -> None:
+        """Send the buffered orders to the guard."""
         self.reactor.end.sendall(self.reactor.transport.value())
         self.reactor.transport.clear()
 
-    def test_talk(self) -> None:
-        """Orders go out and reports come in, one a line, however they are cut."""
+    def test_orders_and_fragmented_reports_travel_one_per_line(self) -> None:
         for order in (Begin(1.0), GuardPing(7)):
             self.link.send(order)
         assert_that(self.reactor.transport.value().count(b"\n"), equal_to(2))
-        self.pass_on()
+        self.forward()
         data = self.reactor.end.recv(4096)
         assert_that(data, equal_to(encode(GuardPong(7)) + b"\n"))
         for n in range(len(data)):
             self.link.dataReceived(data[n : n + 1])
         assert_that(self.reports, equal_to([GuardPong(7)]))
 
-    def test_session(self) -> None:
-        """It leads a session of its own, without a terminal: no Ctrl-C reaches it."""
+    def test_guard_leads_its_own_session(self) -> None:
+        """Ctrl-C at the daemon's terminal must not reach it."""
         assert_that(os.getpgid(self.link.pid), equal_to(self.link.pid))
         assert_that(os.getsid(self.link.pid), equal_to(expected_session(self.link.pid)))
 
-    def test_descriptors(self) -> None:
-        """It has its standard streams and what it opened itself, nothing of the daemon's."""
+    def test_guard_inherits_no_descriptors(self) -> None:
         if not sys.platform.startswith("linux"):
             self.skipTest("needs /proc")
         read, write = os.pipe()
         self.addCleanup(os.close, read)
         self.addCleanup(os.close, write)
         os.set_inheritable(write, True)
-        words = ["me", str(self.directory / "other")]
+        arguments = ["me", str(self.directory / "other")]
         reactor = AdoptingReactor()
-        other = ProcessLink(reactor, words, os.environ, self.reports.append, self.lost)
+        other = ProcessLink(reactor, arguments, os.environ, self.reports.append, self.lost)
         self.addCleanup(reactor.end.close)
         other.send(GuardPing(1))
         reactor.end.sendall(reactor.transport.value())
@@ -123,8 +120,7 @@ class ProcessLinkTests(SynchronousTestCase):
         os.kill(other.pid, signal.SIGKILL)
         wait_until(lambda: self.ended(other), "the process ends")
 
-    def test_closed(self) -> None:
-        """The guard sees the end of the connection, and has nothing to stay for."""
+    def test_guard_exits_when_the_link_closes(self) -> None:
         closing = self.link.close()
         assert_that(self.reactor.transport.disconnecting, equal_to(True))
         self.assertNoResult(closing)
@@ -134,30 +130,26 @@ class ProcessLinkTests(SynchronousTestCase):
         wait_until(self.ended, "the process ends")
         assert_that((self.losses, self.reactor.getDelayedCalls()), equal_to((1, [])))
 
-    def test_closed_in_vain(self) -> None:
-        """A guard that does not read its last orders holds nobody up."""
+    def test_close_aborts_if_the_guard_does_not_read(self) -> None:
         self.link.close()
         self.reactor.advance(LIMIT)
         assert_that(self.reactor.transport.aborted, equal_to(True))
 
-    def test_kill(self) -> None:
-        """SIGKILL ends a guard that is stopped; the connection shows it."""
+    def test_kill_ends_a_stopped_guard(self) -> None:
         os.kill(self.link.pid, signal.SIGSTOP)
         self.link.kill()
         wait_until(self.ended, "the process ends")
-        assert_that(self.reactor.transport.aborted, equal_to(False))  # its last words are heard
+        assert_that(self.reactor.transport.aborted, equal_to(False))  # its last reports are read
         readable, _, _ = select.select([self.reactor.end], [], [], waiting.LIMIT)
         assert_that(readable and self.reactor.end.recv(1), equal_to(b""))
 
-    def test_kill_twice(self) -> None:
-        """A number that is nobody's any more is not signalled."""
+    def test_killing_a_reaped_guard_is_harmless(self) -> None:
         self.link.kill()
         wait_until(self.ended, "the process ends")
         self.link.kill()
         self.link.kill_group(self.link.pid)
 
-    def test_cannot_be_started(self) -> None:
-        """The error is the operating system's, and nothing is left open."""
+    def test_spawn_error_propagates_and_leaks_no_descriptor(self) -> None:
         self.patch(sys, "executable", "/nowhere/python")
         before = len(os.listdir("/dev/fd"))
         with self.assertRaises(FileNotFoundError):

@@ -1,4 +1,4 @@
-"""What daemon and guard say, and that the other understands it."""
+"""Encoding of the messages between daemon and guard."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from flip.guard.messages import (
 from flip.programs.call import Hook, HookCall
 from tests.samples import examples
 
-# Any text: a data point may hold newlines, a path bytes that are no UTF-8.
+# Any string: a data point may contain newlines, and a path may not be valid UTF-8.
 TEXT = st.text(st.characters(exclude_categories=()), max_size=8)
 NUMBER = st.integers(0, 2**40)
 SECONDS = st.floats(0, 1e9)
@@ -66,23 +66,21 @@ class MessageTests(SynchronousTestCase):
 
     @settings(max_examples=examples(100))
     @given(ORDERS)
-    def test_orders(self, order: Order) -> None:
-        """Every order is one line, and comes out as it went in."""
+    def test_order_round_trips_as_one_line(self, order: Order) -> None:
         line = encode(order)
         assert_that(decode_order(line), equal_to(order))
         assert_that(type(decode_order(line)), equal_to(type(order)))
         self.assertNotIn(b"\n", line)
 
     @given(REPORTS)
-    def test_reports(self, report: Report) -> None:
-        """Every report is one line, and comes out as it went in."""
+    def test_report_round_trips_as_one_line(self, report: Report) -> None:
         line = encode(report)
         assert_that(decode_report(line), equal_to(report))
         assert_that(type(decode_report(line)), equal_to(type(report)))
         self.assertNotIn(b"\n", line)
 
-    def test_nonsense(self) -> None:
-        """Is an error, for it is a bug: the other side is the same program."""
+    def test_message_of_the_wrong_kind_is_an_error(self) -> None:
+        """It indicates a bug, because both sides are the same program."""
         with self.assertRaises(ValueError):
             decode_order(b'["Pong", 1]')
         with self.assertRaises(ValueError):
@@ -90,8 +88,8 @@ class MessageTests(SynchronousTestCase):
 
 
 class EarlierVersionTests(SynchronousTestCase):
-    def test_hook_without_arguments(self) -> None:
-        """It keeps its form, because daemon and guard can be of different versions."""
+    def test_hook_without_arguments_keeps_its_encoding(self) -> None:
+        """The daemon and the guard can be of different versions."""
         line = b'["Run", 1, [["up", ["/up"]], "alive", "ip", "a", "{}", "me", 1.0, ["a"], null]]'
         call = HookCall(Hook("up", ("/up",)), "alive", "ip", "a", "{}", "me", 1.0, ("a",))
         assert_that(decode_order(line), equal_to(Run(1, call)))

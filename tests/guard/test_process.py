@@ -1,4 +1,4 @@
-"""The guard's real process, with real hooks: the tests are its daemon."""
+"""The guard's real process, with real hooks; the tests act as its daemon."""
 
 from __future__ import annotations
 
@@ -62,10 +62,10 @@ class GuardTestCase(SynchronousTestCase):
         ours, theirs = socket.socketpair()
         ours.settimeout(LIMIT)
         with theirs, self.errors.open("ab") as errors:
-            words = [sys.executable, "-IS", PROGRAM, "me", str(self.directory / "guard")]
+            command = [sys.executable, "-IS", PROGRAM, "me", str(self.directory / "guard")]
             environ = os.environ | {"NOTIFY_SOCKET": "/x", "KEPT": "yes"}
             process = subprocess.Popen(
-                words, stdin=theirs.fileno(), stderr=errors, start_new_session=True, env=environ
+                command, stdin=theirs.fileno(), stderr=errors, start_new_session=True, env=environ
             )
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
@@ -76,7 +76,7 @@ class GuardTestCase(SynchronousTestCase):
         self.connection.sendall(b"".join(encode(order) + b"\n" for order in orders))
 
     def until(self, wanted: type[Report]) -> list[Report]:
-        """The reports up to the first of one kind."""
+        """Return the reports up to the first of the wanted type."""
         reports: list[Report] = []
         while not reports or not isinstance(reports[-1], wanted):
             line = self.lines.readline()
@@ -85,12 +85,12 @@ class GuardTestCase(SynchronousTestCase):
         return reports
 
     def lose(self) -> None:
-        """The daemon dies."""
+        """Close the connection, as if the daemon had died."""
         self.lines.close()
         self.connection.close()
 
     def call(self, event: str, script: str, *, timeout: float = LIMIT) -> HookCall:
-        """A hook: a shell script, which writes down that it began."""
+        """Return a call of a shell script that records its start."""
         path = self.directory / f"{event}-{len(list(self.directory.iterdir()))}"
         path.write_text(f"#!/bin/sh\necho $FLIP_EVENT >> {self.record}\n{script}\n")
         path.chmod(0o700)
@@ -98,7 +98,7 @@ class GuardTestCase(SynchronousTestCase):
         return HookCall(hook, event, *POINT, '{"x": 1}', "me", timeout, POINT[1:])
 
     def hold(self, alive: str, down: str, *, after: float = 60.0) -> int:
-        """Arm, and order `alive`; returns its pid when it runs."""
+        """Arm, order `alive`, and return its pid once it runs."""
         call = self.call("down", down)
         self.send(
             Arm(((POINT, now() + after),), (call,)), Run(1, self.call("alive", alive, timeout=60))
@@ -108,7 +108,7 @@ class GuardTestCase(SynchronousTestCase):
         return started.pid
 
     def ran(self) -> list[str]:
-        """The hooks that began, in order."""
+        """Return the hooks that started, in order."""
         return self.record.read_text().split() if self.record.exists() else []
 
     def await_line(self, text: str) -> None:
@@ -123,10 +123,9 @@ class GuardTestCase(SynchronousTestCase):
 
 
 class HookTests(GuardTestCase):
-    """It keeps the contract of docs/guides/hooks.md."""
+    """The guard keeps the contract of docs/guides/hooks.md."""
 
-    def test_group(self) -> None:
-        """Runs once for each member; one that fails takes the others with it."""
+    def test_group_runs_per_member_and_is_undone_on_failure(self) -> None:
         hook = self.call("alive", 'echo "$1:$FLIP_POINT"; test "$FLIP_EVENT $1" != "alive b"')
         group = hook._replace(members=("a", "b"), undo=hook.hook)
         down = group._replace(event="down", undo=None)
@@ -136,12 +135,11 @@ class HookTests(GuardTestCase):
         assert isinstance(ended, Ended)
         assert_that(ended.failure, equal_to("b: alive: exit status 1 (last output: b:a b)"))
         assert_that(self.ran(), equal_to(["alive", "alive", "down", "down"]))
-        said = [report for report in reports if isinstance(report, Said)]
-        of = [f"{one.datum} {one.line}" for one in said]
+        output = [report for report in reports if isinstance(report, Said)]
+        of = [f"{one.datum} {one.line}" for one in output]
         assert_that(of, equal_to([f"{m} of a b {m}:a b" for m in ("a", "b", "b", "a")]))
 
-    def test_contract(self) -> None:
-        """Arguments, environment, streams, session: as with any other hook."""
+    def test_hook_gets_the_usual_arguments_environment_and_session(self) -> None:
         script = (
             'echo "$#:$1:$2"; echo "$FLIP_SYSTEM:$FLIP_DATUM:$FLIP_NODE:$FLIP_CONFIG" >&2;'
             'echo "$KEPT:$NOTIFY_SOCKET:$(cat)"; ls /dev/fd | wc -l; ps -o sid= -p $$; echo $$'
@@ -159,18 +157,16 @@ class HookTests(GuardTestCase):
         assert isinstance(ended, Ended)
         assert_that((str(started.pid), ended.failure), equal_to((out[4], None)))
 
-    def test_signals(self) -> None:
-        """None is ignored or blocked in a hook, although the guard ignores some."""
+    def test_hook_has_no_ignored_or_blocked_signals(self) -> None:
         self.send(Run(1, self.call("down", "grep -E 'Sig(Ign|Blk)' /proc/self/status")))
         lines = [r.line for r in self.until(Ended) if isinstance(r, Said)]
-        # The C library keeps two signals to itself: nobody can set or clear them.
+        # The C library reserves two signals, which cannot be set or cleared.
         ours = sum(1 << (number - 1) for number in signal.valid_signals())
         masks = [int(line[-16:], 16) & ours for line in lines if line.startswith("Sig")]
         if sys.platform.startswith("linux"):
             assert_that(masks, equal_to([0, 0]))
 
-    def test_priority(self) -> None:
-        """What the guard may have of it is not for its hooks."""
+    def test_hook_does_not_inherit_priority_or_limits(self) -> None:
         script = (
             "nice; ulimit -n; ! test -e /proc/self/autogroup || cut -d' ' -f2- /proc/self/autogroup"
         )
@@ -181,30 +177,26 @@ class HookTests(GuardTestCase):
         )
         assert_that(lines, equal_to(here.stdout.splitlines()))
 
-    def test_memory(self) -> None:
-        """Nor is its protection from a kernel that runs out of memory."""
+    def test_hook_does_not_inherit_oom_protection(self) -> None:
         protect(self, self.process.pid)
         self.send(Run(1, self.call("down", "cat /proc/self/oom_score_adj")))
         lines = [r.line for r in self.until(Ended) if isinstance(r, Said)]
         assert_that(lines, equal_to(["0"]))
 
-    def test_failure(self) -> None:
-        """Status and last words."""
+    def test_failure_reports_exit_status_and_last_output(self) -> None:
         self.send(Run(1, self.call("down", "echo no such device >&2; exit 3")))
         *_, ended = self.until(Ended)
         assert isinstance(ended, Ended)
         assert_that(ended.failure, equal_to("down: exit status 3 (last output: no such device)"))
 
-    def test_cannot_be_started(self) -> None:
-        """The reason is that of exec, in an operator's words."""
+    def test_exec_error_names_the_missing_program(self) -> None:
         call = HookCall(Hook("down", ("/nowhere",)), "down", *POINT, "{}", "me", 1.0, POINT[1:])
         self.send(Run(1, call))
         *_, ended = self.until(Ended)
         assert isinstance(ended, Ended)
         self.assertIn("/nowhere or its #! interpreter", ended.failure or "")
 
-    def test_timeout(self) -> None:
-        """TERM and KILL for the whole group, within the timeout."""
+    def test_timeout_kills_the_whole_process_group(self) -> None:
         script = "trap '' TERM; sleep 60 & echo $!; wait; sleep 60"
         began = now()
         self.send(Run(1, self.call("down", script, timeout=4)))
@@ -217,20 +209,18 @@ class HookTests(GuardTestCase):
         assert_that(took, greater_than(3.99))
         self.wait(lambda: not _runs(pid))
 
-    def test_background(self) -> None:
-        """A hook has ended when its process exits, whoever holds its output."""
+    def test_background_child_does_not_delay_the_result(self) -> None:
         self.send(Run(1, self.call("down", "sleep 60 & exit 0")))
         began = now()
         self.until(Ended)
         assert_that(now() - began, less_than(50))
 
-    def test_flood(self) -> None:
-        """Output is read, bounded and counted, and keeps nobody from being answered."""
+    def test_output_flood_is_bounded_and_does_not_block_pings(self) -> None:
         script = "yes | head -c 8000000; echo last >&2; exit 1"
         self.send(Run(1, self.call("down", script, timeout=LIMIT)), GuardPing(2))
         reports = self.until(Ended)
         lines = [r.line for r in reports if isinstance(r, Said)]
-        assert_that(len(lines), equal_to(102))  # a hundred, the last words, the count
+        assert_that(len(lines), equal_to(102))  # a hundred, the last line, the count
         self.assertIn("more bytes of output were not logged", lines[-1])
         assert_that(GuardPong(2) in reports, equal_to(True))
         ended = reports[-1]
@@ -238,11 +228,10 @@ class HookTests(GuardTestCase):
         self.assertIn("last output: last", ended.failure or "")
 
 
-class WatchTests(GuardTestCase):
-    """It lets go, whatever happens."""
+class ReleaseTests(GuardTestCase):
+    """The guard releases armed resources under all circumstances."""
 
-    def test_deadline(self) -> None:
-        """`down` runs by itself, on time, and before it dies an `alive` that hangs."""
+    def test_deadline_kills_a_hanging_alive_and_runs_down(self) -> None:
         pid = self.hold("sleep 60", DONE)
         self.await_line("alive")
         deadline = now() + 0.3
@@ -259,20 +248,18 @@ class WatchTests(GuardTestCase):
         assert_that(ended.stage, equal_to(ReleaseStage.ENDED))
         assert_that((self.ran(), _runs(pid)), equal_to((["alive", "down"], False)))
 
-    def test_daemon_dies(self) -> None:
-        """The end of the connection is enough; then the guard ends, and has said what it did."""
+    def test_disconnect_makes_the_guard_release_log_and_exit(self) -> None:
         self.hold(DONE, "echo bye")
         self.until(Ended)
         self.lose()
         assert_that(self.process.wait(LIMIT), equal_to(0))
         assert_that(self.ran(), equal_to(["alive", "down"]))
-        said = self.errors.read_text()
-        self.assertIn("[flip-guard me] ip: releasing a b because the daemon exited", said)
-        self.assertIn("ip: down a b output: bye", said)
-        self.assertIn("ip: down a b done in", said)
+        output = self.errors.read_text()
+        self.assertIn("[flip-guard me] ip: releasing a b because the daemon exited", output)
+        self.assertIn("ip: down a b output: bye", output)
+        self.assertIn("ip: down a b done in", output)
 
-    def test_escapes_its_log(self) -> None:
-        """Its own log lines escape control characters in a data point."""
+    def test_log_escapes_control_characters(self) -> None:
         point = ("ip", "a\x1b[2J")
         down = HookCall(self.call("down", DONE).hook, "down", *point, "{}", "me", LIMIT, point[1:])
         self.send(Arm(((point, now() + LIMIT),), (down,)), GuardPing(1))
@@ -282,8 +269,7 @@ class WatchTests(GuardTestCase):
         self.assertIn(r"a\x1b[2J", self.errors.read_text())
         self.assertNotIn("\x1b", self.errors.read_text())
 
-    def test_errors_stand_still(self) -> None:
-        """Nobody reads what it says when the daemon is gone: it lets go, and ends."""
+    def test_blocked_stderr_does_not_prevent_release_or_exit(self) -> None:
         self.errors = self.directory / "stuck"
         os.mkfifo(self.errors)
         reader = os.open(self.errors, os.O_RDONLY | os.O_NONBLOCK)
@@ -301,17 +287,15 @@ class WatchTests(GuardTestCase):
         assert_that(self.process.wait(LIMIT), equal_to(0))
         assert_that(self.ran(), equal_to(["alive", "down"]))
 
-    def test_nothing_to_guard(self) -> None:
-        """It ends with its daemon."""
+    def test_idle_guard_exits_silently_with_its_daemon(self) -> None:
         self.lose()
         assert_that(self.process.wait(LIMIT), equal_to(0))
         assert_that(self.errors.read_text(), equal_to(""))
 
-    def test_daemon_does_not_read(self) -> None:
-        """A frozen daemon holds up nothing, however much there is to tell."""
+    def test_daemon_that_does_not_read_blocks_no_hook(self) -> None:
         call = self.call("down", DONE, timeout=LIMIT)
-        words = "yes 0123456789012345678901234567890123456789 | head -n 100"
-        chatty = self.call("down", words, timeout=LIMIT)
+        command = "yes 0123456789012345678901234567890123456789 | head -n 100"
+        chatty = self.call("down", command, timeout=LIMIT)
         points = [("ip", f"p{n}") for n in range(100)]
         for number, (system, datum) in enumerate(points):
             chatter = HookCall(chatty.hook, "down", system, datum, "{}", "me", LIMIT, (datum,))
@@ -319,8 +303,7 @@ class WatchTests(GuardTestCase):
         self.send(Arm(((POINT, now() + 0.2),), (call,)))
         self.wait(lambda: len(self.ran()) == len(points) + 1)
 
-    def test_signals(self) -> None:
-        """Whoever wants it to end must wait while something is armed."""
+    def test_armed_guard_ignores_signals(self) -> None:
         self.hold(DONE, DONE)
         self.until(Ended)
         for number in (
@@ -337,15 +320,13 @@ class WatchTests(GuardTestCase):
         self.lose()
         assert_that(self.process.wait(LIMIT), equal_to(0))
 
-    def test_asked_to_end(self) -> None:
-        """With nothing armed it does as it is told."""
+    def test_idle_guard_exits_on_sigterm(self) -> None:
         self.send(GuardPing(1))
         self.until(GuardPong)
         self.process.send_signal(signal.SIGTERM)
         assert_that(self.process.wait(LIMIT), equal_to(0))
 
-    def test_killed(self) -> None:
-        """Its `alive` dies with it; a `down` goes on, and the next guard waits for its end."""
+    def test_alive_dies_with_the_guard_and_the_next_guard_awaits_down(self) -> None:
         if not sys.platform.startswith("linux"):
             self.skipTest("needs PR_SET_PDEATHSIG")
         pid = self.hold("exec sleep 60", DONE)
@@ -373,10 +354,8 @@ class WatchTests(GuardTestCase):
         self.until(Ended)
         assert_that(self.ran(), equal_to(["alive", "down", "over", "down"]))
 
-    def test_killed_and_cannot_take_it(self) -> None:
-        """A set-uid program does not die with its guard: `down` waits for the end of it.
-
-        The kernel takes its parent-death signal away, as this one does itself.
+    def test_down_waits_for_a_set_uid_alive_that_outlives_the_guard(self) -> None:
+        """The kernel clears the parent-death signal of a set-uid program. This hook clears its own.
         """
         if not sys.platform.startswith("linux"):
             self.skipTest("needs PR_SET_PDEATHSIG")
@@ -397,8 +376,7 @@ class WatchTests(GuardTestCase):
         self.until(Ended)
         assert_that(self.ran(), equal_to(["alive", "deaf", "over", "down"]))
 
-    def test_renewed_while_it_stood_still(self) -> None:
-        """After a stall it hears first what it has missed, and only then judges its deadlines."""
+    def test_renewal_sent_during_a_stall_prevents_the_release(self) -> None:
         deadline = now() + 4.0
         self.hold(DONE, DONE, after=4.0)
         self.until(Ended)
@@ -412,8 +390,7 @@ class WatchTests(GuardTestCase):
         self.send(GuardPing(6))
         assert_that(self.until(GuardPong), equal_to([GuardPong(6)]))
 
-    def test_killed_and_hanging(self) -> None:
-        """A hook that nobody is left to end has an alarm clock of its own."""
+    def test_orphaned_hook_is_ended_by_its_own_alarm(self) -> None:
         self.send(Run(1, self.call("down", "exec sleep 60", timeout=5)))
         *_, started = self.until(Started)
         assert isinstance(started, Started)
@@ -423,8 +400,7 @@ class WatchTests(GuardTestCase):
         assert_that(_runs(started.pid), equal_to(True))
         self.wait(lambda: not _runs(started.pid))
 
-    def test_two_guards(self) -> None:
-        """The next one runs nothing before the old one has let go."""
+    def test_new_guard_waits_until_the_old_one_has_released(self) -> None:
         free = self.directory / "free"
         script = f"until test -e {free}; do sleep 0.01; done; echo over >> {self.record}"
         self.hold(DONE, script)
@@ -444,8 +420,7 @@ class WatchTests(GuardTestCase):
             notes, equal_to(["waiting for the previous instance to finish releasing resources"])
         )
 
-    def test_nonsense(self) -> None:
-        """A bug of the daemon's is no reason to keep what is armed."""
+    def test_malformed_order_makes_the_guard_release_and_exit(self) -> None:
         self.hold(DONE, DONE)
         self.until(Ended)
         self.connection.sendall(b"nonsense\n")
@@ -455,10 +430,9 @@ class WatchTests(GuardTestCase):
 
 
 class SizeTests(GuardTestCase):
-    """It is small."""
+    """The guard's memory footprint."""
 
-    def test_memory(self) -> None:
-        """Private memory that is its own: a few megabytes."""
+    def test_guard_uses_only_a_few_megabytes(self) -> None:
         self.send(GuardPing(1))
         self.until(GuardPong)
         try:
@@ -470,8 +444,7 @@ class SizeTests(GuardTestCase):
         assert_that(int(fields["RssAnon"].split()[0]), less_than(8_000))
         assert_that(int(fields["VmRSS"].split()[0]), less_than(16_000))
 
-    def test_modules(self) -> None:
-        """Nothing of Twisted, nothing of others."""
+    def test_guard_maps_no_third_party_library(self) -> None:
         maps = Path(f"/proc/{self.process.pid}/maps")
         if not maps.exists():
             self.skipTest("needs /proc")
@@ -482,7 +455,7 @@ class SizeTests(GuardTestCase):
 
 
 def _runs(pid: int) -> bool:
-    """Whether a process runs: a zombie does not."""
+    """Return whether a process exists and is not a zombie."""
     try:
         os.kill(pid, 0)
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"

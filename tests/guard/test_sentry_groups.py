@@ -1,4 +1,4 @@
-"""Groups in the guard: program by program, within one deadline."""
+"""Groups in the guard: one program per member, within one deadline."""
 
 from __future__ import annotations
 
@@ -13,18 +13,17 @@ from tests.guard.post import TIMEOUT, Bed
 
 WEB: Point = ("ip", "web")
 MEMBERS = ("a", "b")
-UP, AWAY = Hook("up", ("/up",)), Hook("away", ("/away",))
+UP, DOWN = Hook("up", ("/up",)), Hook("away", ("/away",))
 
 
 def call(event: str) -> HookCall:
-    """A call for the group."""
+    """Return a call for the group."""
     up = event == "alive"
-    hook, undo = (UP, AWAY) if up else (AWAY, None)
+    hook, undo = (UP, DOWN) if up else (DOWN, None)
     return HookCall(hook, event, *WEB, "{}", "me", TIMEOUT, MEMBERS, undo)
 
 
 class GroupTests(SynchronousTestCase):
-    """A sentry that is told of a group."""
 
     def setUp(self) -> None:
         self.bed = Bed()
@@ -44,8 +43,7 @@ class GroupTests(SynchronousTestCase):
         sent, self.bed.hooks.signals = self.bed.hooks.signals, []
         return sent
 
-    def test_alive(self) -> None:
-        """One member after the other; the order has ended with the last."""
+    def test_alive_runs_members_in_order_and_ends_with_the_last(self) -> None:
         self.arm()
         number = self.order("alive")
         assert_that(self.bed.news(), equal_to(["alive a of web"]))
@@ -55,8 +53,7 @@ class GroupTests(SynchronousTestCase):
         self.bed.end("web")
         assert_that(self.bed.ended(number), equal_to([None]))
 
-    def test_undone(self) -> None:
-        """A member that fails takes the others with it, within the same order."""
+    def test_failed_member_undoes_the_group_within_the_same_order(self) -> None:
         self.arm()
         number = self.order("alive")
         self.bed.end("web")
@@ -70,16 +67,14 @@ class GroupTests(SynchronousTestCase):
             equal_to(["alive a of web", "alive b of web", "down b of web", "down a of web"]),
         )
 
-    def test_down(self) -> None:
-        """Backwards, and on after a failure."""
+    def test_down_runs_in_reverse_and_continues_after_a_failure(self) -> None:
         number = self.order("down")
         self.bed.end("web", "exit status 2")
         self.bed.end("web")
         assert_that(self.bed.news(), equal_to(["down b of web", "down a of web"]))
         assert_that(self.bed.ended(number), equal_to(["b: away: exit status 2"]))
 
-    def test_hanging(self) -> None:
-        """Each has an equal part of the time; all of it ends within the timeout."""
+    def test_hanging_members_share_the_timeout_equally(self) -> None:
         number = self.order("down")
         self.bed.wait(TIMEOUT / 2 * 0.75)
         assert_that(self.signals(), equal_to(["TERM web"]))
@@ -94,8 +89,7 @@ class GroupTests(SynchronousTestCase):
         (failure,) = self.bed.ended(number)
         self.assertIn("timed out after 0.5 s: terminated, then killed", failure or "")
 
-    def test_deadline(self) -> None:
-        """Kills the member that comes up, undoes nothing more, and lets go of all."""
+    def test_deadline_kills_the_starting_member_and_releases_all(self) -> None:
         self.arm(after=0.5)
         number = self.order("alive")
         self.bed.end("web")
@@ -112,8 +106,7 @@ class GroupTests(SynchronousTestCase):
         steps = [("web", ReleaseStage.BEGAN), ("web", ReleaseStage.ENDED)]
         assert_that(self.bed.let_go(), equal_to(steps))
 
-    def test_deadline_while_undoing(self) -> None:
-        """What undoes is killed as well: the whole `down` takes its place at once."""
+    def test_deadline_replaces_a_running_undo_with_a_full_down(self) -> None:
         self.arm(after=0.4)
         self.order("alive")
         self.bed.end("web", "exit status 1")
@@ -123,8 +116,7 @@ class GroupTests(SynchronousTestCase):
         self.bed.end("web", "killed by SIGKILL")
         assert_that(self.bed.news(), equal_to(["down b of web"]))
 
-    def test_stall(self) -> None:
-        """No further member comes up after the deadline, whatever is heard of first."""
+    def test_no_member_starts_after_the_deadline(self) -> None:
         self.arm(after=1.0)
         self.order("alive")
         self.bed.news()
@@ -133,16 +125,14 @@ class GroupTests(SynchronousTestCase):
         started = self.bed.news()
         assert_that([step for step in started if step.startswith("alive")], equal_to([]))
 
-    def test_noted(self) -> None:
-        """What would survive the guard is written down for as long as that program may run."""
+    def test_each_member_is_recorded_with_its_own_deadline(self) -> None:
         self.order("down")
         assert_that(self.bed.turn.noted[WEB].until, close_to(100 + TIMEOUT / 2 + SLACK, 1e-6))
         self.bed.clock.advance(0.1)
         self.bed.end("web")
         assert_that(self.bed.turn.noted[WEB].until, close_to(100 + TIMEOUT + SLACK, 1e-6))
 
-    def test_cannot_start(self) -> None:
-        """A program that is not there any more ends the group like any other failure."""
+    def test_missing_program_fails_the_group(self) -> None:
         self.arm()
         self.bed.hooks.refuses = OSError(2, "no such file")
         number = self.order("alive")

@@ -1,4 +1,4 @@
-"""A hook's process at the edges that a shell script does not reach."""
+"""Edge cases of a hook's process that a shell script cannot reach."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 class ReadersClock(Clock):
-    """A clock that also notes who wants to read."""
+    """A clock that also records its readers."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -49,8 +49,7 @@ class PipeTests(SynchronousTestCase):
     def write(self, data: bytes) -> None:
         os.write(self.end, data)
 
-    def test_read(self) -> None:
-        """What arrives is passed on; nothing there is no end."""
+    def test_data_is_passed_on_and_an_empty_pipe_is_not_eof(self) -> None:
         self.write(b"some")
         assert_that(self.pipe.doRead(), equal_to(None))
         assert_that(self.pipe.doRead(), equal_to(None))
@@ -58,8 +57,7 @@ class PipeTests(SynchronousTestCase):
         os.close(self.end)
         assert_that(self.pipe.doRead(), equal_to(CONNECTION_DONE))
 
-    def test_flood(self) -> None:
-        """A flood is read one chunk at a time with a breath between, so the node can work."""
+    def test_flood_is_read_with_a_pause_after_each_chunk(self) -> None:
         self.addCleanup(os.close, self.end)
         for _ in range(FREE_BYTES // CHUNK):
             self.write(bytes(CHUNK))
@@ -72,8 +70,7 @@ class PipeTests(SynchronousTestCase):
             self.reactor.advance(BREATH)
             assert_that(self.reactor.readers, equal_to({self.pipe}))
 
-    def test_close(self) -> None:
-        """Closing during a breath leaves no reader, and twice is once; the number is free later."""
+    def test_close_during_a_pause_is_idempotent_and_frees_the_fd_later(self) -> None:
         self.addCleanup(os.close, self.end)
         fd = self.pipe.fileno()
         for _ in range(FREE_BYTES // CHUNK + 1):
@@ -114,10 +111,10 @@ reactor.run()
 
 
 class FullMemoryTests(SynchronousTestCase):
-    """A host that has no room for what a program is given to read."""
+    """A host without memory for a program's standard input."""
 
-    def test_closed(self) -> None:
-        """Nothing of the attempt stays open: a node that tries again would run out of files."""
+    def test_failed_start_closes_its_descriptor(self) -> None:
+        """A node that retries would otherwise run out of descriptors."""
         opened: list[int] = []
 
         def refuse(fd: int, *_: object) -> None:
@@ -134,8 +131,7 @@ class FullMemoryTests(SynchronousTestCase):
 class StandardStreamsTests(SynchronousTestCase):
     """Pipes that get the numbers of standard streams."""
 
-    def test_closed_in_the_daemon(self) -> None:
-        """A daemon that was started without standard streams does not mix up a hook's."""
+    def test_hook_streams_work_if_the_daemon_has_closed_its_own(self) -> None:
         with NamedTemporaryFile() as file:
             subprocess.run(
                 [sys.executable, "-c", DAEMON, file.name],

@@ -1,4 +1,4 @@
-"""Groups, where one hook is a Deferred."""
+"""Tests for `run_group`, in which each hook is a Deferred."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from flip.errors import HookFailed
 from flip.programs.call import Hook, HookCall, HookResult
 from flip.programs.runner import run_group
 
-UP, AWAY = Hook("up", ("/up",)), Hook("away", ("/away",))
+UP, DOWN = Hook("up", ("/up",)), Hook("away", ("/away",))
 
 
 class GroupTests(SynchronousTestCase):
@@ -24,7 +24,7 @@ class GroupTests(SynchronousTestCase):
         self.killed: list[str] = []
 
     def start(self, event: str = "alive") -> Deferred[HookResult]:
-        call = HookCall(UP, event, "ip", "a", "{}", "me", 9.0, ("a", "b", "c"), AWAY)
+        call = HookCall(UP, event, "ip", "a", "{}", "me", 9.0, ("a", "b", "c"), DOWN)
         return run_group(call, self.run_one, self.clock.seconds)
 
     def run_one(self, call: HookCall) -> Deferred[HookResult]:
@@ -47,8 +47,7 @@ class GroupTests(SynchronousTestCase):
         else:
             done.errback(HookFailed(failure))
 
-    def test_success(self) -> None:
-        """Is one result, of all of the time."""
+    def test_success_is_one_result_with_the_total_duration(self) -> None:
         done = self.start()
         for member in "abc":
             assert_that(self.ran[-1], equal_to(f"alive {member}"))
@@ -56,8 +55,7 @@ class GroupTests(SynchronousTestCase):
             self.end()
         assert_that(self.successResultOf(done), equal_to(HookResult(3.0)))
 
-    def test_failure(self) -> None:
-        """Comes when all is undone that was done."""
+    def test_failure_is_reported_after_the_undo(self) -> None:
         done = self.start()
         self.end()
         self.end("exit status 1")
@@ -70,22 +68,19 @@ class GroupTests(SynchronousTestCase):
         assert_that(error.details, equal_to("b: exit status 1"))
         assert_that(self.ran[-1], equal_to("down a"))
 
-    def test_cancelled(self) -> None:
-        """Kills what runs, and nothing follows."""
+    def test_cancel_kills_the_running_hook_and_starts_no_other(self) -> None:
         done = self.start()
         self.end()
         done.cancel()
         self.failureResultOf(done, HookFailed)
         assert_that([self.ran, self.killed], equal_to([["alive a", "alive b"], ["alive b"]]))
 
-    def test_bug(self) -> None:
-        """What is no failure of a hook is not taken for one."""
+    def test_unexpected_error_propagates_unchanged(self) -> None:
         done = self.start()
         self.running.pop().errback(ZeroDivisionError())
         self.failureResultOf(done, ZeroDivisionError)
 
-    def test_at_once(self) -> None:
-        """Hooks that end at once, and many of them, exhaust no stack."""
+    def test_synchronous_hooks_do_not_exhaust_the_stack(self) -> None:
         members = tuple(map(str, range(2000)))
         call = HookCall(UP, "down", "ip", "0", "{}", "me", 9.0, members)
         ended = [0]

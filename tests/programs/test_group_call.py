@@ -1,4 +1,4 @@
-"""The row of programs that a group's call becomes."""
+"""The sequence of programs that a group's call runs."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from flip.programs.call import Hook, HookCall
 from flip.programs.groups import GroupCall
 from tests.matchers import has_entries
 
-UP, AWAY = Hook("up", ("/up",)), Hook("away", ("/away",))
+UP, DOWN = Hook("up", ("/up",)), Hook("away", ("/away",))
 TIMEOUT = 8.0
 
 
-def call(event: str, *members: str, undo: Hook | None = AWAY) -> HookCall:
-    """A call for a group that goes by the name "web"."""
-    hook = AWAY if event == "down" else UP
+def call(event: str, *members: str, undo: Hook | None = DOWN) -> HookCall:
+    """Return a call for a group named "web"."""
+    hook = DOWN if event == "down" else UP
     return HookCall(
         hook,
         event,
@@ -31,10 +31,10 @@ def call(event: str, *members: str, undo: Hook | None = AWAY) -> HookCall:
     )
 
 
-def play(group_call: GroupCall, failing: dict[tuple[str, str], str]) -> list[str]:
-    """Run a course to its end; returns what ran, as "alive a".
+def run_all(group_call: GroupCall, failing: dict[tuple[str, str], str]) -> list[str]:
+    """Run a group call to its end and return its steps, as "alive a".
 
-    :param failing: the reason, by event and member.
+    :param failing: the failure reason, by event and member.
     """
     ran = []
     while (step := group_call.next(0.0)) is not None:
@@ -47,8 +47,7 @@ def play(group_call: GroupCall, failing: dict[tuple[str, str], str]) -> list[str
 class AliveTests(SynchronousTestCase):
     """`alive` of a group: all or nothing."""
 
-    def test_order(self) -> None:
-        """The members have their turns in order, each with the whole of the call's rest."""
+    def test_members_run_in_order_as_single_member_calls(self) -> None:
         group_call = GroupCall(call("alive", "a", "b"), 0.1)
         step = group_call.next(5.0)
         assert step is not None
@@ -57,40 +56,36 @@ class AliveTests(SynchronousTestCase):
             has_entries(hook=UP, event="alive", datum="web", members=("a",), undo=None),
         )
         group_call.ended(None)
-        assert_that(play(group_call, {}), equal_to(["alive b"]))
+        assert_that(run_all(group_call, {}), equal_to(["alive b"]))
         assert_that(group_call.failure, equal_to(None))
 
-    def test_failure(self) -> None:
-        """Undoes the one that failed, for it may have got half way, and those before it."""
+    def test_failure_undoes_the_failed_member_and_its_predecessors(self) -> None:
+        """The failed member may be partly active."""
         group_call = GroupCall(call("alive", "a", "b", "c"), 0.1)
-        ran = play(group_call, {("alive", "b"): "up: exit status 1"})
+        ran = run_all(group_call, {("alive", "b"): "up: exit status 1"})
         assert_that(ran, equal_to(["alive a", "alive b", "down b", "down a"]))
         assert_that(group_call.failure, equal_to("b: up: exit status 1"))
 
-    def test_undo_hook(self) -> None:
-        """What undoes is the call's `undo`, with a time of its own."""
+    def test_undo_uses_the_undo_hook_with_a_fresh_timeout(self) -> None:
         group_call = GroupCall(call("alive", "a", "b"), 0.1)
         group_call.next(0.0)
         group_call.ended("no")
         step = group_call.next(7.9)
         assert step is not None
-        assert_that(step._asdict(), has_entries(hook=AWAY, event="down", timeout=TIMEOUT))
+        assert_that(step._asdict(), has_entries(hook=DOWN, event="down", timeout=TIMEOUT))
 
-    def test_undo_fails(self) -> None:
-        """The others are undone all the same, and the failure tells of both."""
+    def test_failed_undo_continues_and_both_failures_are_reported(self) -> None:
         group_call = GroupCall(call("alive", "a", "b"), 0.1)
-        ran = play(group_call, {("alive", "b"): "no", ("down", "b"): "stuck"})
+        ran = run_all(group_call, {("alive", "b"): "no", ("down", "b"): "stuck"})
         assert_that(ran, equal_to(["alive a", "alive b", "down b", "down a"]))
         assert_that(group_call.failure, equal_to("b: no; b: stuck"))
 
-    def test_no_undo(self) -> None:
-        """Without `undo` what is live stays, and nothing more is run."""
+    def test_failure_without_an_undo_hook_runs_nothing_more(self) -> None:
         group_call = GroupCall(call("alive", "a", "b", "c", undo=None), 0.1)
-        assert_that(play(group_call, {("alive", "b"): "no"}), equal_to(["alive a", "alive b"]))
+        assert_that(run_all(group_call, {("alive", "b"): "no"}), equal_to(["alive a", "alive b"]))
         assert_that(group_call.failure, equal_to("b: no"))
 
-    def test_abandoned(self) -> None:
-        """Neither goes on nor undoes."""
+    def test_abandoned_call_neither_continues_nor_undoes(self) -> None:
         group_call = GroupCall(call("alive", "a", "b"), 0.1)
         group_call.next(0.0)
         group_call.abandon()
@@ -100,21 +95,19 @@ class AliveTests(SynchronousTestCase):
 
 
 class DownTests(SynchronousTestCase):
-    """`down` of a group: as much of it as can be."""
+    """`down` of a group releases as many members as possible."""
 
-    def test_order(self) -> None:
-        """Goes backwards, over all members, whatever fails."""
+    def test_down_runs_all_members_in_reverse_despite_failures(self) -> None:
         group_call = GroupCall(call("down", "a", "b", "c"), 0.1)
-        ran = play(group_call, {("down", "c"): "no", ("down", "a"): "stuck"})
+        ran = run_all(group_call, {("down", "c"): "no", ("down", "a"): "stuck"})
         assert_that(ran, equal_to(["down c", "down b", "down a"]))
         assert_that(group_call.failure, equal_to("c: no; a: stuck"))
 
 
 class TimeTests(SynchronousTestCase):
-    """The timeout is the whole group's."""
+    """The timeout applies to the whole group."""
 
-    def test_slow_service(self):
-        """A slow `down` may use a long timeout, except for a reserve for each later member."""
+    def test_slow_down_may_use_all_but_a_reserve_for_later_members(self):
         for event, expected in (("down", [50.0, 5.0, 5.0]), ("check", [20.0, 20.0, 20.0])):
             group = GroupCall(call(event, "a", "b", "c")._replace(timeout=60.0), 0.1)
             timeouts = []
@@ -122,8 +115,7 @@ class TimeTests(SynchronousTestCase):
                 timeouts.append(step.timeout)
             assert_that(timeouts, equal_to(expected))
 
-    def test_parts(self) -> None:
-        """Each may take an equal part of what is left."""
+    def test_each_member_gets_an_equal_share_of_the_remaining_time(self) -> None:
         group_call = GroupCall(call("down", "a", "b", "c", "d"), 0.1)
         timeouts = []
         for now in (100.0, 102.0, 102.3, 105.0):
@@ -133,8 +125,7 @@ class TimeTests(SynchronousTestCase):
             group_call.ended(None)
         assert_that(timeouts, equal_to([2.0, 2.0, 2.85, 3.0]))
 
-    def test_least(self) -> None:
-        """What others took too much of is not taken from the rest altogether."""
+    def test_member_gets_the_minimum_time_after_an_overrun(self) -> None:
         group_call = GroupCall(call("down", "a", "b"), 0.25)
         group_call.next(0.0)
         group_call.ended("stuck")
@@ -142,8 +133,7 @@ class TimeTests(SynchronousTestCase):
         assert step is not None
         assert_that(step.timeout, equal_to(0.25))
 
-    def test_alone(self) -> None:
-        """A data point of one member has all of it, and its failure is told as it is."""
+    def test_single_member_gets_the_full_timeout_and_a_plain_failure(self) -> None:
         group_call = GroupCall(HookCall(UP, "alive", "ip", "a", "{}", "me", TIMEOUT, ("a",)), 0.1)
         step = group_call.next(3.0)
         assert_that(step, equal_to(HookCall(UP, "alive", "ip", "a", "{}", "me", TIMEOUT, ("a",))))
@@ -153,8 +143,7 @@ class TimeTests(SynchronousTestCase):
         )
 
     @given(st.integers(1, 20), st.lists(st.floats(0, 1), min_size=20, max_size=20))
-    def test_whole(self, count: int, parts: list[float]) -> None:
-        """However much of its time each takes, together they keep to the timeout."""
+    def test_members_together_stay_within_the_timeout(self, count: int, parts: list[float]) -> None:
         group_call = GroupCall(call("down", *map(str, range(count))), 0.0)
         now = 50.0
         for part in parts:
@@ -166,17 +155,16 @@ class TimeTests(SynchronousTestCase):
         assert_that(max(now - 50.0, TIMEOUT), close_to(TIMEOUT, 0.01))
 
 
-class LawTests(SynchronousTestCase):
-    """Whatever fails."""
+class InvariantTests(SynchronousTestCase):
+    """Arbitrary combinations of failures."""
 
     @given(
         st.lists(st.sampled_from("abcdef"), min_size=1, unique=True),
         st.sets(st.sampled_from([(e, m) for e in ("alive", "down") for m in "abcdef"])),
     )
-    def test_all_or_nothing(self, members: list[str], failing: set[tuple[str, str]]) -> None:
-        """After `alive` all are live or all that were tried have been let go of, in reverse."""
+    def test_alive_starts_all_members_or_undoes_them_in_reverse(self, members: list[str], failing: set[tuple[str, str]]) -> None:
         group_call = GroupCall(call("alive", *members), 0.1)
-        ran = play(group_call, dict.fromkeys(failing, "no"))
+        ran = run_all(group_call, dict.fromkeys(failing, "no"))
         tried = [step.removeprefix("alive ") for step in ran if step.startswith("alive")]
         undone = [step.removeprefix("down ") for step in ran if step.startswith("down")]
         if group_call.failure is None:

@@ -1,4 +1,4 @@
-"""Where hooks are looked for, and what is said of those that cannot run."""
+"""The search for hooks, and the errors for those that cannot run."""
 
 from __future__ import annotations
 
@@ -42,29 +42,26 @@ class FindHookTests(SynchronousTestCase):
         path.chmod(mode)
         return path
 
-    def test_order(self) -> None:
-        """First beside the configuration, then `hook_dir`, then PATH, flip's own last."""
+    def test_search_order_is_config_dir_hook_dir_path_then_built_in(self) -> None:
         own = self.find("ip_up")
         assert_that(own, equal_to(Hook("ip_up", (sys.executable, "-IS", str(OWN / "ip_up")))))
         for directory in (self.bin, self.hook_dir, self.base):
             path = self.write(directory / "ip_up")
             assert_that(self.find("ip_up"), equal_to(Hook("ip_up", (str(path),))))
 
-    def test_argument_list(self) -> None:
-        """Only the first item is looked up, and a record keeps the rest."""
+    def test_argument_list_resolves_its_first_item_and_keeps_the_rest(self) -> None:
         path = str(self.write(self.bin / "my up"))
         for arguments in ((), ("",), ("address",), ("a b", "my up")):
             hook = self.find(("my up", *arguments))
             assert_that(hook, equal_to(Hook("my up", (path,), arguments)))
             assert_that(Hook.of_record(hook.recorded), equal_to(hook._replace(name=path)))
 
-    def test_record_of_an_earlier_version(self) -> None:
-        """All its words are the executable, and the data point and its config follow them."""
+    def test_record_of_an_earlier_version_is_read_as_the_executable(self) -> None:
+        """The data point and its config follow all recorded words."""
         words = self.find("ip_down").argv
         assert_that(Hook.of_record(words), equal_to(Hook(words[-1], words, None)))
 
-    def test_command_line(self) -> None:
-        """The error shows the list to write."""
+    def test_command_line_is_refused_with_the_list_to_write(self) -> None:
         for text, written in (
             ("pidof haproxy", '["pidof", "haproxy"]'),
             ("/bin/tell 'a b' c", '["/bin/tell", "a b", "c"]'),
@@ -76,21 +73,19 @@ class FindHookTests(SynchronousTestCase):
         assert_that(self.refusal(("missing", "Zq81")), not_(contains_string("Zq81")))
         assert_that(self.refusal("it's missing"), contains_string("does not exist"))
 
-    def test_unusable_file_with_a_space(self) -> None:
+    def test_unusable_file_with_a_space_is_not_taken_for_a_command_line(self) -> None:
         self.write(self.base / "my up", mode=0o644)
         assert_that(self.refusal("my up"), contains_string("chmod +x"))
 
-    def test_built_in_hook_without_arguments(self) -> None:
+    def test_built_in_hook_in_a_list_is_refused(self) -> None:
         assert_that(self.refusal(("ip_up",)), contains_string('write "ip_up", not a list'))
 
-    def test_absolute_path(self) -> None:
-        """An absolute path is looked for nowhere else."""
+    def test_absolute_path_is_not_searched_elsewhere(self) -> None:
         path = self.write(self.root / "elsewhere")
         assert_that(self.find(str(path)).argv, equal_to((str(path),)))
         assert_that(self.refusal(f"{path}.no"), not_(contains_string("hooks")))
 
-    def test_relative_path(self) -> None:
-        """A path with a slash is relative to the configuration or `hook_dir`, never on PATH."""
+    def test_relative_path_uses_config_dir_or_hook_dir_but_not_path(self) -> None:
         self.write(self.bin / "sub" / "up")
         assert_that(self.refusal("sub/up"), not_(contains_string(str(self.bin))))
         path = self.write(self.hook_dir / "sub" / "up")
@@ -99,8 +94,8 @@ class FindHookTests(SynchronousTestCase):
         assert_that(self.find("sub/up").argv, equal_to((str(path),)))
         assert_that(self.find("../etc/sub/up").argv, equal_to((str(path),)))
 
-    def test_relative_configuration(self) -> None:
-        """What is found stays found when the daemon changes its directory."""
+    def test_relative_config_dir_gives_an_absolute_hook_path(self) -> None:
+        """The daemon may change its working directory later."""
         self.write(self.base / "up")
         before = os.getcwd()
         self.addCleanup(os.chdir, before)
@@ -108,8 +103,7 @@ class FindHookTests(SynchronousTestCase):
         hook = find_hook("up", base=Path("etc"), hook_dir=None, path="")
         assert_that(hook.argv, equal_to((str(self.base / "up"),)))
 
-    def test_relative_entries_of_path(self) -> None:
-        """PATH's relative and empty entries are not searched."""
+    def test_relative_and_empty_path_entries_are_ignored(self) -> None:
         self.write(self.bin / "up")
         before = os.getcwd()
         self.addCleanup(os.chdir, before)
@@ -118,103 +112,91 @@ class FindHookTests(SynchronousTestCase):
             HookNotFound, find_hook, "up", base=self.base, hook_dir=None, path=".::../bin"
         )
 
-    def test_nowhere(self) -> None:
-        """The error names every place."""
+    def test_missing_hook_error_names_every_location(self) -> None:
         places = (self.base, self.hook_dir, self.bin, OWN)
         assert_that(
             self.refusal("nonesuch"),
             all_of(*(contains_string(f"{place}/nonesuch does not exist") for place in places)),
         )
 
-    def test_not_executable(self) -> None:
-        """The error says how to mend it; another hook of that name does not stand in."""
+    def test_non_executable_file_is_refused_without_a_fallback(self) -> None:
         path = self.write(self.hook_dir / "ip_up", mode=0o644)
         assert_that(self.refusal("ip_up"), contains_string(f"chmod +x {path}"))
 
-    def test_not_executable_on_path(self) -> None:
-        """On PATH, as for a shell, a file that cannot be executed is passed over."""
+    def test_non_executable_file_on_path_is_skipped(self) -> None:
         self.write(self.bin / "ip_up", mode=0o644)
         assert_that(self.find("ip_up").argv[-1], equal_to(str(OWN / "ip_up")))
 
-    def test_directory(self) -> None:
-        """A directory of that name is passed over, and named if nothing else is found."""
+    def test_directory_is_skipped_and_named_in_the_error(self) -> None:
         (self.base / "up").mkdir()
         assert_that(self.refusal("up"), contains_string(f"{self.base}/up is a directory"))
         path = self.write(self.hook_dir / "up")
         assert_that(self.find("up").argv, equal_to((str(path),)))
 
-    def test_special_file(self) -> None:
-        """A FIFO would block the daemon."""
+    def test_fifo_is_refused(self) -> None:
+        """Reading it would block the daemon."""
         os.mkfifo(self.base / "up", 0o755)
         assert_that(self.refusal("up"), contains_string("is not a regular file"))
 
-    def test_dangling_link(self) -> None:
-        """A link to nowhere names its target."""
+    def test_dangling_link_error_names_the_target(self) -> None:
         (self.base / "up").symlink_to("/nonesuch/up")
         assert_that(self.refusal("up"), contains_string("is a link to /nonesuch/up, which does"))
 
-    def test_loop_of_links(self) -> None:
-        """A link to itself is an error like others."""
+    def test_link_loop_is_refused(self) -> None:
         (self.base / "up").symlink_to("up")
         assert_that(self.refusal("up"), contains_string("cannot be accessed"))
 
-    def test_link(self) -> None:
-        """A link is run by its own name: programs with many names look at theirs."""
+    def test_link_is_run_by_its_own_name(self) -> None:
+        """Multi-call binaries depend on their name."""
         self.write(self.root / "many")
         (self.base / "up").symlink_to("../many")
         assert_that(self.find("up").argv, equal_to((str(self.base / "up"),)))
 
-    def test_no_shebang(self) -> None:
-        """A script without #! would fail at the failover (ENOEXEC)."""
+    def test_script_without_a_shebang_is_refused(self) -> None:
+        """It would fail with ENOEXEC during a failover."""
         self.write(self.base / "up", "echo hello\n")
         assert_that(self.refusal("up"), contains_string("without a #! line such as #!/bin/sh"))
 
-    def test_empty(self) -> None:
-        """So would an empty file."""
+    def test_empty_file_is_refused(self) -> None:
         self.write(self.base / "up", "")
         assert_that(self.refusal("up"), contains_string("is empty"))
 
-    def test_missing_interpreter(self) -> None:
-        """The kernel would say that the hook does not exist, which is puzzling."""
+    def test_missing_interpreter_is_named(self) -> None:
+        """The kernel would misleadingly report that the hook does not exist."""
         self.write(self.base / "up", "#!/nonesuch/python -u\n")
         assert_that(
             self.refusal("up"), contains_string("needs the interpreter /nonesuch/python, which")
         )
 
-    def test_windows_lines(self) -> None:
-        """A CR belongs to the interpreter's name, invisibly."""
+    def test_crlf_line_endings_are_refused(self) -> None:
+        """The CR is an invisible part of the interpreter's name."""
         self.write(self.base / "up", "#!/bin/sh\r\nexit 0\r\n")
         assert_that(self.refusal("up"), contains_string("(CR LF) line endings"))
 
-    def test_relative_interpreter(self) -> None:
-        """`#!python` runs only from one directory."""
+    def test_relative_interpreter_is_refused(self) -> None:
         self.write(self.base / "up", "#!python\n")
         assert_that(self.refusal("up"), contains_string("'python', which is not an absolute path"))
 
-    def test_binary(self) -> None:
-        """A program needs no #! line."""
+    def test_binary_needs_no_shebang(self) -> None:
         (self.base / "up").symlink_to(os.path.realpath(sys.executable))
         assert_that(self.find("up").name, equal_to("up"))
 
-    def test_own_modules_are_no_hooks(self) -> None:
-        """flip's own directory also holds what is no hook."""
+    def test_other_files_in_the_built_in_directory_are_not_hooks(self) -> None:
         for name in ("__init__.py", "frames.py", "__pycache__", "."):
             self.assertRaises(HookNotFound, self.find, name)
 
-    def test_nonsense(self) -> None:
-        """No name, and a name that no file can have, are errors and no crash."""
+    def test_invalid_names_are_refused_without_a_crash(self) -> None:
         for name in ("", "\0", "a\0b", "x" * 5000, "\udc80", "\ud800", "new\nline"):
             self.assertRaises(HookNotFound, self.find, name)
 
 
 class UnprivilegedFindHookTests(SynchronousTestCase):
-    """What root cannot see: permissions."""
+    """Permission errors, which root does not get."""
 
     if os.geteuid() == 0:
         skip = "root may execute whatever anybody may"
 
-    def test_not_for_this_user(self) -> None:
-        """A hook that only others may execute is refused, with the mode."""
+    def test_hook_that_only_other_users_may_execute_is_refused(self) -> None:
         with TemporaryDirectory() as directory:
             path = Path(directory, "up")
             path.write_text(SCRIPT)
@@ -226,7 +208,7 @@ class UnprivilegedFindHookTests(SynchronousTestCase):
 
 
 class NotifiedTests(SynchronousTestCase):
-    """Programs that are told what happens are found like hooks."""
+    """Notify programs are resolved like hooks."""
 
     def setUp(self) -> None:
         directory = TemporaryDirectory()
@@ -239,14 +221,12 @@ class NotifiedTests(SynchronousTestCase):
             system(notify="route"), system("web"), notify="mail", path=self.root / "flip.json"
         )
 
-    def test_found(self) -> None:
-        """By system; the one for everything has no name."""
+    def test_programs_are_keyed_by_system_and_the_global_one_by_no_name(self) -> None:
         find_hooks(self.config, "")
         expected = {name: Hook(one, (str(self.root / one),)) for name, one in NOTIFIED.items()}
         assert_that(find_notified(self.config, ""), equal_to(expected))
 
-    def test_missing(self) -> None:
-        """Each that cannot run is a problem of the configuration, with its place."""
+    def test_missing_programs_are_reported_with_their_settings(self) -> None:
         for name in NOTIFIED.values():
             (self.root / name).unlink()
         error = self.assertRaises(ConfigError, find_hooks, self.config, "")

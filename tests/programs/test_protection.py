@@ -1,4 +1,4 @@
-"""Tests for `flip.programs.protection`: hooks of a daemon that the kernel is to spare."""
+"""Tests for `flip.programs.protection`: hooks must not inherit the daemon's OOM protection."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PROTECTED = "-500"
 
 
 def protect(case: SynchronousTestCase, pid: int | str = "self") -> Path:
-    """Have the kernel spare a process; returns the file that says so."""
+    """Protect a process from the OOM killer and return the path of its score."""
     path = Path(f"/proc/{pid}/oom_score_adj")
     try:
         before = path.read_text()
@@ -31,7 +31,7 @@ class ExposeTests(SynchronousTestCase):
     """One process, whose score is a file of this test."""
 
     def after(self, score: str) -> str:
-        """The score of a process that had another one."""
+        """Return a process's score after `expose`, given its score before."""
         self.patch(protection, "PROC", Path(self.mktemp()))
         file = protection.PROC / "17" / "oom_score_adj"
         file.parent.mkdir(parents=True)
@@ -39,21 +39,18 @@ class ExposeTests(SynchronousTestCase):
         expose(17)
         return file.read_text()
 
-    def test_protected(self) -> None:
-        """It is like any other afterwards."""
+    def test_negative_score_is_reset_to_zero(self) -> None:
         assert_that(self.after("-900\n"), equal_to("0"))
 
-    def test_preferred(self) -> None:
-        """One that is to be killed first, as in some containers, stays so."""
+    def test_positive_score_is_kept(self) -> None:
+        """Some containers set one."""
         assert_that(self.after("300\n"), equal_to("300\n"))
 
-    def test_gone(self) -> None:
-        """One that has ended by now is no error."""
+    def test_exited_process_is_not_an_error(self) -> None:
         self.patch(protection, "PROC", Path(self.mktemp()))
         expose(17)
 
-    def test_kernel(self) -> None:
-        """The kernel takes it."""
+    def test_kernel_accepts_the_reset(self) -> None:
         path = protect(self)
         expose()
         assert_that(path.read_text(), equal_to("0\n"))

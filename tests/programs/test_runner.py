@@ -1,4 +1,4 @@
-"""Hooks as real processes: those that behave, and all that do not."""
+"""Hooks as real processes, both well-behaved and misbehaving."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def call(hook: Hook, **changes: Any) -> HookCall:
 
 
 def logged(case: SynchronousTestCase) -> list[LogEvent]:
-    """The events of this test that hooks cause."""
+    """Return a list that collects the runner's log events during this test."""
     events: list[LogEvent] = []
 
     @provider(ILogObserver)
@@ -100,8 +100,8 @@ class ProcessTests(TestCase):
         )
 
     async def assert_nothing_left(self, descriptors: int) -> None:
-        await deferLater(reactor, 0)  # numbers are freed after the round
-        # Fewer, where what an earlier test has left was closed only now.
+        await deferLater(reactor, 0)  # descriptors are closed in the next iteration
+        # There are fewer if an earlier test's descriptors were closed only now.
         assert_that(open_descriptors(), less_than_or_equal_to(descriptors), "open descriptors")
         # Fails with ECHILD when there is no child, running or zombie.
         self.assertRaises(
@@ -132,40 +132,35 @@ class ProcessTests(TestCase):
         return [event["line"] for event in self.events if "line" in event]
 
     async def exists(self, name: str) -> str:
-        """Wait for a file that a hook writes; returns its text."""
+        """Wait for a file that a hook writes, and return its content."""
         path = self.directory / name
         while not path.exists() or not path.read_text().endswith("\n"):
             await deferLater(reactor, 0.01)
         return path.read_text()
 
-    async def test_success(self) -> None:
-        """A hook that exits with 0 fires with the time that it took."""
+    async def test_success_fires_with_the_duration(self) -> None:
         result = await self.run_hook("sleep 0.1")
         assert_that(result.duration, all_of(greater_than(0.1), less_than(60)))
 
-    async def test_memory(self) -> None:
-        """What it starts is no better protected than other services, if the daemon is."""
+    async def test_hook_does_not_inherit_oom_protection(self) -> None:
         protect(self)
         await self.run_hook("sleep 0.05; cat /proc/self/oom_score_adj")
         assert_that(self.lines(), equal_to(["0"]))
 
-    async def test_group(self) -> None:
-        """Runs once for each member: that is the datum, and FLIP_POINT the group's id."""
+    async def test_group_runs_per_member_with_its_id_in_flip_point(self) -> None:
         group = {"datum": "web", "members": ("a", "b"), "event": "down"}
         await self.run_hook('echo "$FLIP_EVENT $1 $FLIP_DATUM $FLIP_POINT"', **group)
         assert_that(self.lines(), equal_to(["down b b web", "down a a web"]))
         assert_that([event["datum"] for event in self.events], equal_to(["b of web", "a of web"]))
 
-    async def test_group_undone(self) -> None:
-        """One member that fails takes the others with it; the failure names it."""
+    async def test_failed_member_undoes_the_group_and_is_named(self) -> None:
         hook = self.script('echo "$FLIP_EVENT $1"; test "$FLIP_EVENT $1" != "alive b"')
         group = call(hook, datum="web", members=("a", "b", "c"), undo=hook)
         error = await self.assertFailure(self.runner.run(group), HookFailed)
         assert_that(self.lines(), equal_to(["alive a", "alive b", "down b", "down a"]))
         assert_that(str(error), contains_string("b: hook: exit status 1 (last output: alive b)"))
 
-    async def test_group_cancelled(self) -> None:
-        """Kills the program that runs, and starts no other."""
+    async def test_cancelled_group_starts_no_further_member(self) -> None:
         done = self.run_hook(
             f"echo x > {self.directory}/began; exec sleep 60", members=("a", "b"), datum="a"
         )
@@ -176,8 +171,7 @@ class ProcessTests(TestCase):
         await self.runner.end_all()
         assert_that((self.directory / "began").exists(), equal_to(False))
 
-    async def test_group_at_the_end(self) -> None:
-        """When flip ends nothing more of a group is started."""
+    async def test_shutdown_starts_no_further_member_of_a_group(self) -> None:
         hook = self.script(f"echo x > {self.directory}/began; exec sleep 60")
         done = self.runner.run(call(hook, members=("a", "b"), datum="a", undo=hook))
         await self.exists("began")
@@ -187,8 +181,7 @@ class ProcessTests(TestCase):
         assert_that(str(error), contains_string("a: hook: flip is shutting down: terminated"))
         assert_that(str(error), contains_string("not started because flip is shutting down"))
 
-    async def test_contract(self) -> None:
-        """Two arguments, six variables, nothing on standard input, a session of its own."""
+    async def test_hook_gets_the_documented_arguments_environment_and_session(self) -> None:
         text = (
             "import json, os, sys\n"
             "print(json.dumps([sys.argv[1:], dict(os.environ), sys.stdin.read(), os.getpid(),"
@@ -216,8 +209,7 @@ class ProcessTests(TestCase):
         assert_that((stdin, group, session), equal_to(("", pid, expected_session(pid))))
         assert_that(fds, has_length(4), "0, 1, 2 and that of the listing")
 
-    async def test_told(self) -> None:
-        """Who is told something can read it, however long it is, or leave it unread."""
+    async def test_notify_program_may_read_or_ignore_a_large_input(self) -> None:
         given = b"x" * 1_000_000
         program = self.script(f'echo "$FLIP_EVENT $# $(wc -c)" > {self.directory}/read')
         await self.runner.tell(EventCall(program, "down", {"FLIP_EVENT": "down"}, given, 10.0))
@@ -225,7 +217,6 @@ class ProcessTests(TestCase):
         await self.runner.tell(EventCall(self.script("exit 0"), "down", {}, given, 10.0))
 
     async def test_descriptors_are_not_inherited(self) -> None:
-        """What the daemon itself inherited from its starter does not reach the hook."""
         null = os.open("/dev/null", os.O_RDONLY)
         self.addCleanup(os.close, null)
         fd = fcntl.fcntl(null, fcntl.F_DUPFD, 100)  # shells use those from 10 on
@@ -239,29 +230,24 @@ class ProcessTests(TestCase):
         message = await self.failure("kill -PIPE $$; exit 0")
         assert_that(message, contains_string("killed by SIGPIPE"))
 
-    async def test_awkward_data(self) -> None:
-        """What looks like an option, is empty, or holds a newline arrives as it is."""
+    async def test_awkward_data_points_arrive_unchanged(self) -> None:
         for datum in ("-x", "", "two\nlines", "*$(exit 3)'\"", "grün \U0001f600", "x" * 10000):
             expected = datum.replace("'", "'\\''")
             await self.run_hook(f"[ \"$1\" = '{expected}' ]", datum=datum)
 
-    async def test_failure(self) -> None:
-        """The reason is the exit status and what the hook said last on standard error."""
+    async def test_failure_reports_exit_status_and_last_stderr_line(self) -> None:
         message = await self.failure("echo why >&2; echo because >&2; echo bye; exit 3")
         assert_that(message, contains_string("hook: exit status 3 (last output: because)"))
 
-    async def test_failure_without_a_word(self) -> None:
-        """A hook that said nothing has only its exit status."""
+    async def test_silent_failure_reports_only_the_exit_status(self) -> None:
         message = await self.failure("exit 1")
         assert_that(message, equal_to("A hook failed. hook: exit status 1"))
 
-    async def test_killed(self) -> None:
-        """A signal is named."""
+    async def test_fatal_signal_is_named(self) -> None:
         message = await self.failure("kill -KILL $$")
         assert_that(message, contains_string("killed by SIGKILL"))
 
-    async def test_output(self) -> None:
-        """Output is logged line by line, with system, event and datum."""
+    async def test_output_is_logged_per_line_with_system_event_and_datum(self) -> None:
         await self.run_hook("echo one; echo two >&2; printf three")
         assert_that(sorted(self.lines()), equal_to(["one", "three", "two"]))
         assert_that(
@@ -277,13 +263,11 @@ class ProcessTests(TestCase):
             ),
         )
 
-    async def test_binary_output(self) -> None:
-        """Bytes that are no text do not hurt."""
+    async def test_binary_output_is_logged_without_an_error(self) -> None:
         await self.run_hook("head -c 3000 /dev/urandom; printf '\\377\\000'")
         assert_that(self.lines(), is_not(equal_to([])))
 
-    async def test_hanging(self) -> None:
-        """Past its time a hook is terminated, and everything that it started with it."""
+    async def test_hanging_hook_is_terminated_at_its_timeout(self) -> None:
         started = time.monotonic()
         message = await self.timed_out("echo waiting", "sleep 77 & sleep 78")
         assert_that(
@@ -291,28 +275,26 @@ class ProcessTests(TestCase):
         )
         assert_that(time.monotonic() - started, less_than(60))
 
-    async def test_ignoring_terminate(self) -> None:
-        """A hook that ignores TERM is killed after the grace, with its children."""
+    async def test_hook_that_ignores_term_is_killed_with_its_children(self) -> None:
         self.patch(escalation, "GRACE", 2.0)
         text = "trap '' TERM; sleep 77 & echo $! > child"
         failure = self.timed_out(text, "while :; do sleep 1; done")
         assert_that(await failure, contains_string("terminated, then killed"))
         await self.assert_ends(int(await self.exists("child")))
 
-    async def test_ends_on_terminate(self) -> None:
-        """Exit status 0 after the time limit is no success."""
+    async def test_exit_status_zero_after_the_timeout_is_a_failure(self) -> None:
         message = await self.timed_out("trap 'exit 0' TERM", "sleep 77 & wait")
         assert_that(message, contains_string("timed out after 0.2 s: terminated"))
 
-    async def test_rest_of_the_group(self) -> None:
-        """What a terminated hook leaves behind is killed: it would act beside the next try."""
+    async def test_survivors_of_a_terminated_hook_are_killed(self) -> None:
+        """They would otherwise run alongside the next attempt."""
         text = "trap '' TERM; sleep 77 & echo $! > pid; trap - TERM"
         message = await self.timed_out(text, "wait")
         assert_that(message, contains_string("terminated"))
         await self.assert_ends(int(await self.exists("pid")))
 
     async def assert_ends(self, pid: int) -> None:
-        """Wait until a process is gone, or a zombie of somebody else's."""
+        """Wait until a process is gone or is a zombie."""
         for _ in range(3000):
             try:
                 if Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0] == "Z":
@@ -322,8 +304,7 @@ class ProcessTests(TestCase):
             await deferLater(reactor, 0.01)
         self.fail(f"process {pid} still runs")
 
-    async def test_child_in_the_background(self) -> None:
-        """A hook has ended when its process exits, whoever still holds its output."""
+    async def test_background_child_survives_and_does_not_delay_the_result(self) -> None:
         started = time.monotonic()
         await self.run_hook(f"sleep 77 & echo $! > {self.directory}/pid; echo done")
         pid = int(await self.exists("pid"))
@@ -332,31 +313,28 @@ class ProcessTests(TestCase):
         assert_that(self.lines(), equal_to(["done"]))
         os.kill(pid, 0)  # and it was left alone
 
-    async def test_flooding(self) -> None:
-        """A flood is read, so that the hook ends, costs the reactor little, and fills no log."""
-        turns = 0
+    async def test_output_flood_neither_blocks_the_reactor_nor_fills_the_log(self) -> None:
+        ticks = 0
 
-        def turn() -> None:
-            nonlocal turns
-            turns += 1
+        def tick() -> None:
+            nonlocal ticks
+            ticks += 1
 
-        loop = LoopingCall(turn)
+        loop = LoopingCall(tick)
         loop.start(0.005)
         message = await self.failure("yes 'a line of output' & yes >&2", timeout=2)
         loop.stop()
         assert_that(message, matches_regexp(r"terminated \(last output: (y|a line of output)\)"))
         assert_that(self.lines(), has_length(2 * LINES + 1))
         assert_that(self.lines()[-1], contains_string("more bytes of output were not logged"))
-        assert_that(turns, greater_than(5))
+        assert_that(ticks, greater_than(5))
 
-    async def test_much_output(self) -> None:
-        """A hook that only says too much is no failure, and its last word is known."""
+    async def test_large_output_is_no_failure_and_its_last_line_is_kept(self) -> None:
         await self.run_hook("head -c 3000000 /dev/zero | tr '\\0' 'x'")
         message = await self.failure("seq 100000 >&2; exit 1")
         assert_that(message, contains_string("(last output: 100000)"))
 
-    async def test_interrupt(self) -> None:
-        """Ctrl-C at the daemon's terminal does not reach its hooks."""
+    async def test_ctrl_c_at_the_terminal_does_not_reach_hooks(self) -> None:
         waiting = "while [ ! -e interrupted ]; do sleep 0.02; done"
         hook = self.script(f"cd {self.directory}; echo > started; {waiting}; echo ended > ended")
         daemon = self.directory / "daemon.py"
@@ -375,15 +353,13 @@ class ProcessTests(TestCase):
         assert_that(await self.exists("ended"), equal_to("ended\n"))
         await terminal.ended
 
-    async def test_many(self) -> None:
-        """Many at once leave nothing behind."""
+    async def test_concurrent_hooks_leak_no_processes_or_descriptors(self) -> None:
         hook = self.script("echo $1; exit $1")
         runs = [self.runner.run(call(hook, datum=str(n % 2))) for n in range(40)]
         outcomes = [await run.addErrback(lambda failure: failure.trap(HookFailed)) for run in runs]
         assert_that(outcomes.count(HookFailed), equal_to(20))
 
-    async def test_reaped_by_others(self) -> None:
-        """A status that other code took is a failure, and stops nobody else's reaping."""
+    async def test_hook_reaped_elsewhere_fails_and_later_hooks_still_work(self) -> None:
         taken = self.run_hook(f"echo $$ > {self.directory}/pid; exec sleep 0.2")
         pid = int(await self.exists("pid"))
         os.waitpid(pid, 0)
@@ -391,8 +367,7 @@ class ProcessTests(TestCase):
         assert_that(str(error), contains_string("exit status unknown"))
         await self.run_hook("exit 0")
 
-    async def test_cancel(self) -> None:
-        """Cancelling kills at once and fails with `HookFailed` like everything else."""
+    async def test_cancel_kills_the_hook_and_fails_with_hook_failed(self) -> None:
         run = self.run_hook(f"trap '' TERM; echo $$ > {self.directory}/pid; sleep 77")
         pid = int(await self.exists("pid"))
         run.cancel()
@@ -401,8 +376,7 @@ class ProcessTests(TestCase):
         while self.runner_still_waits(pid):
             await deferLater(reactor, 0.01)
 
-    async def test_end_all(self) -> None:
-        """All that run are terminated with their groups, and nothing is started any more."""
+    async def test_end_all_terminates_hooks_and_refuses_new_ones(self) -> None:
         text = "trap 'echo bye; exit 0' TERM; echo $$ > pid; sleep 77 & wait"
         run = self.run_hook(f"cd {self.directory}; {text}")
         pid = int(await self.exists("pid"))
@@ -418,8 +392,7 @@ class ProcessTests(TestCase):
             contains_string("not started because flip is shutting down"),
         )
 
-    async def test_end_all_ignored(self) -> None:
-        """What ignores TERM is killed after the grace."""
+    async def test_end_all_kills_a_hook_that_ignores_term(self) -> None:
         self.patch(escalation, "GRACE", 0.1)
         run = self.run_hook(f"trap '' TERM; echo $$ > {self.directory}/pid; sleep 77; sleep 77")
         await self.exists("pid")
@@ -427,20 +400,18 @@ class ProcessTests(TestCase):
         error = self.failureResultOf(run, HookFailed).value
         assert_that(str(error), contains_string("flip is shutting down: terminated, then killed"))
 
-    async def test_end_all_of_nothing(self) -> None:
-        """It is over at once; hooks that have ended are forgotten."""
+    async def test_end_all_completes_at_once_without_running_hooks(self) -> None:
         await self.run_hook("exit 0")
         self.successResultOf(self.runner.end_all())
 
-    async def test_left_running(self) -> None:
-        """The next process kills what this one leaves running, and only that."""
+    async def test_next_run_kills_only_the_recorded_leftover_hook(self) -> None:
         path = self.directory / "hooks"
         self.runner = HookRunner(reactor, os.environ, running_hooks=RunningHooks(path))
         run = self.run_hook(f"trap '' TERM; echo $$ > {self.directory}/pid; sleep 77; sleep 77")
         pid = int(await self.exists("pid"))
         await self.run_hook("exit 0")
         former = path.read_text()
-        path.write_text(former.replace(f"{pid} ", f"{pid} 1"))  # with another start time
+        path.write_text(former.replace(f"{pid} ", f"{pid} 1"))  # with a different start time
         HookRunner(reactor, os.environ, running_hooks=RunningHooks(path)).end_former()
         assert_that(self.runner_still_waits(pid), equal_to(True))
         path.write_text(former)
@@ -485,7 +456,7 @@ class Terminal(ProcessProtocol):
 
 
 class SpawnErrorTests(SynchronousTestCase):
-    """A hook that cannot be started fails at once, in plain words."""
+    """A hook that cannot be started fails at once, with a clear reason."""
 
     def setUp(self) -> None:
         directory = TemporaryDirectory()
@@ -504,42 +475,37 @@ class SpawnErrorTests(SynchronousTestCase):
         self.path.write_bytes(content)
         self.path.chmod(mode)
 
-    def test_deleted(self) -> None:
-        """The hook was there when the node started."""
+    def test_deleted_hook_is_reported_with_its_path(self) -> None:
         assert_that(self.reason(), contains_string(f"{self.path} or its #! interpreter"))
 
-    def test_no_shebang(self) -> None:
-        """What the kernel cannot run is not run by a shell instead."""
+    def test_script_without_a_shebang_is_not_passed_to_a_shell(self) -> None:
         self.write(b"echo hello\n")
         assert_that(self.reason(), contains_string("nor a script with a #! line"))
 
-    def test_not_executable(self) -> None:
-        """The mode was changed since."""
+    def test_non_executable_hook_suggests_chmod(self) -> None:
         self.write(b"#!/bin/sh\n", 0o644)
         assert_that(self.reason(), contains_string(f"chmod +x {self.path}"))
 
-    def test_too_long(self) -> None:
+    def test_oversized_argument_is_reported(self) -> None:
         """Linux allows 128 KiB for one argument."""
         self.write(b"#!/bin/sh\n")
         assert_that(self.reason(datum="x" * 10**7), contains_string("exceed the kernel's limit"))
 
-    def test_nul(self) -> None:
-        """No argument of a process can hold a NUL."""
+    def test_null_byte_in_an_argument_is_reported(self) -> None:
         self.write(b"#!/bin/sh\n")
         assert_that(self.reason(datum="a\0b"), contains_string("null byte"))
 
-    def test_half_a_surrogate_pair(self) -> None:
-        """JSON can spell text that no encoding can write."""
+    def test_lone_surrogate_is_reported_as_invalid_utf8(self) -> None:
+        """JSON can express strings that cannot be encoded."""
         self.write(b"#!/bin/sh\n")
         for datum in ("\ud800", "\udc80"):
             assert_that(self.reason(datum=datum), contains_string("is not valid UTF-8"))
 
-    def test_unknown(self) -> None:
-        """A damaged journal may name no executable."""
+    def test_hook_without_an_executable_is_reported(self) -> None:
+        """A damaged state database can contain one."""
         assert_that(self.reason(hook=Hook("?", ())), contains_string("no executable is known"))
 
-    def test_no_descriptors_left(self) -> None:
-        """Out of descriptors: the reason names the limit."""
+    def test_descriptor_exhaustion_is_reported_without_a_leak(self) -> None:
         self.write(b"#!/bin/sh\n")
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         used = max(int(name) for name in os.listdir("/dev/fd"))
@@ -556,8 +522,7 @@ class SpawnErrorTests(SynchronousTestCase):
         assert_that(reason, contains_string("too many open files"))
         assert_that(open_descriptors(), less_than_or_equal_to(self.descriptors))
 
-    def test_no_processes_left(self) -> None:
-        """Out of processes: the reason names the limit."""
+    def test_process_exhaustion_names_the_limit(self) -> None:
 
         def spawn(*_: object) -> Any:
             raise OSError(errno.EAGAIN, os.strerror(errno.EAGAIN))
@@ -579,7 +544,7 @@ class FakeProcess:
         self.ended = ended
 
     def end(self, number: int = 0) -> None:
-        """Exit well, or by a signal."""
+        """Exit with status 0, or by the given signal."""
         self.ended(-number)
 
     def signal_group(self, number: int) -> None:
@@ -591,7 +556,7 @@ class FakeProcess:
 
 
 class ClockTests(SynchronousTestCase):
-    """What happens when, on a virtual clock."""
+    """Timing, on a fake clock."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -604,15 +569,13 @@ class ClockTests(SynchronousTestCase):
         runner = HookRunner(self.clock, {}, spawn)
         self.done = runner.run(call(Hook("hook", ("/bin/hook",)), timeout=10))
 
-    def test_result(self) -> None:
-        """The duration is that of the reactor's clock; no timer stays."""
+    def test_result_has_the_clock_duration_and_leaves_no_timer(self) -> None:
         self.clock.advance(3)
         self.process.end()
         assert_that(self.successResultOf(self.done).duration, equal_to(3))
         assert_that(self.clock.getDelayedCalls(), equal_to([]))
 
-    def test_escalation(self) -> None:
-        """TERM at the time limit, KILL a second later, an alarm another second later."""
+    def test_timeout_sends_term_then_kill_then_logs_an_error(self) -> None:
         self.clock.advance(9.9)
         assert_that(self.process.signals, equal_to([]))
         self.clock.advance(0.1)
@@ -629,35 +592,32 @@ class ClockTests(SynchronousTestCase):
         assert_that(str(error), contains_string("timed out after 10 s: terminated, then killed"))
         assert_that(self.clock.getDelayedCalls(), equal_to([]))
 
-    def test_daemon_was_frozen(self) -> None:
-        """A hook that ended while the daemon stood still has not taken too long."""
+    def test_hook_that_exited_during_a_stall_has_not_timed_out(self) -> None:
         self.process.exited = True
         self.clock.advance(1000)
         assert_that(self.successResultOf(self.done), instance_of(HookResult))
         assert_that(self.process.signals, equal_to([]))
 
-    def test_cancel(self) -> None:
-        """The process of a cancelled run is still waited for."""
+    def test_cancel_sends_kill_and_leaves_no_timer_after_the_exit(self) -> None:
         self.done.cancel()
         self.failureResultOf(self.done, HookFailed)
         assert_that(self.process.signals, equal_to([signal.SIGKILL]))
         self.process.end(9)
         assert_that(self.clock.getDelayedCalls(), equal_to([]))
 
-    def test_cancel_what_cannot_be_ended(self) -> None:
-        """Whoever gives up a look that hangs in the kernel can go on, and nothing is said twice."""
+    def test_cancelling_an_unkillable_hook_fails_at_once_and_logs_no_more(self) -> None:
         self.clock.advance(10)
         self.clock.advance(1)
         self.clock.advance(1)
-        said = len(self.events)
+        count = len(self.events)
         self.done.cancel()
         self.failureResultOf(self.done, HookFailed)
         self.clock.advance(10)
-        assert_that(self.events, has_length(said))
+        assert_that(self.events, has_length(count))
         self.process.end(9)
 
-    def test_may_not_be_signalled(self) -> None:
-        """A hook that became another user's process is reported, and waited for."""
+    def test_refused_signal_is_logged_and_the_hook_is_still_awaited(self) -> None:
+        """A hook can become a different user's process."""
 
         def refuse(number: int) -> None:
             raise PermissionError(errno.EPERM, "Operation not permitted")

@@ -19,40 +19,35 @@ BOOT = "e8ad3a9c-8d0a-4e3c-9d2b-0d1f6f0c7a11"
 
 
 def stat(pid: int, began: int, state: str = "S", name: str = "sh") -> str:
-    """A line of /proc/PID/stat, as the kernel writes it."""
+    """Return a line of /proc/PID/stat, as the kernel writes it."""
     return f"{pid} ({name}) {state} 1 {pid} {pid} {'0 ' * 15}{began} 4096 0\n"
 
 
 class FormatTests(SynchronousTestCase):
-    """What stands on the roll and in /proc."""
+    """The formats of the hook list and of /proc/PID/stat."""
 
     @given(st.lists(st.builds(Entry, st.integers(1, 1 << 22), st.integers(0), st.just(BOOT))))
-    def test_round_trip(self, entries: list[Entry]) -> None:
-        """What is written is read."""
+    def test_entries_round_trip(self, entries: list[Entry]) -> None:
         assert_that(parse("".join(f"{entry}\n" for entry in entries)), equal_to(entries))
 
-    def test_cut_off(self) -> None:
-        """A line that did not reach the disk whole names no process; nor does garbage."""
+    def test_truncated_and_malformed_lines_are_skipped(self) -> None:
         assert_that(parse(f"12 345 {BOOT}\n12 345 e8ad"), equal_to([Entry(12, 345, BOOT)]))
         assert_that(parse(f"\n-1 2 {BOOT}\nx y z\n1 2\n\0\0\n"), empty())
 
-    def test_started(self) -> None:
-        """The name of a program may look like anything, also like other fields."""
+    def test_start_time_is_parsed_despite_a_misleading_program_name(self) -> None:
         assert_that(started(stat(7, 99)), equal_to(99))
         assert_that(started(stat(7, 99, name="a) Z 1 (b")), equal_to(99))
 
-    def test_exited(self) -> None:
-        """A process that nobody has waited for yet is none."""
+    def test_zombie_has_no_start_time(self) -> None:
         assert_that([started(stat(7, 99, "Z")), started(stat(7, 99, "X"))], equal_to([None, None]))
 
-    def test_own(self) -> None:
-        """The kernel's own line is read."""
+    def test_real_stat_line_is_parsed(self) -> None:
         text = Path(f"/proc/{os.getpid()}/stat").read_text()
         assert_that(started(text), equal_to(int(text.rpartition(")")[2].split()[19])))
 
 
 class RunningHooksTests(SynchronousTestCase):
-    """One process's roll, and what the next one does with it."""
+    """One process's list of running hooks, and its use by the next process."""
 
     def setUp(self) -> None:
         self.root = Path(self.mktemp())
@@ -82,13 +77,12 @@ class RunningHooksTests(SynchronousTestCase):
         self.running_hooks.strike(pid)
 
     def logged(self) -> list[str]:
-        """What the next process logs when it ends the former's hooks."""
+        """End the leftover hooks as the next process does, and return its log."""
         with capturedLogs() as events:
             self.another().end_former()
         return texts(events)
 
-    def test_left_running(self) -> None:
-        """The groups of those that still run are killed, with a line for each."""
+    def test_leftover_hooks_are_killed_and_logged(self) -> None:
         self.enter(7, 8)
         self.end(7)
         lines = self.logged()
@@ -96,16 +90,14 @@ class RunningHooksTests(SynchronousTestCase):
         assert_that(lines, has_length(1))
         assert_that(lines[0], contains_string("killed process 8, a hook left over from"))
 
-    def test_all_ended(self) -> None:
-        """The roll is empty when nothing runs, and there is nothing to say."""
+    def test_file_is_empty_when_all_hooks_have_ended(self) -> None:
         self.enter(7, 8)
         self.end(7)
         self.end(8)
         assert_that(self.path.read_text(), equal_to(""))
         assert_that([self.logged(), self.killed], equal_to([[], []]))
 
-    def test_others(self) -> None:
-        """A number that another process has now, one of another boot, one that exited: left."""
+    def test_reused_exited_and_pre_reboot_pids_are_not_killed(self) -> None:
         self.enter(7, 8, 9)
         self.process(7, began=1001)
         self.process(8, state="Z")
@@ -115,15 +107,13 @@ class RunningHooksTests(SynchronousTestCase):
         (self.proc / BOOT_ID).write_text("00000000-0000-0000-0000-000000000000\n")
         assert_that([self.logged(), self.killed], equal_to([[], []]))
 
-    def test_once(self) -> None:
-        """What was ended is on no roll any more."""
+    def test_leftover_hook_is_killed_only_once(self) -> None:
         self.enter(7)
         self.another().end_former()
         self.another().end_former()
         assert_that(self.killed, has_length(1))
 
-    def test_may_not(self) -> None:
-        """A hook of another user is reported, and the others are ended."""
+    def test_refused_kill_is_logged_and_the_others_are_killed(self) -> None:
         self.enter(7, 8)
 
         def kill(group: int, number: int) -> None:
@@ -136,8 +126,7 @@ class RunningHooksTests(SynchronousTestCase):
         assert_that(texts(events)[0], contains_string("previous run: Operation not permitted"))
         assert_that(self.killed, equal_to([(8, signal.SIGKILL)]))
 
-    def test_bounded(self) -> None:
-        """While one hook runs for days beside thousands of others, the file stays short."""
+    def test_file_stays_short_while_one_hook_keeps_running(self) -> None:
         self.enter(1)
         longest = 0
         for pid in range(2, 5 * SLACK):
@@ -148,8 +137,7 @@ class RunningHooksTests(SynchronousTestCase):
         self.another().end_former()
         assert_that(self.killed, equal_to([(1, signal.SIGKILL)]))
 
-    def test_unwritable(self) -> None:
-        """It is said once; as soon as it can be written again, nothing is missing."""
+    def test_write_error_is_logged_once_and_no_entry_is_lost(self) -> None:
         self.path.mkdir()
         with capturedLogs() as events:
             self.enter(7, 8)
@@ -160,8 +148,7 @@ class RunningHooksTests(SynchronousTestCase):
         self.another().end_former()
         assert_that([pid for pid, _ in self.killed], equal_to([7, 8, 9]))
 
-    def test_no_proc(self) -> None:
-        """Where there is no /proc nothing is written, and nothing ended."""
+    def test_nothing_is_written_or_killed_without_proc(self) -> None:
         running_hooks = RunningHooks(self.path, proc=self.root / "none", kill=self.kill)
         running_hooks.enter(7)
         running_hooks.strike(7)

@@ -1,4 +1,4 @@
-"""What tests of the keeper's parts share: a roster, hooks that the test ends."""
+"""Fakes for testing the reconciler's parts: peers, membership, hooks and the lease transport."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ HOOKS = {event: Hook(event, (f"/hooks/{event}",)) for event in ("alive", "down")
 
 
 def roster_of(config: Config) -> Roster:
-    """A roster of a configuration, of which no record is known."""
+    """Return a roster for a configuration, without any records."""
     lists = {data_digest(system.data): system.data for system in config.systems.values()}
     return Roster(config.id, config.servers, config.quorum, lists)
 
@@ -66,12 +66,12 @@ class Others:
         hidden: bool = False,
         unheard: int = 0,
     ) -> None:
-        """A member's new record.
+        """Publish a new record for a member.
 
-        :param standing: why it is not eligible.
+        :param standing: the reason why it is not eligible.
         :param standings: the same in encoded form, with causes and penalties.
-        :param hidden: the claims themselves have not arrived.
-        :param unheard: how many records before this one have not, either.
+        :param hidden: whether the claims themselves have not arrived.
+        :param unheard: the number of preceding records that were missed.
         """
         version = self._versions[member] = self._versions.get(member, 0) + unheard + 1
         body = encode_claims(claims or {}, self._data)
@@ -91,7 +91,7 @@ class Others:
         self._roster.merge((Update(member, record, None if hidden else body),), member)
 
     def accuse(self, member: str, *voters: str, incarnation: int = 1) -> None:
-        """Votes against a member."""
+        """Cast failure votes against a member."""
         self._roster.accuse(member, incarnation, voters)
 
 
@@ -120,7 +120,7 @@ class Hooks:
         return self.running[point]
 
     def news(self) -> list[str]:
-        """What was started since the last time."""
+        """Return the hooks started since the last call."""
         started, self.started = self.started, []
         return started
 
@@ -132,7 +132,7 @@ class Hooks:
 
 
 class Wire:
-    """What grants see of the protocol: what was said to whom, and what is done about answers."""
+    """A fake gossip protocol for leases that records sent messages and dispatches received ones."""
 
     def __init__(self) -> None:
         self.answers: dict[type[Datagram], Callable[[str, Any], None]] = {}
@@ -146,21 +146,21 @@ class Wire:
         self.sent.append((peer, message))
 
     def news(self) -> list[tuple[str, GrantMessage]]:
-        """What was said since the last time."""
+        """Return the messages sent since the last call."""
         sent, self.sent = self.sent, []
         return sent
 
     def hear(self, sender: str, message: GrantMessage) -> None:
-        """A message arrives."""
+        """Deliver a message."""
         self.answers[type(message)](sender, message)
 
     def post(self, me: str = "me", room: int = 1100) -> LeaseTransport:
-        """The node's end of it."""
+        """Return a lease transport that uses this fake."""
         return LeaseTransport(me, cast(GossipProtocol, self), room)
 
 
 def asking(config: Config, clock: Clock, wire: Wire, guard: Guard | None = None) -> LeaseClient:
-    """This node as a claimant, whose wall clock runs with the other one."""
+    """Return this node's lease client, with a wall clock that follows `clock`."""
     rng = random.Random(1)
     return LeaseClient(
         config,
@@ -175,21 +175,21 @@ def asking(config: Config, clock: Clock, wire: Wire, guard: Guard | None = None)
 
 
 def open_journal(directory: Path, clock: Clock) -> Journal:
-    """A journal on the test's clock."""
+    """Open a state database on the test's clock."""
     journal = Journal(StateDirectory(directory), now=lambda: NOON + clock.seconds())
     journal.open()
     return journal
 
 
 def phases(journal: Journal) -> dict[str, str]:
-    """What a journal names."""
+    """Return the recorded phase of each data point."""
     return {held.datum: held.phase.name for held in journal.held()}
 
 
 class StandIn:
-    """What the keeper sees of membership: a real roster and own record, without a network.
+    """A fake membership layer: a real roster and own record, without a network.
 
-    :ivar pushes: how often everybody was told everything.
+    :ivar pushes: the number of pushes to all peers.
     """
 
     def __init__(self, config: Config) -> None:
@@ -216,7 +216,7 @@ class StandIn:
         return self.health.backoff
 
     def as_membership(self) -> Membership:
-        """For those who ask for all of it; they use no more than is here."""
+        """Return this fake, typed as the real class."""
         return cast(Membership, self)
 
     def amend(
@@ -237,7 +237,7 @@ class StandIn:
         )
 
     def check_pulse(self) -> None:
-        """It never stalls."""
+        """Do nothing, because this fake never stalls."""
 
     def push_to_all(self) -> None:
         self.pushes += 1
@@ -246,7 +246,7 @@ class StandIn:
         self.concerned.extend(sorted(concerned))
 
     def consult(self, member: str) -> Deferred[object]:
-        """Everybody answers at once."""
+        """Succeed at once."""
         return succeed(None)
 
     def on_touch(self, observer: Callable[[], None]) -> None:
@@ -256,11 +256,11 @@ class StandIn:
         self.roster.on_buried(observer)
 
     def become(self, *, in_touch: bool, settled: bool) -> None:
-        """Change what is known of the quorum, and tell."""
+        """Set the quorum state and notify the observers."""
         self.in_touch, self.settled = in_touch, settled
         for observer in self._quorum_tracker:
             observer()
 
     def find_down(self) -> None:
-        """Learn that all others voted it down."""
+        """Learn that all peers voted this node down."""
         self.roster.accuse("me", self.own.record.incarnation, self.roster.others)

@@ -1,4 +1,4 @@
-"""A whole keeper for tests: the node "me" of three, without network or processes."""
+"""A complete reconciler for tests: the node "me" of three, without network or processes."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ class KeeperTestCase(SynchronousTestCase):
         hear: Status | None = Status.ACTIVE,
         **settings: Any,
     ) -> None:
-        """A node that has just started.
+        """Build a node that has just started.
 
-        :param left: what its journal names.
-        :param clean: whether the journal names everything.
-        :param hear: the status of the others when this node first hears of them; None: not yet.
-        :param settings: of the system.
+        :param left: the records in its state database.
+        :param clean: whether those records are complete.
+        :param hear: the peers' status in their first records, or None for no records yet.
+        :param settings: the system's settings.
         """
         described: dict[str, Any] = {"data": "abc", "remove_on_start": False} | settings
         self.config = one or config(system(**described))
@@ -67,9 +67,9 @@ class KeeperTestCase(SynchronousTestCase):
                 self.others.say(other, digest=self.config.digest, status=hear)
 
     def hooks_of(self, name: str) -> dict[str, Hook]:
-        """What was found of a system's hooks."""
-        looks = {"verify": Hook("verify", ("/hooks/verify",))}
-        return HOOKS | (looks if self.config.systems[name].verify else {})
+        """Return a system's resolved hooks."""
+        verify = {"verify": Hook("verify", ("/hooks/verify",))}
+        return HOOKS | (verify if self.config.systems[name].verify else {})
 
     def open_journal(self, left: tuple[Held, ...], *, clean: bool) -> Journal:
         directory = Path(self.mktemp())
@@ -83,33 +83,33 @@ class KeeperTestCase(SynchronousTestCase):
         return open_journal(directory, self.clock)
 
     def act(self) -> None:
-        """This node settles, and may act."""
+        """Make this node ready and active."""
         self.membership.become(in_touch=True, settled=True)
         self.clock.advance(0)
         self.clock.advance(DELAY)
         self.clock.advance(0)
 
     def hold_own(self) -> None:
-        """This node acts and holds what is its own."""
+        """Activate this node and acquire its own data point."""
         self.act()
         self.succeed_all()
         self.hooks.news()
         assert_that(self.claims(), equal_to({"a": "HELD"}))
 
     def succeed_all(self) -> None:
-        """Every hook ends well, and what follows too."""
+        """Let every hook succeed, including those that follow."""
         while self.hooks.running:
             for name, datum in list(self.hooks.running):
                 self.hooks.succeed(datum, name)
             self.clock.advance(0)
 
     def wait(self, seconds: float = 0) -> list[str]:
-        """The hooks that were started since the last time, after some time."""
+        """Advance the clock and return the hooks started since the last call."""
         for step in (0, seconds, 0):
             self.clock.advance(step)
         return self.hooks.news()
 
     def claims(self, name: str = "ip") -> dict[str, str]:
-        """What everybody may know that this node claims."""
+        """Return this node's published claims."""
         claims = self.membership.own.claims.get(name, {})
         return {datum: phase.name for datum, phase in claims.items()}

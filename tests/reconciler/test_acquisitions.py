@@ -13,8 +13,7 @@ V4, V6, MAC = "192.0.2.1", "2001:db8::1", "02:00:00:00:00:aa"
 
 
 class AddressTests(SynchronousTestCase):
-    def test_resulting_address(self):
-        """Only a setting that changes the address in the kernel requires a release."""
+    def test_only_a_changed_kernel_address_requires_a_release(self):
         for address, before, after, stays in (
             (V4, {"interface": "eth0"}, {"interface": "eth1"}, False),
             (V4, {"prefix": 24}, {"prefix": 25}, False),
@@ -30,7 +29,7 @@ class AddressTests(SynchronousTestCase):
 
 
 class OutdatedTests(SynchronousTestCase):
-    def test_changes(self):
+    def test_change_outdates_only_the_affected_data_points(self):
         hooked = system(data="ab")
         provided = replace(hooked, provider="address")
         grouped = replace(hooked, special={"a": Point("a", ("a", "x"), None, hooked.config)})

@@ -16,64 +16,58 @@ SERVERS = ("a", "b", "c")
 standings = st.dictionaries(st.sampled_from(SERVERS), st.sampled_from(EligibilityState))
 
 
-def among(*words: EligibilityState, all_unfit: str = "stay") -> Candidates:
-    """Among the servers a, b and c that say this."""
-    return candidates(dict(zip(SERVERS, words, strict=False)), all_unfit)
+def among(*states: EligibilityState, all_unfit: str = "stay") -> Candidates:
+    """Return the candidates among the servers a, b and c in these states."""
+    return candidates(dict(zip(SERVERS, states, strict=False)), all_unfit)
 
 
 class CandidatesTests(SynchronousTestCase):
-    """Who may be given data."""
+    """Selection of the servers that may be assigned data points."""
 
-    def test_best(self) -> None:
-        """Fit ones, else those who were away, else those who are drained."""
-        for words, expected in (
+    def test_healthy_servers_outrank_returned_then_drained_ones(self) -> None:
+        for states, expected in (
             ((FIT, FIT, RETURNED), "ab"),
             ((RETURNED, DRAINED, FIT), "c"),
             ((RETURNED, DRAINED, UNFIT), "a"),
             ((FAILING, DRAINED, UNKNOWN), "b"),
         ):
-            assert_that(among(*words), equal_to(Candidates(frozenset(expected))))
+            assert_that(among(*states), equal_to(Candidates(frozenset(expected))))
 
-    def test_unknown(self) -> None:
-        """Nothing is decided for the worst while a health check may still say that all is well."""
+    def test_pending_health_check_defers_the_all_unfit_policy(self) -> None:
         assert_that(among(UNFIT, FAILING, UNKNOWN), equal_to(Candidates(frozenset())))
 
-    def test_nobody_here(self) -> None:
-        """Without servers there is nobody, and nobody said so."""
+    def test_no_servers_means_no_candidates_and_no_alarm(self) -> None:
         assert_that(among(), equal_to(Candidates(frozenset())))
 
-    def test_all_failing(self) -> None:
-        """Where hooks fail all may try again, whatever is done about failed health checks."""
+    def test_all_retry_if_hooks_fail_everywhere(self) -> None:
+        """The `all_unfit` setting applies only to failed health checks."""
         for all_unfit in ("stay", "divide", "release"):
             expected = Candidates(frozenset("abc"), PlacementMode.DIVIDE, nobody_fit=True)
             assert_that(among(FAILING, FAILING, FAILING, all_unfit=all_unfit), equal_to(expected))
 
-    def test_all_unfit(self) -> None:
-        """Where health checks fail the configuration says what is done."""
+    def test_all_unfit_setting_applies_if_no_server_is_healthy(self) -> None:
         for all_unfit, servers in (("stay", "abc"), ("divide", "abc"), ("release", "")):
             expected = Candidates(frozenset(servers), PlacementMode(all_unfit), nobody_fit=True)
             assert_that(among(UNFIT, FAILING, UNFIT, all_unfit=all_unfit), equal_to(expected))
 
     @given(standings, st.sampled_from(("stay", "divide", "release")))
-    def test_law(self, words: dict[str, EligibilityState], all_unfit: str) -> None:
-        """A worse server is never chosen beside, or instead of, one that could serve."""
-        chosen = candidates(words, all_unfit)
-        best = min(words.values(), default=UNKNOWN)
+    def test_only_servers_in_the_best_usable_state_are_chosen(self, states: dict[str, EligibilityState], all_unfit: str) -> None:
+        chosen = candidates(states, all_unfit)
+        best = min(states.values(), default=UNKNOWN)
         if best < FAILING:
-            assert_that({words[id] for id in chosen.servers}, equal_to({best}))
+            assert_that({states[id] for id in chosen.servers}, equal_to({best}))
             assert_that(chosen.way, equal_to(PlacementMode.DIVIDE))
-        if UNKNOWN in words.values() or best < FAILING:
+        if UNKNOWN in states.values() or best < FAILING:
             assert_that(chosen.nobody_fit, equal_to(False))
 
 
 class StaysWithTests(SynchronousTestCase):
-    """Who goes on with a data point while no server is fit."""
+    """Selection of a data point's owner while no server is healthy."""
 
-    def owner(self, claims: dict[str, Phase], **words: EligibilityState) -> str | None:
-        return stays_with(claims, dict.fromkeys(SERVERS, UNFIT) | words, SERVERS)
+    def owner(self, claims: dict[str, Phase], **states: EligibilityState) -> str | None:
+        return stays_with(claims, dict.fromkeys(SERVERS, UNFIT) | states, SERVERS)
 
-    def test_nearness(self) -> None:
-        """Who serves it, else who is taking it, else who had it."""
+    def test_holder_outranks_acquirer_which_outranks_former_owner(self) -> None:
         claims = {"a": Phase.RELEASING, "b": Phase.TAKING, "c": Phase.HELD}
         assert_that(self.owner(claims), equal_to("c"))
         del claims["c"]
@@ -81,22 +75,18 @@ class StaysWithTests(SynchronousTestCase):
         claims["b"] = Phase.UNSURE
         assert_that(self.owner(claims), equal_to("a"))
 
-    def test_order(self) -> None:
-        """Of two that are as near the first of the servers, on every node."""
+    def test_tie_goes_to_the_first_server(self) -> None:
         assert_that(self.owner({"c": Phase.TAKING, "b": Phase.TAKING}), equal_to("b"))
 
-    def test_nobody(self) -> None:
-        """What nobody has, or somebody who is not here, is nobody's."""
+    def test_no_owner_without_a_claim_by_a_present_server(self) -> None:
         assert_that(self.owner({}), none())
         assert_that(stays_with({"c": Phase.HELD}, {"a": UNFIT}, SERVERS), none())
 
-    def test_failing(self) -> None:
-        """Who tries in vain does not keep the others from trying; what he serves is his."""
+    def test_failing_server_keeps_only_what_it_already_holds(self) -> None:
         assert_that(self.owner({"a": Phase.TAKING}, a=FAILING), none())
         assert_that(self.owner({"a": Phase.HELD}, a=FAILING), equal_to("a"))
 
     @given(st.dictionaries(st.sampled_from(SERVERS), st.sampled_from(Phase)), standings)
-    def test_law(self, claims: dict[str, Phase], words: dict[str, EligibilityState]) -> None:
-        """It is always somebody who is here and claims it."""
-        owner = stays_with(claims, words, SERVERS)
-        assert_that(owner, is_in([None, *(claims.keys() & words.keys())]))
+    def test_owner_is_always_a_present_claimant(self, claims: dict[str, Phase], states: dict[str, EligibilityState]) -> None:
+        owner = stays_with(claims, states, SERVERS)
+        assert_that(owner, is_in([None, *(claims.keys() & states.keys())]))

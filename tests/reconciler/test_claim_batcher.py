@@ -10,34 +10,32 @@ from flip.reconciler.claim_batcher import PASSES, PAUSE, ClaimBatcher
 from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.claims import Phase
 
-TOLD = {"ip": {"a": Phase.TAKING, "b": Phase.TAKING}}
+PUBLISHED = {"ip": {"a": Phase.TAKING, "b": Phase.TAKING}}
 UNSURE = {"ip": dict.fromkeys("ab", Phase.UNSURE)}
 RELEASING = {"ip": dict.fromkeys("ab", Phase.RELEASING)}
 HELD = {"ip": {"a": Phase.HELD, "b": Phase.TAKING}}
 
 
-class BulletinTests(SynchronousTestCase):
-    """Claims were told a moment ago, and many hooks are to come."""
+class ClaimBatcherTests(SynchronousTestCase):
+    """Claims were just published, and many hooks are queued."""
 
     def setUp(self) -> None:
-        self.clock, self.turns = Clock(), []
-        turn = PassScheduler(self.clock, lambda: self.turns.append(self.due(HELD)))
-        self.claim_batcher = ClaimBatcher(self.clock, turn)
-        self.claim_batcher.is_due({}, TOLD, ["ip"])
+        self.clock, self.passes = Clock(), []
+        scheduler = PassScheduler(self.clock, lambda: self.passes.append(self.due(HELD)))
+        self.claim_batcher = ClaimBatcher(self.clock, scheduler)
+        self.claim_batcher.is_due({}, PUBLISHED, ["ip"])
 
     def due(self, claims, crowded=("ip",)) -> bool:
-        return self.claim_batcher.is_due(TOLD, claims, crowded)
+        return self.claim_batcher.is_due(PUBLISHED, claims, crowded)
 
-    def test_held(self) -> None:
-        """That one is held is told a little later, even if no other hook ends."""
+    def test_held_phase_is_published_after_a_pause(self) -> None:
         assert_that(self.due(HELD), equal_to(False))
         self.clock.advance(PAUSE)
-        assert_that(self.turns, equal_to([True]))
+        assert_that(self.passes, equal_to([True]))
 
-    def test_at_once(self) -> None:
-        """A claim that begins or ends never waits, nor does anything of few hooks."""
+    def test_new_dropped_and_uncrowded_claims_are_published_at_once(self) -> None:
         new = {"c": Phase.TAKING}
-        others = ({"ip": TOLD["ip"] | new}, {"ip": {"a": Phase.TAKING}}, TOLD | {"job": new}, {})
+        others = ({"ip": PUBLISHED["ip"] | new}, {"ip": {"a": Phase.TAKING}}, PUBLISHED | {"job": new}, {})
         found = [*map(self.due, others), self.due(HELD, ()), self.due(HELD, ["job"])]
         assert_that(set(found), equal_to({True}))
 
@@ -46,9 +44,9 @@ class BackoffTests(SynchronousTestCase):
     """A node of a large cluster that pauses between passes."""
 
     def setUp(self):
-        self.clock, self.turns = Clock(), []
-        turn = PassScheduler(self.clock, lambda: self.turns.append(self.due()), lambda: 1.0)
-        self.claim_batcher = ClaimBatcher(self.clock, turn)
+        self.clock, self.passes = Clock(), []
+        scheduler = PassScheduler(self.clock, lambda: self.passes.append(self.due()), lambda: 1.0)
+        self.claim_batcher = ClaimBatcher(self.clock, scheduler)
 
     def due(self, crowded=("ip",)):
         return self.claim_batcher.is_due(UNSURE, RELEASING, crowded)
@@ -56,10 +54,10 @@ class BackoffTests(SynchronousTestCase):
     def test_cleanup_is_published_after_the_pause(self):
         assert_that([self.due(), self.due()], equal_to([False, False]))
         self.clock.advance(PASSES)
-        assert_that(self.turns, equal_to([True]))
+        assert_that(self.passes, equal_to([True]))
 
     def test_cleanup_is_published_when_the_hooks_are_done(self):
         assert_that([self.due(), self.due(())], equal_to([False, True]))
 
-    def test_new_claim(self):
-        assert_that(self.claim_batcher.is_due(UNSURE, TOLD, ["ip"]), equal_to(True))
+    def test_new_claim_is_published_without_a_pause(self):
+        assert_that(self.claim_batcher.is_due(UNSURE, PUBLISHED, ["ip"]), equal_to(True))

@@ -16,85 +16,83 @@ from flip.wire.messages import Status
 from tests.configuration import config
 from tests.reconciler.bed import Others, roster_of
 
-LATELY = 2.0  # seconds
+RECENT = 2.0  # seconds
 
 
-class HearingTestCase(SynchronousTestCase):
-    """The system "ip" of me, flip1 and flip2, which have all been there for long."""
+class ConflictCheckTestCase(SynchronousTestCase):
+    """The system "ip" on me, flip1 and flip2, with a long-stable membership."""
 
     def setUp(self) -> None:
         self.clock = Clock()
         self.asked: dict[str, Question] = {}
-        self.heard: list[str] = []
+        self.cleared: list[str] = []
         one = config()
         self.roster = roster_of(one)
         self.others = Others(one, self.roster)
         self.reachable = dict.fromkeys(self.roster.others, True)
         self.cluster_view = ClusterView(one, self.roster, self.reachable)
         self.roster.subscribe(self.cluster_view.learn)
-        self.division: Any = SimpleNamespace(candidates=None, owners={})
-        self.conflict_check = self.begin()
+        self.placement: Any = SimpleNamespace(candidates=None, owners={})
+        self.conflict_check = self.new_check()
         self.others.say("flip1")
         self.others.say("flip2")
         self.candidates("me", "flip1", "flip2")
-        self.clock.advance(LATELY + 1)
+        self.clock.advance(RECENT + 1)
 
-    def begin(self) -> ClaimConflictCheck:
-        """What a node that starts has."""
-        return ClaimConflictCheck(self.cluster_view, self.clock, LATELY)
+    def new_check(self) -> ClaimConflictCheck:
+        """Return the conflict check of a node that has just started."""
+        return ClaimConflictCheck(self.cluster_view, self.clock, RECENT)
 
     def look(self) -> None:
-        """A turn begins."""
-        self.conflict_check.look("ip", self.division)
+        """Begin a pass."""
+        self.conflict_check.look("ip", self.placement)
 
     def candidates(self, *servers: str) -> None:
-        """These may be given data now."""
-        self.division.candidates = SimpleNamespace(servers=frozenset(servers))
+        """Make these servers the candidates."""
+        self.placement.candidates = SimpleNamespace(servers=frozenset(servers))
         self.look()
 
     def answer(self, member: str) -> None:
-        heard = self.conflict_check.answered(member, self.asked.pop(member))
-        self.heard += [datum for _, datum in heard]
+        cleared = self.conflict_check.answered(member, self.asked.pop(member))
+        self.cleared += [datum for _, datum in cleared]
 
     def over(self, datum: str = "a") -> bool:
         return self.conflict_check.over("ip", datum)
 
 
-class NeededTests(HearingTestCase):
-    """Who is asked at all."""
+class NeededTests(ConflictCheckTestCase):
+    """Conditions under which peers are consulted."""
 
-    def test_crash(self) -> None:
-        """After one change everybody names the same heir: nobody waits."""
+    def test_single_change_needs_no_check(self) -> None:
+        """After one change, all nodes compute the same next owner."""
         self.candidates("me", "flip2")
         assert_that(self.over(), equal_to(True))
 
-    def test_start(self) -> None:
-        """Nor does who has just started, which the others see as one change."""
-        self.conflict_check = self.begin()
+    def test_start_needs_no_check(self) -> None:
+        """Peers see a start as a single change."""
+        self.conflict_check = self.new_check()
         self.look()
         assert_that(self.over(), equal_to(True))
 
-    def test_two_changes(self) -> None:
-        """After two in quick succession others may know of one of them only."""
+    def test_two_quick_changes_need_a_check(self) -> None:
+        """A peer may know of only one of them."""
         self.candidates("me", "flip2")
         self.clock.advance(0.1)
         self.candidates("me", "flip1", "flip2")
         assert_that(self.over(), equal_to(False))
 
-    def test_two_at_once(self) -> None:
-        """Two that are gone at the same moment are two changes."""
+    def test_two_simultaneous_losses_need_a_check(self) -> None:
         self.candidates("me")
         assert_that(self.over(), equal_to(False))
 
-    def test_long_ago(self) -> None:
-        """What has changed long ago, everybody knows."""
+    def test_old_changes_need_no_check(self) -> None:
         self.candidates("me")
-        self.clock.advance(LATELY + 0.1)
+        self.clock.advance(RECENT + 0.1)
         assert_that(self.over(), equal_to(True))
 
 
-class AskingTests(HearingTestCase):
-    """Minds have changed, and this node claims something."""
+class ConsultationTests(ConflictCheckTestCase):
+    """The candidates changed recently, and this node makes a claim."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -102,27 +100,24 @@ class AskingTests(HearingTestCase):
         self.candidates("me", "flip1", "flip2")
 
     def open(self, *data: str) -> None:
-        """These are claimed in one turn."""
-        self.heard += [datum for datum in data if not self.conflict_check.open("ip", datum)]
+        """Claim these data points in one pass."""
+        self.cleared += [datum for datum in data if not self.conflict_check.open("ip", datum)]
         self.asked.update(self.conflict_check.questions())
 
-    def test_answered(self) -> None:
-        """It waits until every other server of the system has answered."""
+    def test_check_ends_when_all_peers_have_answered(self) -> None:
         self.open("a")
         self.answer("flip1")
-        assert_that((self.over(), self.heard), equal_to((False, [])))
+        assert_that((self.over(), self.cleared), equal_to((False, [])))
         self.answer("flip2")
-        assert_that((self.over(), self.heard), equal_to((True, ["a"])))
+        assert_that((self.over(), self.cleared), equal_to((True, ["a"])))
 
-    def test_once_for_all(self) -> None:
-        """One question does for all that is claimed in a turn."""
+    def test_one_question_covers_all_claims_of_a_pass(self) -> None:
         self.open("a", "b")
         self.answer("flip1")
         self.answer("flip2")
-        assert_that(self.heard, equal_to(["a", "b"]))
+        assert_that(self.cleared, equal_to(["a", "b"]))
 
-    def test_another_claim(self) -> None:
-        """An answer to an earlier claim is none to a later one."""
+    def test_answer_to_an_earlier_claim_is_ignored(self) -> None:
         self.open("a")
         earlier, self.asked = self.asked, {}
         self.conflict_check.close("ip", "a")
@@ -131,29 +126,26 @@ class AskingTests(HearingTestCase):
             assert_that(self.conflict_check.answered(member, question), empty())
         assert_that(self.over(), equal_to(False))
 
-    def test_who_cannot_take_it(self) -> None:
-        """Nobody waits for who is down, leaves, or does not answer."""
+    def test_down_leaving_and_unreachable_peers_are_not_asked(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
         self.others.say("flip2", status=Status.LEAVING)
         self.open("a")
-        assert_that((self.asked, self.heard), equal_to(({}, ["a"])))
+        assert_that((self.asked, self.cleared), equal_to(({}, ["a"])))
         self.others.say("flip2")
         self.reachable["flip2"] = False
         self.open("b")
         assert_that(self.asked, empty())
 
-    def test_many(self) -> None:
-        """Of many servers only those are asked that a plan has named of late."""
+    def test_large_system_asks_only_recently_assigned_owners(self) -> None:
         self.patch(claim_conflicts, "MANY", 1)
-        self.division.owners = {"a": "flip2", "b": "me"}
+        self.placement.owners = {"a": "flip2", "b": "me"}
         self.look()
-        self.division.owners = {"a": "me", "b": "me"}
+        self.placement.owners = {"a": "me", "b": "me"}
         self.look()
         self.open("a", "b")
-        assert_that((list(self.asked), self.heard), equal_to((["flip2"], ["b"])))
+        assert_that((list(self.asked), self.cleared), equal_to((["flip2"], ["b"])))
 
-    def test_withdrawn_at_once(self) -> None:
-        """What is claimed no more when the claims are published is not asked about."""
+    def test_claim_withdrawn_before_publication_is_not_checked(self) -> None:
         self.conflict_check.open("ip", "a")
         self.conflict_check.close("ip", "a")
         assert_that(self.conflict_check.questions(), empty())

@@ -24,7 +24,7 @@ ALL = frozenset({"me", "flip1", "flip2"})
 
 
 class ClusterViewTestCase(SynchronousTestCase):
-    """What the node "me" of three sees; flip1 and flip2 serve the system "ip", too."""
+    """The view of the node "me"; flip1 and flip2 also serve the system "ip"."""
 
     def setUp(self) -> None:
         self.build()
@@ -49,27 +49,22 @@ class ClusterViewTestCase(SynchronousTestCase):
 
 
 class ClaimTests(ClusterViewTestCase):
-    """Who claims what."""
 
-    def test_never_heard_of(self) -> None:
-        """Who was not heard of may claim anything."""
+    def test_peer_without_a_record_may_claim_anything(self) -> None:
         assert_that(self.claims(), equal_to({"flip1": None, "flip2": None}))
         self.others.say("flip1")
         assert_that(self.claims(), equal_to({"flip2": None}))
 
-    def test_claims_not_arrived(self) -> None:
-        """So may who was heard of and whose claims are still on the way."""
+    def test_peer_with_undelivered_claims_may_claim_anything(self) -> None:
         self.others.say("flip1", {"ip": {"b": Phase.HELD}}, hidden=True)
         self.others.say("flip2")
         assert_that(self.claims(), equal_to({"flip1": None}))
 
-    def test_arbiter(self) -> None:
-        """Who does not serve the system claims nothing of it, heard of or not."""
+    def test_arbiter_claims_nothing_even_without_a_record(self) -> None:
         self.build(servers={"me": ("ip",), "flip1": ("ip",), "flip2": ()})
         assert_that(self.claims(), equal_to({"flip1": None}))
 
-    def test_phases(self) -> None:
-        """Claims in every phase, of whoever is present."""
+    def test_claims_of_present_peers_count_in_every_phase(self) -> None:
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.others.say("flip2", {"ip": {"a": Phase.TAKING, "b": Phase.UNSURE}})
         expected = {"flip1": Phase.HELD, "flip2": Phase.TAKING}
@@ -77,8 +72,7 @@ class ClaimTests(ClusterViewTestCase):
         assert_that(self.claims("b"), equal_to({"flip2": Phase.UNSURE}))
         assert_that(self.claims("c"), empty())
 
-    def test_absent(self) -> None:
-        """Claims of who is down or left do not count, and count again when he is back."""
+    def test_claims_do_not_count_while_a_peer_is_down_or_has_left(self) -> None:
         self.others.say("flip2")
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.others.accuse("flip1", "me", "flip2")
@@ -88,8 +82,7 @@ class ClaimTests(ClusterViewTestCase):
         self.others.say("flip1", {"ip": {"a": Phase.HELD}}, incarnation=2, status=Status.LEFT)
         assert_that(self.claims(), empty())
 
-    def test_touched(self) -> None:
-        """A change names exactly the data points whose claims it changed."""
+    def test_change_reports_only_data_points_whose_claims_changed(self) -> None:
         self.others.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         assert_that(self.touched, equal_to([("ip", "a"), ("ip", "b")]))
         self.touched.clear()
@@ -97,8 +90,7 @@ class ClaimTests(ClusterViewTestCase):
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         assert_that(self.touched, equal_to([("ip", "b"), ("ip", "b")]))
 
-    def test_own_claims(self) -> None:
-        """What this node claims is not what others claim."""
+    def test_own_claims_are_excluded(self) -> None:
         self.others.say("me", {"ip": {"a": Phase.HELD}})
         assert_that([self.touched, "me" in self.claims()], equal_to([[], False]))
 
@@ -112,10 +104,9 @@ class ClaimTests(ClusterViewTestCase):
             max_size=12,
         )
     )
-    def test_index(self, words: list[tuple[str, dict[str, Phase]]]) -> None:
-        """However claims change, the index says what the roster says."""
+    def test_claim_index_always_matches_the_roster(self, records: list[tuple[str, dict[str, Phase]]]) -> None:
         self.build()
-        for member, phases in words:
+        for member, phases in records:
             self.others.say(member, {"ip": phases})
         for datum in "abc":
             expected: dict[str, Phase | None] = {}
@@ -129,10 +120,10 @@ class ClaimTests(ClusterViewTestCase):
 
 
 class UnsureTests(ClusterViewTestCase):
-    """R4: who does not know what it has, and can serve nothing."""
+    """R4: unsure claims of an ineligible peer."""
 
-    def test_in_nobodys_way(self) -> None:
-        """It yields to a claim. Who can serve is waited for, and so is who is not known yet."""
+    def test_unsure_claim_of_an_ineligible_peer_can_be_outranked(self) -> None:
+        """An eligible peer is still awaited, and so is a peer whose claims are unknown."""
         self.others.say("flip2")
         self.others.say("flip1", {"ip": {"a": Phase.UNSURE}})
         assert_that(self.cluster_view.rivals("ip", "a").vacant, equal_to(False))
@@ -144,36 +135,31 @@ class UnsureTests(ClusterViewTestCase):
 
 
 class EligibilityTests(ClusterViewTestCase):
-    """Who may be given data."""
 
-    def test_never_heard_of(self) -> None:
-        """Nothing moves without agreement: who was not heard of counts as alive."""
+    def test_peer_without_a_record_is_a_candidate(self) -> None:
+        """Nothing moves without a quorum of failure votes."""
         assert_that(self.cluster_view.candidates("ip").servers, equal_to(ALL))
 
-    def test_gone(self) -> None:
-        """Not who is down, who left or who leaves."""
+    def test_down_and_leaving_peers_are_not_candidates(self) -> None:
         self.others.accuse("flip1", "me", "flip2", incarnation=0)
         assert_that(self.cluster_view.candidates("ip").servers, equal_to(ALL - {"flip1"}))
         self.others.say("flip1", status=Status.LEAVING)
         assert_that(self.cluster_view.candidates("ip").servers, equal_to(ALL - {"flip1"}))
 
-    def test_unfit(self) -> None:
-        """Not who says that he is unfit, while anybody is fit."""
+    def test_ineligible_peer_is_a_candidate_only_if_all_are_ineligible(self) -> None:
         self.others.say("flip1", ineligible=("ip",))
         assert_that(self.cluster_view.candidates("ip").servers, equal_to(ALL - {"flip1"}))
         self.others.say("flip2", ineligible=("ip",))
         self.others.say("me", ineligible=("ip",))
         assert_that(self.cluster_view.candidates("ip").servers, equal_to(ALL))
 
-    def test_alone(self) -> None:
-        """Whether anybody else could take it."""
+    def test_node_is_alone_when_no_peer_could_take_over(self) -> None:
         assert_that(self.cluster_view.alone("ip"), equal_to(False))
         self.others.say("flip1", ineligible=("ip",))
         self.others.say("flip2", status=Status.LEAVING)
         assert_that(self.cluster_view.alone("ip"), equal_to(True))
 
-    def test_ready(self) -> None:
-        """An heir is ready when it acts, or holds it already."""
+    def test_next_owner_is_ready_when_active_or_already_holding(self) -> None:
         ready = [self.cluster_view.ready("flip1", "ip", "a")]
         for status, phase in (
             (Status.JOINING, Phase.TAKING),
@@ -184,8 +170,8 @@ class EligibilityTests(ClusterViewTestCase):
             ready.append(self.cluster_view.ready("flip1", "ip", "a"))
         assert_that(ready, equal_to([False, False, True, True]))
 
-    def test_heir_that_is_behind(self) -> None:
-        """Who has an earlier configuration takes nothing, and keeps what it has (R7)."""
+    def test_outdated_peer_is_ready_only_for_what_it_holds(self) -> None:
+        """R7: a node with an earlier configuration acquires nothing."""
         self.build(config_version=1)
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         assert_that(
@@ -193,8 +179,7 @@ class EligibilityTests(ClusterViewTestCase):
             equal_to([True, False]),
         )
 
-    def test_unchecked_heir(self) -> None:
-        """One whose health check has not ended yet takes nothing; what it has it has."""
+    def test_unchecked_peer_is_ready_only_for_what_it_holds(self) -> None:
         ready = []
         for phase in (Phase.TAKING, Phase.HELD):
             claims = {"ip": {"a": phase}}
@@ -202,19 +187,17 @@ class EligibilityTests(ClusterViewTestCase):
             ready.append(self.cluster_view.ready("flip1", "ip", "a"))
         assert_that(ready, equal_to([False, True]))
 
-    def test_serving(self) -> None:
-        """Which fit servers serve anything."""
+    def test_only_eligible_peers_that_acquire_or_hold_are_serving(self) -> None:
         self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
         self.others.say("flip2", {"ip": {"b": Phase.HELD}}, ineligible=("ip",))
         assert_that(self.cluster_view.serving("ip"), equal_to({"flip1"}))
         self.others.say("flip1", {"ip": {"a": Phase.RELEASING}})
         assert_that(self.cluster_view.serving("ip"), empty())
 
-    def test_standings(self) -> None:
-        """What servers say of themselves, as soon as they say it; who leaves says nothing."""
+    def test_eligibility_states_follow_the_records_of_present_nodes(self) -> None:
         seen = []
-        for word in (EligibilityState.UNFIT, EligibilityState.DRAINED):
-            self.others.say("flip1", ineligible=("ip",), standing=word)
+        for state in (EligibilityState.UNFIT, EligibilityState.DRAINED):
+            self.others.say("flip1", ineligible=("ip",), standing=state)
             seen.append(self.cluster_view.standings("ip")["flip1"])
         self.others.say("flip1")
         seen.append(self.cluster_view.standings("ip")["flip1"])
@@ -227,25 +210,23 @@ class EligibilityTests(ClusterViewTestCase):
         self.others.accuse("flip2", "me", "flip1", incarnation=1)
         assert_that(sorted(self.cluster_view.standings("ip")), equal_to(["me"]))
 
-    def test_unreachable_heir(self) -> None:
-        """An heir that does not answer is not ready, whatever a late datagram says of it (M6)."""
+    def test_unreachable_next_owner_is_not_ready(self) -> None:
+        """M6: a late datagram does not make it ready."""
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.reachable["flip1"] = False
         assert_that(self.cluster_view.ready("flip1", "ip", "a"), equal_to(False))
 
 
 class ConfigurationTests(ClusterViewTestCase):
-    """R7: whose configuration plans."""
+    """R7: the configuration that decides the placement."""
 
-    def test_same(self) -> None:
-        """With one configuration everybody plans."""
+    def test_node_plans_if_all_configurations_match(self) -> None:
         self.others.say("flip1")
         assert_that(
             [self.cluster_view.differing(), self.cluster_view.planning()], equal_to([[], True])
         )
 
-    def test_version(self) -> None:
-        """The higher version plans, whatever the digests."""
+    def test_higher_version_plans_regardless_of_digest(self) -> None:
         self.build(config_version=1)
         self.others.say("flip1", digest=OTHER, config_version=0)
         assert_that(self.cluster_view.differing(), equal_to(["flip1"]))
@@ -254,16 +235,14 @@ class ConfigurationTests(ClusterViewTestCase):
         assert_that(self.cluster_view.differing(), contains_inanyorder("flip1", "flip2"))
         assert_that(self.cluster_view.planning(), equal_to(False))
 
-    def test_digest(self) -> None:
-        """Of equal versions the greater digest plans, so that exactly one of them does."""
+    def test_greater_digest_plans_among_equal_versions(self) -> None:
         planning = []
         for digest in (b"00000000", b"99999999"):
             self.others.say("flip1", digest=digest)
             planning.append(self.cluster_view.planning())
         assert_that(planning, equal_to([True, False]))
 
-    def test_absent(self) -> None:
-        """Who is down does not plan, and does again when he is back."""
+    def test_configuration_of_a_down_peer_is_ignored_until_it_returns(self) -> None:
         self.others.say("flip1", digest=OTHER, config_version=2)
         assert_that(self.cluster_view.planning(), equal_to(False))
         self.others.accuse("flip1", "me", "flip2")
@@ -273,15 +252,14 @@ class ConfigurationTests(ClusterViewTestCase):
         self.others.say("flip1", digest=OTHER, config_version=2, incarnation=2)
         assert_that(self.cluster_view.planning(), equal_to(False))
 
-    def test_rank(self) -> None:
-        """Who was not heard of has no rank."""
+    def test_peer_has_no_rank_until_its_record_arrives(self) -> None:
         assert_that(self.cluster_view.rank_of("flip1"), none())
         self.others.say("flip1", config_version=3)
         assert_that(self.cluster_view.rank_of("flip1"), equal_to((3, self.config.digest)))
 
 
 class GroupTests(ClusterViewTestCase):
-    """Members of a group that stand alone in the configuration of others."""
+    """Group members that are separate data points in a peer's configuration."""
 
     def build(self, **settings: Any) -> None:
         self.group = Point("a", ("a", "x", "y"), None, {})
@@ -293,27 +271,24 @@ class GroupTests(ClusterViewTestCase):
     def system(self) -> System:
         return system(data="abc", special={"a": self.group})
 
-    def test_member(self) -> None:
-        """A claim of a member is one of the group, and touches that."""
+    def test_claim_on_a_member_counts_for_its_group(self) -> None:
         self.others.say("flip1", {"ip": {"x": Phase.TAKING}})
         assert_that(self.claims(), equal_to({"flip1": Phase.TAKING}))
         assert_that(self.touched, equal_to([("ip", "a")]))
 
-    def test_several(self) -> None:
-        """Of several claims the one that is most in the way counts."""
+    def test_most_obstructive_member_claim_counts(self) -> None:
         claims = {"a": Phase.TAKING, "x": Phase.HELD, "y": Phase.UNSURE}
         self.others.say("flip1", {"ip": claims})
         self.others.say("flip2", {"ip": {"y": Phase.UNSURE, "x": Phase.TAKING}})
         assert_that(self.claims(), equal_to({"flip1": Phase.HELD, "flip2": Phase.UNSURE}))
 
-    def test_others(self) -> None:
-        """It is nobody else's."""
+    def test_member_claim_does_not_affect_other_data_points(self) -> None:
         self.others.say("flip1", {"ip": {"x": Phase.HELD, "z": Phase.HELD}})
         assert_that([self.claims("b"), self.claims("z")], equal_to([{}, {"flip1": Phase.HELD}]))
 
 
 class ObstacleTests(ClusterViewTestCase):
-    """What else keeps a data point from being taken."""
+    """Obstacles to an acquisition other than claims."""
 
     def hindered(self, type: str, *, always: bool) -> list[object]:
         self.kind = type
@@ -332,16 +307,14 @@ class ObstacleTests(ClusterViewTestCase):
     def system(self) -> System:
         return system(data="abc", type=getattr(self, "kind", "shard"))
 
-    def test_single_owner(self) -> None:
-        """Any of them does where a data point has one owner."""
+    def test_any_obstacle_blocks_a_single_owner_data_point(self) -> None:
         for kind in ("shard", "failover"):
             for always in (False, True):
                 found = self.hindered(kind, always=always)
                 assert_that(found, equal_to(["ip a is not free", True, True]))
                 assert_that(self.cluster_view.rivals("ip", "a").blocked, equal_to(True))
 
-    def test_replicated(self) -> None:
-        """Where every server has everything, what others have does not."""
+    def test_only_unconditional_obstacles_block_a_replicated_data_point(self) -> None:
         assert_that(self.hindered("replicate", always=False), equal_to([None, False, False]))
         found = self.hindered("replicate", always=True)
         assert_that(found, equal_to(["ip a is not free", True, True]))

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.decision`: the rules as laws over every situation there is."""
+"""Tests for `flip.reconciler.decision`: the rules as invariants over all possible situations."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from flip.reconciler.decision import Situation, Step, decide
 from flip.wire.claims import Phase
 
 FLAGS = tuple(name for name in Situation.__struct_fields__ if name != "phase")
-TOUCHING = (Step.TAKE, Step.RELEASE)  # the steps that run hooks
+HOOK_STEPS = (Step.TAKE, Step.RELEASE)  # the steps that run hooks
 
 
 def _possible(now: Situation) -> bool:
-    """Whether the keeper can see this: its flags depend on one another."""
+    """Return whether a situation can occur, given that its flags depend on one another."""
     if now.blocked and not now.contested:
         return False
     if now.served_elsewhere and not now.contested:
@@ -25,9 +25,9 @@ def _possible(now: Situation) -> bool:
     if now.outranked and (not now.served_elsewhere or now.outranking):
         return False
     if not now.contested and not now.outranking:
-        return False  # of nobody everything is true
+        return False  # vacuously true without rivals
     if now.outranked and now.planning and (now.phase is not Phase.TAKING or now.started):
-        return False  # a present member's configuration goes before this one
+        return False  # a present member's configuration outranks this one
     if now.heir_ready and now.wanted:
         return False  # the topology names one member
     if now.phase is None and (now.started or now.failed or now.outdated):
@@ -52,18 +52,18 @@ POSSIBLE = tuple(filter(_possible, ALL))
 
 
 def situations(condition: Callable[[Situation], bool]) -> Iterator[tuple[Situation, Step]]:
-    """What is decided wherever a condition holds; it does hold somewhere."""
+    """Return the decisions for all situations that meet a condition; at least one must."""
     found = [(now, decide(now)) for now in POSSIBLE if condition(now)]
     assert_that(len(found), greater_than(0))
     return iter(found)
 
 
-def _cut_off(now: Situation) -> bool:
+def _without_quorum(now: Situation) -> bool:
     return not now.acting and not now.ending and now.permitted
 
 
-def _failed_when_cut_off(now: Situation) -> bool:
-    return now.failed and _cut_off(now)
+def _failed_without_quorum(now: Situation) -> bool:
+    return now.failed and _without_quorum(now)
 
 
 def _idle_claim(now: Situation) -> bool:
@@ -74,9 +74,9 @@ def _taking_unwanted(now: Situation) -> bool:
     return now.phase is Phase.TAKING and not now.wanted and now.acting
 
 
-def _held_in_peace(now: Situation) -> bool:
-    peaceful = now.acting and not (now.ending or now.outranked)
-    return now.phase is Phase.HELD and now.permitted and peaceful
+def _held_undisturbed(now: Situation) -> bool:
+    undisturbed = now.acting and not (now.ending or now.outranked)
+    return now.phase is Phase.HELD and now.permitted and undisturbed
 
 
 def _wanted_back(now: Situation) -> bool:
@@ -95,63 +95,55 @@ def _yielding(now: Situation) -> bool:
 
 
 class DecisionTestCase(SynchronousTestCase):
-    """Words for laws."""
+    """Assertions for invariants."""
 
-    def law(self, condition: Callable[[Situation], bool], *allowed: Step) -> None:
-        """Wherever `condition` holds nothing but the allowed steps is taken."""
+    def only(self, condition: Callable[[Situation], bool], *allowed: Step) -> None:
+        """Assert that only the allowed steps are taken wherever `condition` holds."""
         broken = [(now, step) for now, step in situations(condition) if step not in allowed]
         assert_that(broken[:3], empty())
 
     def never(self, condition: Callable[[Situation], bool], *forbidden: Step) -> None:
-        """Wherever `condition` holds none of these steps is taken."""
-        self.law(condition, *(step for step in Step if step not in forbidden))
+        """Assert that none of these steps is taken wherever `condition` holds."""
+        self.only(condition, *(step for step in Step if step not in forbidden))
 
 
 class QuorumTests(DecisionTestCase):
     """R1: no quorum, no change."""
 
-    def test_nothing_starts(self) -> None:
-        """Out of touch nothing is claimed."""
-        self.law(lambda now: not now.acting and now.phase is None, Step.REST)
+    def test_nothing_is_claimed_without_quorum(self) -> None:
+        self.only(lambda now: not now.acting and now.phase is None, Step.REST)
 
-    def test_only_what_failed_is_tried_again(self) -> None:
-        """Out of touch no hook runs, but for one that was begun and failed."""
-        self.never(lambda now: _cut_off(now) and not now.failed, *TOUCHING)
+    def test_no_new_hook_runs_without_quorum(self) -> None:
+        self.never(lambda now: _without_quorum(now) and not now.failed, *HOOK_STEPS)
 
-    def test_failed_hooks_are_retried(self) -> None:
-        """Out of touch a failed hook is tried again, towards what was intended."""
-        self.law(
-            lambda now: _failed_when_cut_off(now) and now.phase is Phase.RELEASING, Step.RELEASE
+    def test_failed_hooks_are_retried_without_quorum(self) -> None:
+        self.only(
+            lambda now: _failed_without_quorum(now) and now.phase is Phase.RELEASING, Step.RELEASE
         )
-        self.law(
-            lambda now: _failed_when_cut_off(now) and now.phase is Phase.TAKING and now.started,
+        self.only(
+            lambda now: _failed_without_quorum(now) and now.phase is Phase.TAKING and now.started,
             Step.TAKE,
         )
 
-    def test_what_is_held_is_kept(self) -> None:
-        """Out of touch what is held stays held, whoever claims it."""
-        self.law(lambda now: _cut_off(now) and now.phase is Phase.HELD, Step.REST)
+    def test_held_resource_is_kept_without_quorum(self) -> None:
+        self.only(lambda now: _without_quorum(now) and now.phase is Phase.HELD, Step.REST)
 
-    def test_the_unsure_waits(self) -> None:
-        """Until it has caught up, a restarted node does nothing about what may be left."""
-        self.law(lambda now: _cut_off(now) and now.phase is Phase.UNSURE, Step.REST)
+    def test_unsure_claim_is_left_alone_without_quorum(self) -> None:
+        self.only(lambda now: _without_quorum(now) and now.phase is Phase.UNSURE, Step.REST)
 
 
 class BreakBeforeMakeTests(DecisionTestCase):
-    """R2: nothing is taken while somebody else claims it."""
+    """R2: a node acquires nothing that a peer claims."""
 
-    def test_never_take_from_nothing_while_contested(self) -> None:
-        """Without a claim of its own a node takes nothing that another claims."""
+    def test_contested_data_point_is_not_acquired_without_a_claim(self) -> None:
         self.never(lambda now: now.phase is None and now.contested, Step.TAKE)
 
-    def test_never_take_what_may_be_there(self) -> None:
-        """No `alive` starts while another member's claim is more than an intention."""
+    def test_alive_does_not_start_while_a_peer_may_have_the_resource(self) -> None:
         self.never(
             lambda now: now.blocked and not (now.phase is Phase.TAKING and now.begun), Step.TAKE
         )
 
-    def test_unwanted(self) -> None:
-        """What the topology gives to others is never taken, nor claimed."""
+    def test_unassigned_data_point_is_never_claimed_or_acquired(self) -> None:
         self.never(
             lambda now: not now.wanted and now.acting and not now.ending,
             Step.TAKE,
@@ -159,9 +151,8 @@ class BreakBeforeMakeTests(DecisionTestCase):
             Step.ASK,
         )
 
-    def test_named_taker_goes_on(self) -> None:
-        """Of two takers, neither of which goes first or has more, the one that is named goes on."""
-        self.law(
+    def test_assigned_owner_proceeds_if_no_rival_blocks_it(self) -> None:
+        self.only(
             lambda now: (
                 now.phase is Phase.TAKING
                 and now.wanted
@@ -175,62 +166,55 @@ class BreakBeforeMakeTests(DecisionTestCase):
             Step.TAKE,
         )
 
-    def test_other_taker_withdraws(self) -> None:
-        """The other withdraws; it releases if its `alive` was started."""
-        self.law(lambda now: _taking_unwanted(now) and not now.started, Step.WITHDRAW)
-        self.law(lambda now: _taking_unwanted(now) and now.started, Step.RELEASE)
+    def test_unassigned_acquirer_withdraws_or_releases(self) -> None:
+        self.only(lambda now: _taking_unwanted(now) and not now.started, Step.WITHDRAW)
+        self.only(lambda now: _taking_unwanted(now) and now.started, Step.RELEASE)
 
-    def test_released_only_to_who_can_take_it(self) -> None:
-        """What is held goes when somebody else is ready for it, and not before."""
-        self.law(lambda now: _held_in_peace(now) and not now.heir_ready, Step.REST)
-        self.law(lambda now: _held_in_peace(now) and now.heir_ready and now.planning, Step.RELEASE)
+    def test_resource_is_released_only_when_the_next_owner_is_ready(self) -> None:
+        self.only(lambda now: _held_undisturbed(now) and not now.heir_ready, Step.REST)
+        self.only(lambda now: _held_undisturbed(now) and now.heir_ready and now.planning, Step.RELEASE)
 
-    def test_last_wish(self) -> None:
-        """What is being released is kept after all, unless somebody counts on it."""
-        self.law(lambda now: _wanted_back(now) and not now.contested, Step.TAKE)
-        self.law(lambda now: _wanted_back(now) and now.contested, Step.RELEASE)
+    def test_release_is_reversed_if_reassigned_and_uncontested(self) -> None:
+        self.only(lambda now: _wanted_back(now) and not now.contested, Step.TAKE)
+        self.only(lambda now: _wanted_back(now) and now.contested, Step.RELEASE)
 
 
-class TruthTests(DecisionTestCase):
-    """R3: claims tell the truth."""
+class ClaimAccuracyTests(DecisionTestCase):
+    """R3: claims reflect what may be active."""
 
-    def test_only_intentions_are_withdrawn(self) -> None:
-        """A claim is dropped without `down` only where no `alive` was started."""
+    def test_claim_is_withdrawn_only_before_alive_starts(self) -> None:
         withdrawn = [now for now in ALL if decide(now) is Step.WITHDRAW]
         assert_that(len(withdrawn), greater_than(0))
         assert_that(
             {(now.phase, now.started) for now in withdrawn}, equal_to({(Phase.TAKING, False)})
         )
 
-    def test_started_claims_need_down(self) -> None:
-        """What was started, held, or may be left is never just dropped."""
+    def test_possibly_active_resource_is_never_withdrawn(self) -> None:
         self.never(
             lambda now: now.phase in (Phase.HELD, Phase.RELEASING, Phase.UNSURE) or now.started,
             Step.WITHDRAW,
         )
 
-    def test_ending(self) -> None:
-        """A node that lets go of everything keeps no claim and makes none, in touch or not."""
-        self.law(lambda now: now.ending and now.phase is None, Step.REST)
-        self.law(lambda now: now.ending and _idle_claim(now), Step.WITHDRAW)
-        self.law(
+    def test_stopping_node_drops_all_claims_and_makes_none(self) -> None:
+        self.only(lambda now: now.ending and now.phase is None, Step.REST)
+        self.only(lambda now: now.ending and _idle_claim(now), Step.WITHDRAW)
+        self.only(
             lambda now: now.ending and now.phase is not None and not _idle_claim(now), Step.RELEASE
         )
 
 
-class LeftBehindTests(DecisionTestCase):
-    """R4: what was left behind is cleaned up."""
+class RecoveryTests(DecisionTestCase):
+    """R4: resources of a previous run are cleaned up."""
 
-    def test_loses_against_a_holder(self) -> None:
-        """Unsure gives way to who really holds it, whatever the plan says."""
-        self.law(
+    def test_unsure_claim_yields_to_a_holder(self) -> None:
+        self.only(
             lambda now: now.phase is Phase.UNSURE and now.served_elsewhere and now.acting,
             Step.RELEASE,
         )
 
-    def test_kept_means_alive_again(self) -> None:
-        """What the plan gives back is taken as if it were new: a reboot left nothing."""
-        self.law(
+    def test_unsure_assigned_resource_is_acquired_again(self) -> None:
+        """A reboot may have removed it."""
+        self.only(
             lambda now: (
                 now.phase is Phase.UNSURE
                 and now.wanted
@@ -244,39 +228,34 @@ class LeftBehindTests(DecisionTestCase):
             Step.TAKE,
         )
 
-    def test_given_to_others(self) -> None:
-        """Otherwise `down` runs, when somebody is ready to take it."""
-        self.law(
+    def test_unsure_resource_is_released_to_a_ready_next_owner(self) -> None:
+        self.only(
             lambda now: (
                 now.phase is Phase.UNSURE and now.heir_ready and now.acting and not now.ending
             ),
             Step.RELEASE,
         )
 
-    def test_outdated(self) -> None:
-        """What was made with another hook configuration goes first, even if it is wanted."""
-        self.law(lambda now: now.outdated and now.acting, Step.RELEASE)
+    def test_outdated_resource_is_released_even_if_assigned(self) -> None:
+        self.only(lambda now: now.outdated and now.acting, Step.RELEASE)
 
 
 class ConfigurationTests(DecisionTestCase):
     """R7: different configurations do not fight."""
 
-    def test_nothing_new(self) -> None:
-        """A node that does not plan starts nothing new."""
+    def test_outranked_configuration_acquires_nothing_new(self) -> None:
         unowned = None, Phase.UNSURE
         self.never(lambda now: not now.planning and now.phase in unowned, Step.TAKE, Step.CLAIM)
 
-    def test_yields(self) -> None:
-        """What a member that plans claims is given up by who serves it here."""
-        self.law(lambda now: _yielding(now) and now.phase is Phase.HELD, Step.RELEASE)
-        self.law(
+    def test_outranked_node_yields_to_a_planning_peer(self) -> None:
+        self.only(lambda now: _yielding(now) and now.phase is Phase.HELD, Step.RELEASE)
+        self.only(
             lambda now: _yielding(now) and now.phase is Phase.TAKING and not now.started,
             Step.WITHDRAW,
         )
 
-    def test_keeps(self) -> None:
-        """A node that does not plan keeps what it holds while nobody claims it."""
-        self.law(
+    def test_outranked_configuration_keeps_uncontested_resources(self) -> None:
+        self.only(
             lambda now: (
                 now.phase is Phase.HELD
                 and now.permitted
@@ -287,9 +266,8 @@ class ConfigurationTests(DecisionTestCase):
             Step.REST,
         )
 
-    def test_claims_what_others_have_to_yield(self) -> None:
-        """The node that plans says that it wants a data point which others still hold."""
-        self.law(
+    def test_planning_node_claims_what_outranked_peers_hold(self) -> None:
+        self.only(
             lambda now: (
                 now.phase is None
                 and now.wanted
@@ -304,28 +282,25 @@ class ConfigurationTests(DecisionTestCase):
 
 
 class ExclusiveTests(DecisionTestCase):
-    """E5: in an exclusive system nothing is served without the voters' grant."""
+    """E5: an exclusive system serves nothing without a lease."""
 
-    def test_no_alive(self) -> None:
-        """Without it no `alive` starts, first or again or after a failure."""
+    def test_alive_never_starts_without_a_lease(self) -> None:
         self.never(lambda now: not now.permitted, Step.TAKE)
 
-    def test_lapsed(self) -> None:
-        """What may be there goes as soon as it is gone, whatever else is true: cut off, too."""
-        self.law(
+    def test_lapsed_lease_always_causes_a_release(self) -> None:
+        self.only(
             lambda now: not now.permitted and now.phase is not None and not _idle_claim(now),
             Step.RELEASE,
         )
 
-    def test_earlier_life(self) -> None:
-        """So does what an earlier life left: that life's grants do not count for this one."""
-        self.law(
+    def test_resource_of_a_previous_run_is_released_without_quorum(self) -> None:
+        """The leases of that run do not count for this one."""
+        self.only(
             lambda now: not now.permitted and now.phase is Phase.UNSURE and not now.acting,
             Step.RELEASE,
         )
 
-    def test_asked_for(self) -> None:
-        """The voters are asked for what could be taken if they allowed it, and for nothing else."""
+    def test_lease_is_requested_only_if_nothing_else_blocks_acquisition(self) -> None:
         for now in POSSIBLE:
             would = decide(replace(now, permitted=True)) is Step.TAKE
             idle = now.phase is None or _idle_claim(now)
@@ -335,10 +310,9 @@ class ExclusiveTests(DecisionTestCase):
 
 
 class ProgressTests(DecisionTestCase):
-    """Nothing rests for ever."""
+    """Liveness: every data point reaches its final state."""
 
-    def test_wanted(self) -> None:
-        """What this node should hold and nobody else claims ends up held, from any phase."""
+    def test_assigned_uncontested_data_point_ends_up_held(self) -> None:
         starts = [
             now
             for now in POSSIBLE
@@ -348,8 +322,7 @@ class ProgressTests(DecisionTestCase):
         for start in starts:
             assert_that(_rest(start).phase, equal_to(Phase.HELD), str(start))
 
-    def test_unwanted(self) -> None:
-        """What another should hold and is ready for ends up unclaimed here, from any phase."""
+    def test_data_point_with_a_ready_next_owner_ends_up_unclaimed(self) -> None:
         starts = [
             now
             for now in POSSIBLE
@@ -359,8 +332,7 @@ class ProgressTests(DecisionTestCase):
         for start in starts:
             assert_that(_rest(start).phase, equal_to(None), str(start))
 
-    def test_outranked(self) -> None:
-        """What a configuration that goes before this one claims ends up unclaimed here."""
+    def test_outranked_data_point_ends_up_unclaimed(self) -> None:
         starts = [
             now
             for now in POSSIBLE
@@ -370,14 +342,13 @@ class ProgressTests(DecisionTestCase):
         for start in starts:
             assert_that(_rest(start).phase, equal_to(None), str(start))
 
-    def test_everything_ends(self) -> None:
-        """Whatever the situation, as long as nothing else changes the node comes to rest."""
+    def test_every_situation_converges(self) -> None:
         for start in POSSIBLE:
             _rest(start)
 
 
 def _rest(now: Situation) -> Situation:
-    """Where a data point ends up when every hook succeeds and nothing else changes."""
+    """Return the final situation if every hook succeeds and nothing else changes."""
     for _ in range(6):
         step = decide(now)
         if step is Step.REST:
@@ -387,7 +358,7 @@ def _rest(now: Situation) -> Situation:
 
 
 def _carry_out(step: Step, now: Situation) -> Situation:
-    """What the keeper and a hook that ends well make of a step."""
+    """Return the situation after a successful step."""
     if step is Step.CLAIM:
         return replace(now, phase=Phase.TAKING, started=False, begun=False)
     if step is Step.ASK:

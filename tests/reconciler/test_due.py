@@ -1,4 +1,4 @@
-"""Tests for the keeper's turns, and for what waits for them: `flip.reconciler.hook_queue`."""
+"""Tests for `UniqueQueue` and the passes that it schedules."""
 
 from __future__ import annotations
 
@@ -12,50 +12,45 @@ from flip.reconciler.hook_queue import SHARE, PassScheduler, UniqueQueue
 from tests.samples import examples
 
 
-class DueTests(SynchronousTestCase):
-    """What is marked is taken once, in order, in shares."""
+class UniqueQueueTests(SynchronousTestCase):
+    """Marked items are taken once, in order and in batches."""
 
     def setUp(self) -> None:
         self.clock = Clock()
-        self.shares: list[list[str]] = []
-        self.turn = PassScheduler(self.clock, lambda: self.shares.append(self.due.take()))
+        self.batches: list[list[str]] = []
+        self.turn = PassScheduler(self.clock, lambda: self.batches.append(self.due.take()))
         self.due = UniqueQueue(self.turn)
 
     def taken(self) -> list[str]:
-        """All that has been taken when no turn is asked for any more."""
+        """Run all pending passes and return the items taken."""
         self.clock.advance(0)
-        return [datum for share in self.shares for datum in share]
+        return [datum for batch in self.batches for datum in batch]
 
-    def test_once(self) -> None:
-        """However often something is marked, it is decided about once, in one turn."""
+    def test_repeatedly_marked_item_is_taken_once(self) -> None:
         self.due.mark(["b", "a"])
         self.due.mark(["a", "c"])
         self.clock.advance(0)
-        assert_that(self.shares, equal_to([["b", "a", "c"]]))
+        assert_that(self.batches, equal_to([["b", "a", "c"]]))
         assert_that(self.due.take(), empty())
 
-    def test_nothing(self) -> None:
-        """Where nothing has changed nobody needs a turn."""
+    def test_empty_mark_schedules_no_pass(self) -> None:
         self.due.mark([])
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_share(self) -> None:
-        """Many are spread over turns, each of which asks for the next one."""
+    def test_many_items_are_spread_over_several_passes(self) -> None:
         data = [f"d{n}" for n in range(2 * SHARE + 1)]
         self.due.mark(data)
         assert_that(self.taken(), equal_to(data))
-        assert_that([len(share) for share in self.shares], equal_to([SHARE, SHARE, 1]))
+        assert_that([len(batch) for batch in self.batches], equal_to([SHARE, SHARE, 1]))
 
-    def test_nobody_starves(self) -> None:
-        """What is marked over and over does not keep others from their turn."""
-        restless, patient = [f"r{n}" for n in range(SHARE)], ["p"]
-        self.due.mark(restless + patient)
+    def test_repeatedly_marked_items_do_not_starve_others(self) -> None:
+        busy, waiting = [f"r{n}" for n in range(SHARE)], ["p"]
+        self.due.mark(busy + waiting)
         self.due.take()
-        self.due.mark(restless)
+        self.due.mark(busy)
         assert_that(self.due.take()[0], equal_to("p"))
 
-    def test_stopped(self) -> None:
-        """After its end there is no turn, whoever asks."""
+    def test_stopped_scheduler_runs_no_pass(self) -> None:
         self.due.mark("a")
         self.turn.stop()
         self.due.mark("b")
@@ -63,8 +58,7 @@ class DueTests(SynchronousTestCase):
 
     @settings(max_examples=examples(100))
     @given(st.lists(st.lists(st.integers(0, 3 * SHARE).map(str), max_size=40), max_size=20))
-    def test_nothing_lost(self, marks: list[list[str]]) -> None:
-        """Everything that was marked is taken."""
+    def test_every_marked_item_is_taken(self, marks: list[list[str]]) -> None:
         self.setUp()
         for data in marks:
             self.due.mark(data)

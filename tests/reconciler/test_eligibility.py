@@ -14,8 +14,8 @@ from tests.configuration import config, system
 from tests.reconciler.bed import StandIn
 
 
-class FitnessTests(SynchronousTestCase):
-    """What a node declares about itself."""
+class EligibilityTests(SynchronousTestCase):
+    """The eligibility that a node publishes."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -32,13 +32,11 @@ class FitnessTests(SynchronousTestCase):
     def take_turn(self) -> None:
         self.turns += 1
 
-    def test_fit(self) -> None:
-        """A node is eligible for everything until it says otherwise."""
+    def test_node_is_eligible_by_default(self) -> None:
         assert_that(self.eligibility.ineligible, empty())
         assert_that(self.eligibility.reasons("ip"), none())
 
-    def test_one_system(self) -> None:
-        """An exclusion is for the systems named, and ends by itself."""
+    def test_exclusion_covers_the_named_systems_and_expires(self) -> None:
         self.eligibility.exclude("failing", 60, ("ip",))
         assert_that(self.eligibility.ineligible, equal_to(("ip",)))
         assert_that(self.eligibility.reasons("ip"), equal_to("failing"))
@@ -52,13 +50,11 @@ class FitnessTests(SynchronousTestCase):
             self.clock.advance(0.2)
         assert_that([self.eligibility.ineligible, self.turns, len(logs)], equal_to([(), 2, 1]))
 
-    def test_all_systems(self) -> None:
-        """Without a name it is for all."""
+    def test_exclusion_covers_all_systems_by_default(self) -> None:
         self.eligibility.exclude("flapping", 1)
         assert_that(self.eligibility.ineligible, equal_to(("ip", "web")))
 
-    def test_several_causes(self) -> None:
-        """A system is eligible again when the last cause is gone."""
+    def test_system_is_eligible_again_when_the_last_cause_ends(self) -> None:
         self.eligibility.exclude("flapping", 1)
         self.eligibility.exclude("failing", 60, ("ip",))
         self.clock.advance(1)
@@ -66,8 +62,7 @@ class FitnessTests(SynchronousTestCase):
         self.eligibility.admit("failing")
         assert_that(self.eligibility.ineligible, empty())
 
-    def test_again(self) -> None:
-        """The same cause again counts from now."""
+    def test_repeated_cause_restarts_its_timer(self) -> None:
         self.eligibility.exclude("flapping", 1)
         self.clock.advance(0.9)
         self.eligibility.exclude("flapping", 2)
@@ -76,30 +71,27 @@ class FitnessTests(SynchronousTestCase):
         self.clock.advance(0.2)
         assert_that(self.eligibility.ineligible, empty())
 
-    def test_without_end(self) -> None:
-        """Some exclusions last until they are taken back."""
+    def test_exclusion_without_a_duration_lasts_until_lifted(self) -> None:
         self.eligibility.exclude("behind", None)
         self.clock.advance(1e6)
         assert_that(self.eligibility.ineligible, equal_to(("ip", "web")))
         self.eligibility.admit("behind", "ip")
         assert_that(self.eligibility.ineligible, equal_to(("web",)))
 
-    def said(self) -> list[EligibilityState]:
-        """What the record says of both systems."""
+    def published(self) -> list[EligibilityState]:
+        """Return the state of both systems in the own record."""
         return [standing(self.membership.own.record, name) for name in ("ip", "web")]
 
-    def test_declared(self) -> None:
-        """The worst is said at once, what is better only when it is declared."""
+    def test_worse_state_is_published_at_once_and_better_on_declare(self) -> None:
         self.eligibility.exclude("drained", None, ("web",), EligibilityState.DRAINED)
         self.eligibility.exclude("failing", None, ("web",), EligibilityState.FAILING)
-        assert_that(self.said(), equal_to([EligibilityState.FIT, EligibilityState.FAILING]))
+        assert_that(self.published(), equal_to([EligibilityState.FIT, EligibilityState.FAILING]))
         self.eligibility.admit("failing")
-        assert_that(self.said(), equal_to([EligibilityState.FIT, EligibilityState.FAILING]))
+        assert_that(self.published(), equal_to([EligibilityState.FIT, EligibilityState.FAILING]))
         self.eligibility.declare()
-        assert_that(self.said(), equal_to([EligibilityState.FIT, EligibilityState.DRAINED]))
+        assert_that(self.published(), equal_to([EligibilityState.FIT, EligibilityState.DRAINED]))
 
-    def test_stop(self) -> None:
-        """No timer is left but that of the keeper's turn."""
+    def test_stop_cancels_all_timers(self) -> None:
         self.eligibility.exclude("flapping", 1)
         self.clock.advance(0)
         self.eligibility.stop()

@@ -49,7 +49,7 @@ EXPECTED = {
 
 
 class CauseTests(SynchronousTestCase):
-    """What a node publishes for a cause, and what its peers make of it."""
+    """The record that a node publishes for a cause, and its interpretation by peers."""
 
     def exclude(self, *causes, penalty=0):
         """Exclude a new node for these causes; return the last change of its record."""
@@ -62,8 +62,7 @@ class CauseTests(SynchronousTestCase):
             self.eligibility.add(cause)
         return changes[-1]
 
-    def test_each_cause(self):
-        """A cause has its wire value, eligibility state, event reason and message."""
+    def test_each_cause_has_its_wire_value_state_reason_and_message(self):
         assert_that({cause.name for cause in ExclusionCause}, equal_to(set(EXPECTED)))
         for name, (value, state, reason, message) in EXPECTED.items():
             change = self.exclude(ExclusionCause[name])
@@ -91,8 +90,8 @@ class CauseTests(SynchronousTestCase):
         record = self.exclude(ExclusionCause.LINK, ExclusionCause.UNDETECTED).record
         assert_that(ailment(record, "ip"), equal_to(ExclusionCause.LINK))
 
-    def test_rank_of_a_host_setting(self):
-        """It is behind healthy nodes and ahead of failed ones, and a drain still moves its VIPs."""
+    def test_host_setting_ranks_between_healthy_and_failed_nodes(self):
+        """A drain still moves the node's VIPs."""
 
         def chosen(**nodes):
             records = {
@@ -112,8 +111,7 @@ class CauseTests(SynchronousTestCase):
                 assert_that(chosen(a=worse, b=better), equal_to(Candidates(frozenset("b"))), worse)
         assert_that(chosen(a="SETTING", b="SETTING"), equal_to(Candidates(frozenset("ab"))))
 
-    def test_order_among_host_settings(self):
-        """Two nodes that both have a host setting rank exactly as they would without it."""
+    def test_shared_host_setting_does_not_change_the_order(self):
         names = (), ("RETURNED",), ("DRAINED",), ("RETURNED", "DRAINED"), ("FLAPPING",), ("LINK",)
         nodes = list(product(names, (1, 255)))
         records = {

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.failback`, in a whole keeper: the node "me" of three."""
+"""Tests for `flip.reconciler.failback` in a complete reconciler: the node "me" of three."""
 
 from __future__ import annotations
 
@@ -26,17 +26,17 @@ EVENLY = {"a": "me", "b": "flip1", "c": "flip2"}
 
 
 class FailbackCase(KeeperTestCase):
-    """What the node says of itself."""
+    """Helpers that change and read this node's eligibility."""
 
-    def word(self) -> EligibilityState:
-        """What everybody hears."""
+    def state(self) -> EligibilityState:
+        """Return the published eligibility state."""
         return standing(self.membership.own.record, "ip")
 
     def reasons(self) -> str:
         return self.reconciler.eligibility.reasons("ip") or ""
 
-    def fall_ill(self) -> None:
-        """Its check fails, and the others take over."""
+    def fail_check(self) -> None:
+        """Fail the health check and let a peer take over."""
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.wait()
@@ -51,27 +51,25 @@ class FailbackCase(KeeperTestCase):
 
 
 class ManualTests(FailbackCase):
-    """ "failback": "manual"."""
+    """The setting "failback": "manual"."""
 
     def setUp(self) -> None:
         self.clock = Clock()
         self.build(failback=math.inf)
 
-    def test_unfit(self) -> None:
-        """What others serve by now does not come back, until somebody says so."""
+    def test_recovered_node_waits_for_undrain(self) -> None:
         self.hold_own()
-        self.fall_ill()
+        self.fail_check()
         self.recover()
-        assert_that([self.word(), self.reasons()], equal_to([EligibilityState.RETURNED, RETURNED]))
+        assert_that([self.state(), self.reasons()], equal_to([EligibilityState.RETURNED, RETURNED]))
         assert_that(self.events()[-1], equal_to("returned"))
         self.reconciler.failback.undrain(("ip",))
-        assert_that([self.word(), self.reasons()], equal_to([EligibilityState.FIT, ""]))
+        assert_that([self.state(), self.reasons()], equal_to([EligibilityState.FIT, ""]))
 
-    def test_host_setting_everywhere(self) -> None:
-        """The node waits as usual, until it is the only one without the setting."""
+    def test_node_waits_until_it_alone_lacks_a_host_setting(self) -> None:
         self.hold_own()
         self.reconciler.eligibility.add(ExclusionCause.SETTING, ("ip",))
-        self.fall_ill()
+        self.fail_check()
         hindered = encode_standings(
             [EligibilityState.DRAINED], [ExclusionCause.SETTING], {"ip": SETTING_PENALTY}
         )
@@ -81,64 +79,58 @@ class ManualTests(FailbackCase):
         assert_that(unhindered(record, "ip"), equal_to(EligibilityState.RETURNED))
         self.reconciler.eligibility.remove(ExclusionCause.SETTING, "ip")
         self.wait()
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_never_fit_in_between(self) -> None:
-        """No record says that it is fit before the one that says that it was away."""
+    def test_recovery_never_publishes_an_interim_fit_state(self) -> None:
         self.hold_own()
-        self.fall_ill()
-        said = []
+        self.fail_check()
+        published = []
         self.membership.roster.subscribe(
             lambda change: (
-                said.append(standing(change.record, "ip")) if change.member == "me" else None
+                published.append(standing(change.record, "ip")) if change.member == "me" else None
             )
         )
         self.recover()
-        assert_that(set(said), equal_to({EligibilityState.RETURNED}))
+        assert_that(set(published), equal_to({EligibilityState.RETURNED}))
 
-    def test_nobody_else(self) -> None:
-        """While nobody else serves there is nothing that could move back."""
+    def test_node_does_not_wait_if_no_peer_serves(self) -> None:
         self.hold_own()
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         for other in ("flip1", "flip2"):
             self.others.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.recover()
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_voted_down(self) -> None:
-        """To be voted down is to be away."""
+    def test_node_that_was_voted_down_waits(self) -> None:
         self.hold_own()
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.find_down()
-        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
+        assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
-    def test_keepers_gone(self) -> None:
-        """When those who kept it out are gone it serves again, and stays."""
+    def test_wait_ends_permanently_when_the_interim_owner_fails(self) -> None:
         self.hold_own()
-        self.fall_ill()
+        self.fail_check()
         self.recover()
         self.others.say("flip2", {"ip": {"c": Phase.HELD}})
         self.others.accuse("flip1", "me", "flip2", incarnation=1)
         self.wait()
-        assert_that([self.word(), self.events()[-1]], equal_to([EligibilityState.FIT, "undrained"]))
+        assert_that([self.state(), self.events()[-1]], equal_to([EligibilityState.FIT, "undrained"]))
         self.others.say("flip1", incarnation=2)
         self.wait()
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_flap_while_away(self) -> None:
-        """To become unfit and fit once more changes nothing."""
+    def test_further_failures_do_not_end_the_wait(self) -> None:
         self.hold_own()
-        self.fall_ill()
+        self.fail_check()
         for _ in range(2):
             self.recover()
-            assert_that(self.word(), equal_to(EligibilityState.RETURNED))
-            self.fall_ill()
-            assert_that(self.word(), equal_to(EligibilityState.UNFIT))
+            assert_that(self.state(), equal_to(EligibilityState.RETURNED))
+            self.fail_check()
+            assert_that(self.state(), equal_to(EligibilityState.UNFIT))
 
-    def test_third_node(self) -> None:
-        """Another server's change moves nothing back either."""
+    def test_change_of_a_third_node_causes_no_failback(self) -> None:
         self.hold_own()
-        self.fall_ill()
+        self.fail_check()
         self.recover()
         self.others.say("flip2", status=Status.LEAVING)
         self.clock.advance(1)
@@ -149,49 +141,44 @@ class ManualTests(FailbackCase):
 
 
 class StartTests(FailbackCase):
-    """A node that starts was away, if there was anybody to miss it."""
+    """A start counts as a return if peers were already serving."""
 
     def setUp(self) -> None:
         self.clock = Clock()
         self.build(failback=math.inf)
 
-    def test_cold(self) -> None:
-        """Whoever serves nothing, or started at the same time, keeps nobody out."""
+    def test_cold_start_does_not_wait(self) -> None:
         self.act()
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_returned(self) -> None:
-        """Others acted before it came, and serve: nothing moves to it."""
+    def test_node_waits_if_peers_already_serve(self) -> None:
         self.others.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         self.act()
-        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
+        assert_that(self.state(), equal_to(EligibilityState.RETURNED))
         assert_that(self.reconciler.systems["ip"].wanted, empty())
 
-    def test_together(self) -> None:
-        """Somebody who was heard of before he acted started with this node."""
+    def test_node_does_not_wait_for_a_peer_that_started_with_it(self) -> None:
         self.build(failback=math.inf, hear=Status.JOINING)
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_out_of_touch(self) -> None:
-        """Who serves when it is first heard of acted before, though it is out of touch now."""
+    def test_node_waits_for_a_serving_peer_that_had_lost_quorum(self) -> None:
         self.build(failback=math.inf, hear=None)
         self.others.say("flip1", {"ip": {"b": Phase.HELD}}, status=Status.JOINING)
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
-        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
+        assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
-    def test_unsure(self) -> None:
-        """Who only may have something, from an earlier life, starts with this node."""
+    def test_peer_with_only_unsure_claims_counts_as_starting(self) -> None:
         self.build(failback=math.inf, hear=None)
         self.others.say("flip1", {"ip": {"b": Phase.UNSURE}}, status=Status.JOINING)
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_ready_before_any_record(self) -> None:
-        """A node that a witness makes ready before the sync decides when a record arrives."""
+    def test_node_ready_before_the_sync_decides_on_the_first_record(self) -> None:
+        """A witness can make a node ready before any record arrives."""
         for phase, status, state in (
             (Phase.HELD, Status.ACTIVE, EligibilityState.RETURNED),
             (Phase.UNSURE, Status.JOINING, EligibilityState.FIT),
@@ -200,47 +187,43 @@ class StartTests(FailbackCase):
             self.act()
             self.others.say("flip1", {"ip": {"b": phase}}, status=status)
             self.wait()
-            assert_that(self.word(), equal_to(state))
+            assert_that(self.state(), equal_to(state))
 
-    def test_settles_again(self) -> None:
-        """To settle once more is not to start."""
+    def test_regaining_quorum_is_not_a_start(self) -> None:
         self.act()
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.become(in_touch=False, settled=False)
         self.act()
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_checked_early(self) -> None:
-        """Nor does one that ends well before this node has heard everybody out."""
+    def test_first_check_before_the_initial_sync_causes_no_wait(self) -> None:
         self.build(failback=math.inf, hear=Status.JOINING)
         self.reconciler.eligibility.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
         self.reconciler.eligibility.admit("unknown")
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_checked_late(self) -> None:
-        """A check that ends well after the others began to serve makes no difference."""
+    def test_late_first_check_causes_no_wait(self) -> None:
         self.build(failback=math.inf, hear=Status.JOINING)
         self.reconciler.eligibility.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
         self.act()
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.reconciler.eligibility.admit("unknown")
         self.wait()
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_unfit_from_the_start(self) -> None:
-        """What is repaired after the others began to serve was away."""
+    def test_node_that_started_unhealthy_waits_after_recovery(self) -> None:
         self.build(failback=math.inf, hear=Status.JOINING)
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.act()
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.recover()
-        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
+        assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
 
 class UnknownTests(FailbackCase):
-    """A node whose health check has not ended yet."""
+    """A node whose first health check has not completed."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -248,179 +231,162 @@ class UnknownTests(FailbackCase):
         self.build(left=(left,))
         self.reconciler.eligibility.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
 
-    def test_rests(self) -> None:
-        """It neither takes nor lets go of anything, not even of what it may have left."""
+    def test_unchecked_node_neither_acquires_nor_releases(self) -> None:
         self.act()
         assert_that([self.wait(5), self.claims()], equal_to([[], {"a": "UNSURE"}]))
 
-    def test_fit(self) -> None:
-        """What is its own it then makes live again."""
+    def test_passed_first_check_reacquires_the_resource(self) -> None:
         self.act()
         self.reconciler.eligibility.admit("unknown")
         assert_that(self.wait(0.1), equal_to(["alive a"]))
 
-    def test_unfit(self) -> None:
-        """And otherwise it lets go."""
+    def test_failed_first_check_releases_the_resource(self) -> None:
         self.act()
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.reconciler.eligibility.admit("unknown")
         assert_that(self.wait(0.1), equal_to(["down a"]))
 
 
-class AfterTests(FailbackCase):
-    """ "failback": {"after": milliseconds}."""
+class DelayedTests(FailbackCase):
+    """The setting "failback": {"after": milliseconds}."""
 
     def setUp(self) -> None:
         self.clock = Clock()
         self.build(failback=30.0)
 
-    def test_after(self) -> None:
-        """It serves again when the time is over."""
+    def test_node_is_eligible_again_after_the_delay(self) -> None:
         self.hold_own()
-        self.fall_ill()
+        self.fail_check()
         self.recover()
         self.clock.advance(29.9)
-        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
+        assert_that(self.state(), equal_to(EligibilityState.RETURNED))
         self.clock.advance(0.2)
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_again(self) -> None:
-        """The time begins anew when it fails once more."""
+    def test_new_failure_restarts_the_delay(self) -> None:
         self.hold_own()
-        self.fall_ill()
+        self.fail_check()
         self.recover()
         self.clock.advance(20)
-        self.fall_ill()
+        self.fail_check()
         self.recover()
         self.clock.advance(20)
-        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
+        assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
 
 class StallTests(FailbackCase):
-    """A node that stood still hears that it was voted down before it hears what came of that."""
+    """A stalled node learns that it was voted down before it learns of the failover."""
 
     def setUp(self) -> None:
         self.clock = Clock()
         self.build(failback=30.0)
         self.hold_own()
 
-    def stand_still(self) -> None:
-        """It finds itself out of touch, and then the votes, with what was true before them."""
+    def stall(self) -> None:
+        """Lose quorum, then receive the failure votes while peer records are still stale."""
         self.membership.become(in_touch=False, settled=False)
         self.membership.find_down()
         self.clock.advance(0)
 
-    def settle(self) -> None:
-        """It has heard everybody out."""
+    def finish_sync(self) -> None:
         self.membership.become(in_touch=True, settled=True)
         self.clock.advance(0)
 
-    def test_taken_over(self) -> None:
-        """What was its own others serve by now: it waits, for as long as is configured."""
-        self.stand_still()
-        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
+    def test_node_waits_for_the_delay_if_a_peer_took_over(self) -> None:
+        self.stall()
+        assert_that(self.state(), equal_to(EligibilityState.RETURNED))
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
-        self.settle()
+        self.finish_sync()
         assert_that(
-            [self.word(), self.events()[-1]], equal_to([EligibilityState.RETURNED, "returned"])
+            [self.state(), self.events()[-1]], equal_to([EligibilityState.RETURNED, "returned"])
         )
         self.clock.advance(29.9)
-        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
+        assert_that(self.state(), equal_to(EligibilityState.RETURNED))
         self.clock.advance(0.2)
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_other_keeper(self) -> None:
-        """Who served before it stood still is gone, and another one serves instead."""
+    def test_node_waits_if_a_different_peer_serves_after_the_stall(self) -> None:
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
-        self.stand_still()
+        self.stall()
         self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.RETURNED)
         self.clock.advance(0)
         self.others.say("flip2", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
-        self.settle()
-        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
+        self.finish_sync()
+        assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
-    def test_old_keepers(self) -> None:
-        """Of those who kept it out before, too, it hears old news first."""
+    def test_wait_does_not_end_on_stale_records(self) -> None:
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.find_down()
         self.membership.become(in_touch=False, settled=False)
         self.others.say("flip1", status=Status.LEAVING)
         self.clock.advance(0)
-        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
-        self.settle()
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.RETURNED))
+        self.finish_sync()
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_nobody_serves(self) -> None:
-        """Where nobody took over there is nothing that could move back."""
+    def test_node_does_not_wait_if_no_peer_took_over(self) -> None:
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
-        self.stand_still()
+        self.stall()
         self.others.say("flip1")
-        self.settle()
-        assert_that([self.word(), self.reasons()], equal_to([EligibilityState.FIT, ""]))
+        self.finish_sync()
+        assert_that([self.state(), self.reasons()], equal_to([EligibilityState.FIT, ""]))
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.become(in_touch=False, settled=False)
-        self.settle()
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        self.finish_sync()
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_check_ends_well(self) -> None:
-        """A check that ends well before it has heard anybody changes nothing."""
+    def test_recovery_before_the_sync_still_waits(self) -> None:
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.wait()
         self.membership.become(in_touch=False, settled=False)
         self.recover()
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
-        self.settle()
-        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
+        self.finish_sync()
+        assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
-    def test_undrain(self) -> None:
-        """What an operator says meanwhile counts."""
-        self.stand_still()
+    def test_undrain_during_the_sync_ends_the_wait(self) -> None:
+        self.stall()
         self.reconciler.failback.undrain(("ip",))
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
-        self.settle()
-        assert_that([self.word(), self.events()[-1]], equal_to([EligibilityState.FIT, "undrained"]))
+        self.finish_sync()
+        assert_that([self.state(), self.events()[-1]], equal_to([EligibilityState.FIT, "undrained"]))
 
 
 class AutoTests(FailbackCase):
-    """ "failback": "auto", the default."""
+    """The default setting, "failback": "auto"."""
 
-    def test_auto(self) -> None:
-        """It serves again at once."""
+    def test_recovered_node_is_eligible_at_once(self) -> None:
         self.hold_own()
-        self.fall_ill()
+        self.fail_check()
         self.recover()
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_stall(self) -> None:
-        """After a stall, too."""
+    def test_stalled_node_is_eligible_at_once(self) -> None:
         self.hold_own()
         self.membership.become(in_touch=False, settled=False)
         self.membership.find_down()
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
 
 class DrainTests(FailbackCase):
-    """What an operator says."""
+    """The operator commands `drain` and `undrain`."""
 
-    def test_drained(self) -> None:
-        """Others get the data; this node keeps it until they can."""
+    def test_drained_node_hands_over_its_resources(self) -> None:
         self.hold_own()
         self.reconciler.failback.drain(("ip",))
-        assert_that([self.word(), self.reasons()], equal_to([EligibilityState.DRAINED, DRAINED]))
+        assert_that([self.state(), self.reasons()], equal_to([EligibilityState.DRAINED, DRAINED]))
         assert_that(self.wait(0.06), equal_to(["down a"]))
 
-    def test_last_resort(self) -> None:
-        """Where nobody else is left it serves all the same, and stays drained."""
+    def test_drained_node_serves_as_a_last_resort(self) -> None:
         self.hold_own()
         self.reconciler.failback.drain(("ip",))
         for other in ("flip1", "flip2"):
             self.others.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.clock.advance(1)
         assert_that(self.reconciler.systems["ip"].wanted, equal_to(frozenset("abc")))
-        assert_that(self.word(), equal_to(EligibilityState.DRAINED))
+        assert_that(self.state(), equal_to(EligibilityState.DRAINED))
 
-    def test_restart(self) -> None:
-        """It is drained in its next life, too, and not any more after that was taken back."""
+    def test_drain_and_undrain_are_persisted(self) -> None:
         for expected in (True, False):
             (self.reconciler.failback.drain if expected else self.reconciler.failback.undrain)(
                 ("ip",)
@@ -429,15 +395,13 @@ class DrainTests(FailbackCase):
             self.journal.open()
             assert_that("ip" in self.journal.drained, equal_to(expected))
 
-    def test_start(self) -> None:
-        """What its journal says counts from the first record on."""
+    def test_persisted_drain_applies_at_start(self) -> None:
         self.journal.drain("ip")
         self.reconciler.failback.start()
         self.wait()
-        assert_that(self.word(), equal_to(EligibilityState.DRAINED))
+        assert_that(self.state(), equal_to(EligibilityState.DRAINED))
 
-    def test_told_once(self) -> None:
-        """To say the same twice is one event."""
+    def test_repeated_command_records_one_event(self) -> None:
         for _ in range(2):
             self.reconciler.failback.drain(("ip",))
         assert_that(self.events().count("drained"), equal_to(1))
@@ -446,11 +410,11 @@ class DrainTests(FailbackCase):
         assert_that(self.events().count("undrained"), equal_to(1))
 
 
-class DistressTests(FailbackCase):
-    """No server is fit."""
+class AllUnhealthyTests(FailbackCase):
+    """No server is healthy."""
 
-    def nobody(self) -> None:
-        """All three are unfit, the others have what is theirs."""
+    def fail_all_checks(self) -> None:
+        """Make all three nodes unhealthy."""
         self.hold_own()
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.others.say(
@@ -459,9 +423,8 @@ class DistressTests(FailbackCase):
         self.others.say("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.clock.advance(0)
 
-    def test_stay(self) -> None:
-        """Everything stays where it is, and that is an alarm until somebody is fit."""
-        self.nobody()
+    def test_resources_stay_and_alarm_lasts_until_a_node_recovers(self) -> None:
+        self.fail_all_checks()
         assert_that(
             self.reconciler.systems["ip"].owners, equal_to({"a": "me", "b": "flip1", "c": "flip2"})
         )
@@ -477,8 +440,7 @@ class DistressTests(FailbackCase):
         assert_that(self.events()[-1], equal_to("fit"))
         assert_that(self.wait(0.1), equal_to(["down a"]))
 
-    def test_moved_data_stays(self) -> None:
-        """Where it is, not where it belongs."""
+    def test_resource_stays_with_its_current_not_its_default_owner(self) -> None:
         self.others.say(
             "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
         )
@@ -490,33 +452,30 @@ class DistressTests(FailbackCase):
         self.clock.advance(0)
         assert_that(self.reconciler.systems["ip"].owners["a"], equal_to("me"))
 
-    def test_release(self) -> None:
-        """ "all_unfit": "release": nobody serves what nobody can."""
+    def test_release_policy_releases_until_recovery(self) -> None:
         self.build(all_unfit="release")
-        self.nobody()
+        self.fail_all_checks()
         assert_that(self.wait(), equal_to(["down a"]))
         self.succeed_all()
         assert_that(self.claims(), empty())
         self.recover()
         assert_that(self.wait(0.1)[:1], equal_to(["alive a"]))
 
-    def test_divide(self) -> None:
-        """ "all_unfit": "divide": all try."""
+    def test_divide_policy_keeps_the_default_placement(self) -> None:
         self.build(all_unfit="divide")
-        self.nobody()
+        self.fail_all_checks()
         assert_that(self.reconciler.systems["ip"].owners, equal_to(EVENLY))
         assert_that(self.reconciler.no_healthy_node.alarms, has_key("ip"))
 
 
 class ReplicateTests(FailbackCase):
-    """Where each server stands alone."""
+    """A replicated system, in which servers are independent."""
 
     def setUp(self) -> None:
         self.clock = Clock()
         self.build(type="replicate", data="a")
 
-    def test_unfit(self) -> None:
-        """An unfit server lets go of its own, and of that nobody has to be heir."""
+    def test_unhealthy_node_releases_without_a_next_owner(self) -> None:
         self.hold_own()
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         assert_that(self.wait(), equal_to(["down a"]))
@@ -525,16 +484,14 @@ class ReplicateTests(FailbackCase):
         self.reconciler.eligibility.admit(UNFIT)
         assert_that(self.wait(), equal_to(["alive a"]))
 
-    def test_nobody_fit(self) -> None:
-        """When no server is fit each keeps what it has."""
+    def test_node_keeps_its_resources_if_all_are_unhealthy(self) -> None:
         self.hold_own()
         for other in ("flip1", "flip2"):
             self.others.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         assert_that(self.wait(5), empty())
 
-    def test_flapping(self) -> None:
-        """That it was voted down changes nothing here."""
+    def test_flapping_node_keeps_its_resources(self) -> None:
         self.hold_own()
         self.reconciler.eligibility.exclude("flapping", None, ("ip",), EligibilityState.FAILING)
         assert_that(self.wait(5), empty())

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.eligibility`; those of the keeper see it at work."""
+"""Tests for the flapping penalty in `flip.reconciler.eligibility`."""
 
 from __future__ import annotations
 
@@ -9,13 +9,11 @@ from flip.reconciler.eligibility import penalty
 
 
 class PenaltyTests(SynchronousTestCase):
-    """R8: how long a flapping member stays out."""
+    """R8: the duration of a flapping node's exclusion."""
 
-    def test_growth(self) -> None:
-        """The first time costs nothing; then 1, 2, 4 and so on up to 60 seconds."""
+    def test_penalty_doubles_from_the_second_failure_up_to_a_minute(self) -> None:
         seconds = [penalty(downs) for downs in range(12)]
         assert_that(seconds, equal_to([0, 0, 1, 2, 4, 8, 16, 32, 60, 60, 60, 60]))
 
-    def test_for_ever(self) -> None:
-        """A member that flaps all day is no arithmetic problem."""
+    def test_penalty_does_not_overflow(self) -> None:
         assert_that(penalty(100_000), equal_to(60))

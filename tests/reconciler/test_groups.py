@@ -1,4 +1,4 @@
-"""Groups in the keeper: what is called for them, recorded of them, and in each other's way."""
+"""Groups in the reconciler: their hook calls, their records and their overlaps."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ OLD = ("/old/down",)
 
 
 def held(datum: str, *members: str, config: str = LO0) -> Held:
-    """What the journal says of a data point."""
+    """Return a data point's record in the state database."""
     return Held("ip", datum, Phase.HELD, OLD, config, members or (datum,))
 
 
@@ -32,35 +32,32 @@ class GroupTestCase(KeeperTestCase):
         super().build(*args, **{"special": {"a": group}, **settings})
 
     def call(self, datum: str = "a") -> HookCall:
-        """The last call for a data point."""
+        """Return the last hook call for a data point."""
         return [call for call in self.hooks.calls if call.datum == datum][-1]
 
 
 class CallTests(GroupTestCase):
-    """What the hooks of a group are told."""
+    """The arguments of a group's hooks."""
 
-    def test_alive(self) -> None:
-        """The members, the group's own config, and what undoes it."""
+    def test_alive_gets_the_members_group_config_and_undo_hook(self) -> None:
         self.act()
         call = self.call()
         assert_that([call.event, call.members, call.config], equal_to(["alive", ("a", "x"), ETH1]))
         assert_that(call.undo, equal_to(HOOKS["down"]))
 
-    def test_announced(self) -> None:
-        """What is held stays, when `alive` fails that is run once more for the neighbours."""
+    def test_reannouncement_has_no_undo_hook(self) -> None:
+        """A held group must stay up if the repeated `alive` fails."""
         self.hold_own()
         self.reconciler.systems["ip"].announce(("a",))
         assert_that(self.wait(), equal_to(["alive a"]))
         assert_that(self.call().undo, equal_to(None))
 
-    def test_single(self) -> None:
-        """A data point of one member has nothing to undo."""
+    def test_single_member_has_no_undo_hook(self) -> None:
         self.build(group=Point("a", ("x",), None, {}))
         self.act()
         assert_that([self.call().members, self.call().undo], equal_to([("x",), None]))
 
-    def test_journal(self) -> None:
-        """The members are recorded with the claim."""
+    def test_members_are_recorded_with_the_claim(self) -> None:
         self.hold_own()
         (recorded,) = self.journal.held()
         assert_that(
@@ -69,10 +66,9 @@ class CallTests(GroupTestCase):
 
 
 class ChangedTests(GroupTestCase):
-    """A group that had other members in the life before."""
+    """A group that had different members in the previous run."""
 
-    def test_grown(self) -> None:
-        """Is let go of with the members and the hook of that time, then taken as it is now."""
+    def test_changed_group_is_released_as_recorded_then_acquired(self) -> None:
         self.build(left=(held("a", "a", "y", config=ETH1),))
         self.act()
         assert_that(self.hooks.news(), equal_to(["down a"]))
@@ -84,8 +80,7 @@ class ChangedTests(GroupTestCase):
         assert_that(self.wait(), equal_to(["alive a"]))
         assert_that(self.call().members, equal_to(("a", "x")))
 
-    def test_unchanged(self) -> None:
-        """The same members are kept."""
+    def test_unchanged_group_is_not_released(self) -> None:
         self.build(left=(held("a", "a", "x", config=ETH1),))
         self.act()
         assert_that(self.hooks.news(), equal_to(["alive a"]))
@@ -94,8 +89,7 @@ class ChangedTests(GroupTestCase):
 class OverlapTests(GroupTestCase):
     """A member that was, or is, a data point of its own."""
 
-    def test_joined(self) -> None:
-        """A group waits until what its member was by itself is down."""
+    def test_group_waits_for_the_release_of_a_joined_member(self) -> None:
         self.build(left=(held("x"),))
         self.act()
         assert_that(self.hooks.news(), equal_to(["down x"]))
@@ -106,8 +100,7 @@ class OverlapTests(GroupTestCase):
         self.hooks.succeed("x")
         assert_that(self.wait(), equal_to(["alive a"]))
 
-    def test_split(self) -> None:
-        """What a group lost waits until the group, with the members of its time, is down."""
+    def test_former_member_waits_for_the_release_of_its_group(self) -> None:
         self.build(special={}, left=(held("b", "b", "a"),), remove_on_start=False)
         self.act()
         assert_that(self.hooks.news(), equal_to(["down b"]))
@@ -116,8 +109,7 @@ class OverlapTests(GroupTestCase):
         self.hooks.succeed("b")
         assert_that(self.wait(), equal_to(["alive a"]))
 
-    def test_renamed(self) -> None:
-        """So does a group that goes by another name."""
+    def test_renamed_group_waits_for_the_release_of_its_old_name(self) -> None:
         self.build(left=(held("web", "a", "x", config=ETH1),))
         self.act()
         assert_that(self.hooks.news(), equal_to(["down web"]))
@@ -126,8 +118,7 @@ class OverlapTests(GroupTestCase):
         self.hooks.succeed("a")
         assert_that(phases(self.journal), equal_to({"a": "HELD"}))
 
-    def test_moved_to_another_system(self) -> None:
-        """So does what the same hooks made live for another system, which was renamed say."""
+    def test_moved_resource_waits_for_its_old_system(self) -> None:
         left = Held("old", "b", Phase.HELD, HOOKS["down"].recorded, LO0, ("b",))
         self.build(config(system(data="b"), servers={"me": ["ip"]}, quorum=1), left=(left,))
         self.act()
@@ -135,8 +126,8 @@ class OverlapTests(GroupTestCase):
         self.hooks.succeed("b", "old")
         assert_that(self.wait(), equal_to(["alive b"]))
 
-    def test_other_hooks(self) -> None:
-        """A resource is identified by its name, also if its new system has different hooks."""
+    def test_moved_resource_waits_even_if_the_hooks_differ(self) -> None:
+        """A resource is identified by its name."""
         left = Held("old", "b", Phase.HELD, OLD, LO0, ("b",))
         self.build(config(system(data="b"), servers={"me": ["ip"]}, quorum=1), left=(left,))
         self.act()
@@ -144,8 +135,7 @@ class OverlapTests(GroupTestCase):
         self.hooks.succeed("b", "old")
         assert_that(self.wait(), equal_to(["alive b"]))
 
-    def test_forsaken(self) -> None:
-        """An operator who drops the former claim ends the wait."""
+    def test_forced_release_of_the_old_claim_ends_the_wait(self) -> None:
         self.build(left=(held("x"),))
         self.act()
         self.hooks.fail("x")
@@ -153,14 +143,13 @@ class OverlapTests(GroupTestCase):
         self.reconciler.forsake("ip", "x")
         assert_that(self.wait(), equal_to(["alive a"]))
 
-    def test_others_free(self) -> None:
-        """Whoever shares no member waits for nothing."""
+    def test_group_without_a_shared_member_does_not_wait(self) -> None:
         self.build(left=(held("y"),))
         self.act()
         assert_that(self.hooks.news(), contains_inanyorder("down y", "alive a"))
 
-    def test_replicated(self) -> None:
-        """Where every server has everything, too: this is about one node's own hooks."""
+    def test_replicated_group_also_waits_for_a_joined_member(self) -> None:
+        """The overlap is between hooks on one node."""
         self.build(left=(held("x"),), type="replicate")
         self.act()
         assert_that(self.hooks.news(), contains_inanyorder("down x", "alive b", "alive c"))
@@ -169,10 +158,9 @@ class OverlapTests(GroupTestCase):
 
 
 class OtherConfigurationTests(GroupTestCase):
-    """Other nodes that still know a member of the group as a data point of its own."""
+    """Peers that still have a group member as a separate data point."""
 
-    def test_claimed(self) -> None:
-        """Their claim is one of the whole group, until they drop it."""
+    def test_peer_claim_on_a_member_blocks_the_whole_group(self) -> None:
         older = b"00000000"
         self.others.say("flip1", {"ip": {"x": Phase.HELD, "b": Phase.HELD}}, digest=older)
         self.act()

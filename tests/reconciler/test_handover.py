@@ -11,7 +11,7 @@ from flip.reconciler.hook_queue import PassScheduler
 
 
 class HandoverTests(SynchronousTestCase):
-    """What was let go of waits for its heir, and others for that; but not for long."""
+    """A released resource delays further releases until its next owner has it, within a limit."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -20,8 +20,7 @@ class HandoverTests(SynchronousTestCase):
         self.taken: set[str] = set()
         self.handover = Handover(self.clock, turn, self.taken.__contains__)
 
-    def test_taken(self) -> None:
-        """It counts until its heir has it, whatever else is heard of it."""
+    def test_handover_is_pending_until_the_next_owner_acquires(self) -> None:
         self.handover.begin("a")
         self.handover.begin("b")
         self.handover.heed(["a", "b"])
@@ -32,8 +31,7 @@ class HandoverTests(SynchronousTestCase):
         self.handover.heed(["a", "b"])
         assert_that(self.handover, has_length(1))
 
-    def test_not_taken(self) -> None:
-        """Each has its own time; when that is over, whoever waited is given a turn."""
+    def test_each_handover_times_out_and_schedules_a_pass(self) -> None:
         self.handover.begin("a")
         self.clock.advance(PATIENCE / 2)
         self.handover.begin("b")
@@ -45,8 +43,7 @@ class HandoverTests(SynchronousTestCase):
         self.clock.advance(1)
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_slow_heir(self) -> None:
-        """One that takes late is not given ever more: it is waited for longer, for a while."""
+    def test_slow_next_owner_temporarily_extends_the_timeout(self) -> None:
         self.handover.begin("a")
         self.clock.advance(PATIENCE)
         self.handover.begin("b")
@@ -59,8 +56,7 @@ class HandoverTests(SynchronousTestCase):
         self.clock.advance(PATIENCE)
         assert_that(self.handover, has_length(0))
 
-    def test_again(self) -> None:
-        """What came back and goes once more has its time anew."""
+    def test_repeated_handover_restarts_its_timeout(self) -> None:
         self.handover.begin("a")
         self.handover.begin("b")
         self.clock.advance(PATIENCE / 2)
@@ -68,8 +64,7 @@ class HandoverTests(SynchronousTestCase):
         self.clock.advance(PATIENCE / 2)
         assert_that(self.handover, has_length(1))
 
-    def test_stopped(self) -> None:
-        """Nobody is waited for any more."""
+    def test_stop_discards_pending_handovers(self) -> None:
         self.handover.begin("a")
         self.handover.stop()
         assert_that([len(self.handover), self.clock.getDelayedCalls()], equal_to([0, []]))

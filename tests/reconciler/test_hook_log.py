@@ -14,14 +14,14 @@ SHOWN = (LogLevel.info, LogLevel.error)
 
 
 class HookLogTests(SynchronousTestCase):
-    """What an operator reads about hooks."""
+    """The log lines for completed hooks."""
 
     def setUp(self) -> None:
         self.clock = Clock()
         self.hook_log = HookLog("ip", self.clock)
 
     def lines(self, due: int, failing: int = 0) -> list[str]:
-        """The log, when so many hooks were due at once and the first ones failed."""
+        """Return the log of `due` simultaneous hooks, of which the first `failing` fail."""
         with capturedLogs() as logs:
             for number in range(due):
                 self.clock.advance(0.01)
@@ -32,32 +32,27 @@ class HookLogTests(SynchronousTestCase):
             self.hook_log.idle()
         return [formatEvent(event) for event in logs if event["log_level"] in SHOWN]
 
-    def test_one(self) -> None:
-        """A hook is a line: what, of what, and how long it took."""
+    def test_success_is_logged_with_its_duration(self) -> None:
         assert_that(self.lines(1), equal_to(["ip: alive d0 done in 20 ms"]))
 
-    def test_failed(self) -> None:
-        """A failure is a line with its reason."""
+    def test_failure_is_logged_with_its_reason(self) -> None:
         assert_that(self.lines(1, 1), equal_to(["ip: alive d0 failed (attempt 1): no"]))
 
-    def test_few(self) -> None:
-        """Up to twenty at once are a line each."""
+    def test_few_hooks_get_a_line_each(self) -> None:
         assert_that(self.lines(LISTED), has_length(LISTED))
 
-    def test_many(self) -> None:
-        """More are one line when the last has ended."""
+    def test_many_hooks_get_one_summary(self) -> None:
         line = "ip: alive done for 500 data points in 5.0 s; the longest took 20 ms"
         assert_that(self.lines(500), equal_to([line]))
 
-    def test_many_failures(self) -> None:
-        """The first failures of many have a line of their own; the sum counts all."""
+    def test_first_failures_are_listed_and_the_summary_counts_all(self) -> None:
         lines = self.lines(500, failing=100)
         assert_that(lines, has_length(LISTED + 1))
         line = "ip: alive done for 400 data points and failed 100 times in 5.0 s; the longest"
         assert_that(lines[-1].startswith(line), equal_to(True), lines[-1])
 
-    def test_in_steps(self) -> None:
-        """What is handed over in steps is one line, also if the rest never comes."""
+    def test_stepwise_handover_gets_one_summary(self) -> None:
+        """The summary is logged even if the remaining steps never come."""
         with capturedLogs() as logs:
             for _ in range(3):
                 for number in range(50):
@@ -69,13 +64,11 @@ class HookLogTests(SynchronousTestCase):
         line = "ip: alive done for 150 data points in 1.0 s; the longest took 0 ms"
         assert_that(lines, equal_to([line]))
 
-    def test_afterwards(self) -> None:
-        """After many, a few are a line each again."""
+    def test_hooks_are_listed_again_after_a_summary(self) -> None:
         self.lines(500)
         assert_that(self.lines(2), has_length(2))
 
-    def test_two_events(self) -> None:
-        """Both kinds of hooks are summed up in one line."""
+    def test_alive_and_down_share_one_summary(self) -> None:
         with capturedLogs() as logs:
             for number in range(30):
                 self.hook_log.done(

@@ -13,10 +13,10 @@ from flip.reconciler.hook_queue import TURN, HookPriority, HookQueue, PassSchedu
 
 
 class HookQueueTests(SynchronousTestCase):
-    """How many hooks run at once, and which begins first.
+    """Concurrency and order of hooks.
 
-    :ivar idle: for what there is nothing to do when its time comes.
-    :ivar slowness: seconds that it takes to begin a hook.
+    :ivar idle: the data points that need no hook when they are dequeued.
+    :ivar slowness: the seconds that starting a hook takes.
     """
 
     def setUp(self) -> None:
@@ -27,7 +27,7 @@ class HookQueueTests(SynchronousTestCase):
         self.slowness = 0.0
 
     def queue(self, limit: int, patience: float | None = None) -> HookQueue:
-        """A queue whose hooks the test ends."""
+        """Return a queue whose hooks the test ends."""
         self.turn = PassScheduler(self.clock, self.take_turn)
         self.hook_queue = HookQueue(self.clock, self.turn, limit, patience)
         return self.hook_queue
@@ -45,7 +45,7 @@ class HookQueueTests(SynchronousTestCase):
         return self.running[datum]
 
     def end(self, datum: str) -> None:
-        """A hook ends, and the next turn comes."""
+        """End a hook and run the next pass."""
         self.running.pop(datum).callback(None)
         self.clock.advance(0)
 
@@ -53,8 +53,7 @@ class HookQueueTests(SynchronousTestCase):
         while self.running:
             self.end(next(iter(self.running)))
 
-    def test_limit(self) -> None:
-        """Only so many run at once; the end of one lets the next begin."""
+    def test_hook_beyond_the_limit_waits_for_a_free_slot(self) -> None:
         hook_queue = self.queue(2)
         for datum in "abc":
             hook_queue.add(datum, HookPriority.ALIVE)
@@ -66,8 +65,7 @@ class HookQueueTests(SynchronousTestCase):
         self.end("c")
         assert_that(hook_queue.outstanding, equal_to(0))
 
-    def test_lapsed(self) -> None:
-        """What has lapsed waits for nobody; the others wait for it, too."""
+    def test_lapsed_hooks_bypass_the_limit_but_occupy_slots(self) -> None:
         hook_queue = self.queue(1)
         hook_queue.add("serves", HookPriority.ALIVE)
         hook_queue.add("waits", HookPriority.DOWN)
@@ -81,8 +79,7 @@ class HookQueueTests(SynchronousTestCase):
             self.end(datum)
         assert_that(self.begun, equal_to(["serves", "waits", "late", "last"]))
 
-    def test_order(self) -> None:
-        """What serves goes first, tidying last; among equals the first come."""
+    def test_hooks_run_by_priority_then_in_order_of_arrival(self) -> None:
         hook_queue = self.queue(1)
         for datum, urgency in (
             ("tidy", HookPriority.CLEANING),
@@ -96,8 +93,7 @@ class HookQueueTests(SynchronousTestCase):
         self.end_all()
         assert_that(self.begun, equal_to(["alive 1", "alive 2", "down 1", "down 2", "tidy"]))
 
-    def test_more_urgent(self) -> None:
-        """What is queued again more urgently runs once, at the better place."""
+    def test_requeued_hook_runs_once_at_its_highest_priority(self) -> None:
         hook_queue = self.queue(1)
         hook_queue.add("tidy", HookPriority.CLEANING)
         hook_queue.add("late", HookPriority.CLEANING)
@@ -107,8 +103,7 @@ class HookQueueTests(SynchronousTestCase):
         self.end_all()
         assert_that(self.begun, equal_to(["late", "tidy"]))
 
-    def test_nothing_to_do(self) -> None:
-        """What is no longer needed takes no slot."""
+    def test_unneeded_hook_takes_no_slot(self) -> None:
         hook_queue = self.queue(1)
         self.idle.add("a")
         hook_queue.add("a", HookPriority.ALIVE)
@@ -116,8 +111,7 @@ class HookQueueTests(SynchronousTestCase):
         self.take_turn()
         assert_that([self.begun, hook_queue.outstanding], equal_to([["a", "b"], 1]))
 
-    def test_ends_at_once(self) -> None:
-        """Ten thousand hooks that cannot even be started exhaust no stack."""
+    def test_synchronous_hooks_do_not_exhaust_the_stack(self) -> None:
         self.patch(self, "run_hook", lambda datum: succeed(None))
         hook_queue = self.queue(4)
         for number in range(10_000):
@@ -125,8 +119,7 @@ class HookQueueTests(SynchronousTestCase):
         self.take_turn()
         assert_that([len(self.begun), hook_queue.outstanding], equal_to([10_000, 0]))
 
-    def test_slow_to_start(self) -> None:
-        """Where a process takes long to start the node does other things in between."""
+    def test_slow_starts_yield_to_the_reactor(self) -> None:
         self.slowness = TURN / 2
         hook_queue = self.queue(9)
         for number in range(7):
@@ -136,8 +129,7 @@ class HookQueueTests(SynchronousTestCase):
         self.clock.advance(0)
         assert_that(len(self.begun), equal_to(7))
 
-    def test_stuck(self) -> None:
-        """A hook that does not end gives its slot to others, once."""
+    def test_stuck_hook_frees_its_slot_once(self) -> None:
         hook_queue = self.queue(1, patience=25)
         for datum in "abc":
             hook_queue.add(datum, HookPriority.ALIVE)
@@ -155,8 +147,7 @@ class HookQueueTests(SynchronousTestCase):
         self.end("c")
         assert_that(hook_queue.outstanding, equal_to(0))
 
-    def test_clear(self) -> None:
-        """After `clear` what runs ends and nothing else begins."""
+    def test_clear_drops_queued_hooks(self) -> None:
         hook_queue = self.queue(1)
         hook_queue.add("a", HookPriority.ALIVE)
         hook_queue.add("b", HookPriority.ALIVE)
@@ -171,11 +162,8 @@ class HookQueueTests(SynchronousTestCase):
             st.tuples(st.sampled_from("abcdef"), st.sampled_from(HookPriority), st.booleans())
         ),
     )
-    def test_law(self, limit: int, steps: list[tuple[str, HookPriority, bool]]) -> None:
-        """Whatever is added and ended when: never over the limit, and all that was added runs.
-
-        What has lapsed is no part of the limit, and runs at once.
-        """
+    def test_limit_always_holds_and_every_hook_runs(self, limit: int, steps: list[tuple[str, HookPriority, bool]]) -> None:
+        """Lapsed hooks are exempt from the limit and run at once."""
         self.setUp()
         added: set[str] = set()
         lapsed: set[str] = set()
@@ -221,7 +209,7 @@ class PauseTests(SynchronousTestCase):
         self.clock.advance(0.1)
         assert_that(self.calls, equal_to(["pass", "hooks", "pass"]))
 
-    def test_stop(self):
+    def test_stop_cancels_all_timers(self):
         self.turn.hurry()
         self.turn.stop()
         assert_that(self.clock.getDelayedCalls(), empty())

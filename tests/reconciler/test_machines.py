@@ -17,7 +17,7 @@ from flip.wire.eligibility import EligibilityState, ExclusionCause
 from flip.wire.messages import Status
 
 BOTH = False, True
-NOBODY, PEER = frozenset(), frozenset({"peer"})
+NO_PEERS, PEER = frozenset(), frozenset({"peer"})
 
 
 def booleans(count):
@@ -30,7 +30,7 @@ class MachineCase(SynchronousTestCase):
             self.fail(f"{rule}: {self.case}")
 
     def assert_storable(self, states):
-        """A restart ticket carries each state unchanged."""
+        """Assert that a restart ticket carries each state unchanged."""
         for state in states:
             copy = msgspec.json.decode(msgspec.json.encode(state), type=type(state))
             assert_that(copy, equal_to(state))
@@ -62,7 +62,7 @@ class LifecycleTests(MachineCase):
             self.case = state, input, after
             yield state, input, after
 
-    def test_events(self):
+    def test_every_event_preserves_the_invariants(self):
         Stage, Event, Departure = lifecycle.NodeStage, lifecycle.NodeEvent, lifecycle.Departure
         for state, input, after in self.transitions((*Event, *Departure)):
             active = after.stage is Stage.ACTIVE
@@ -84,7 +84,7 @@ class LifecycleTests(MachineCase):
                 kept = replace(after, departure=state.departure, suspended=state.suspended)
                 self.holds(kept == state, "a restart neither ends nor postpones an isolation")
 
-    def test_time_and_configuration(self):
+    def test_deadlines_follow_the_current_timing(self):
         Stage = lifecycle.NodeStage
         ticks = [lifecycle.NodeTick(one, *facts) for one in self.TIMINGS for facts in booleans(2)]
         for state, tick, after in self.transitions(ticks):
@@ -103,7 +103,7 @@ class LifecycleTests(MachineCase):
                 )
                 self.holds(tick.replaceable or not timing.large, "a peer must be able to serve")
 
-    def test_restart(self):
+    def test_states_survive_serialization(self):
         self.assert_storable(self.STATES)
 
 
@@ -125,7 +125,7 @@ class FailbackTests(MachineCase):
             self.case = state, input, after
             yield state, input, after
 
-    def test_health(self):
+    def test_health_changes_cause_only_absence_and_return(self):
         Stage = failback.FailbackStage
         inputs = [
             failback.OwnHealth(*one) for one in product(EligibilityState, (0, 5), failback.Insight)
@@ -148,11 +148,11 @@ class FailbackTests(MachineCase):
             elif health.standing is not EligibilityState.UNKNOWN:
                 self.holds(after.stage is Stage.ABSENT, "a failure is an absence")
 
-    def test_peers_and_configuration(self):
+    def test_wait_follows_current_peers_and_settings(self):
         Stage, View = failback.FailbackStage, failback.Insight
         inputs = [
             failback.Peers(12.0, *one)
-            for one in product(self.SETTINGS, View, BOTH, *[(NOBODY, PEER)] * 3)
+            for one in product(self.SETTINGS, View, BOTH, *[(NO_PEERS, PEER)] * 3)
         ]
         for state, peers, after in self.transitions(inputs):
             if peers.view in (View.STALE, View.UNHEARD) or state.stage not in failback.PENDING:
@@ -171,7 +171,7 @@ class FailbackTests(MachineCase):
             else:
                 self.holds(after == state, "a return needs a health check result")
 
-    def test_votes_and_commands(self):
+    def test_failure_votes_and_commands_take_effect_at_once(self):
         Stage = failback.FailbackStage
         for state, event, after in self.transitions(failback.FailbackEvent):
             if state.stage is Stage.ABSENT:
@@ -182,14 +182,14 @@ class FailbackTests(MachineCase):
                 expected = event is failback.FailbackEvent.VOTED_DOWN and setting > 0
                 self.holds(excluded == expected, "both take effect at once")
 
-    def test_inheritance(self):
+    def test_merged_systems_inherit_the_highest_stage(self):
         for one, other in product(self.STATES, repeat=2):
             self.case = one, other
             merged = failback.inherit([one, other], failback.FailbackStage.STARTING)
             self.holds(merged in (one, other), "a change is no event")
             self.holds(merged.stage is max(one.stage, other.stage), "a merger ends no wait")
 
-    def test_restart(self):
+    def test_states_survive_serialization(self):
         self.assert_storable(self.STATES)
 
 
@@ -206,7 +206,7 @@ class QuarantineTests(MachineCase):
     )
     STATES = tuple(
         quarantine.QuarantineState(stage, *history)
-        for stage, history in product(STAGES, ((1, NOBODY), (0, NOBODY), (-3, frozenset("c"))))
+        for stage, history in product(STAGES, ((1, NO_PEERS), (0, NO_PEERS), (-3, frozenset("c"))))
     )
     INPUTS = (
         *quarantine.QuarantineEvent,
@@ -239,7 +239,7 @@ class QuarantineTests(MachineCase):
                 return stage.dry_run is quarantine.DryRun.REPEATED
         return input in (Event.FORGIVEN, Event.HOOKS_CHANGED)
 
-    def test_transitions(self):
+    def test_only_failures_begin_and_only_evidence_ends_a_quarantine(self):
         Event = quarantine.QuarantineEvent
         for state, input in product(self.STATES, self.INPUTS):
             after = quarantine.step(state, input, 70.0)
@@ -266,7 +266,7 @@ class QuarantineTests(MachineCase):
                 self.holds(replace(after, stage=same) == state, "a restart changes nothing")
                 self.holds(quarantine.deadline(after, 60) == 70, "and awaits no lost dry run")
 
-    def test_restart(self):
+    def test_states_survive_serialization(self):
         self.assert_storable(self.STATES)
 
 
@@ -282,7 +282,7 @@ class DrainTests(MachineCase):
         for homes in product(("a", "b", "c", None), repeat=2)
     )
 
-    def test_changes(self):
+    def test_drain_follows_resources_across_configurations(self):
         for before, after in product(self.CONFIGURATIONS, repeat=2):
             for systems in (None, *([name] for name in before)):
                 drain = DrainState().drained(systems, before).configured(before)
@@ -301,6 +301,6 @@ class DrainTests(MachineCase):
         drain = DrainState().drained(None, "ab").undrained("a", "ab")
         assert_that([drain.node, drain.undrained("b", "ab").node], equal_to([True, False]))
 
-    def test_swapped_names(self):
+    def test_origins_follow_resources_when_names_are_swapped(self):
         found = origins({"a": ("x",), "b": ("y",)}, {"a": ("y",), "b": ("x",)})
         assert_that(found, equal_to({"a": ["b"], "b": ["a"]}))

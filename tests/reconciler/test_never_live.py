@@ -1,4 +1,4 @@
-"""What was never live here does not block others, and what may be here is not forgotten (R3)."""
+"""R3: a resource that was never active blocks no peer; one that may be active stays claimed."""
 
 from __future__ import annotations
 
@@ -22,23 +22,22 @@ class FailingCase(Bed):
     """The hooks of "a" fail."""
 
     def fail(self, *, killed: bool = False, clean: bool = False) -> None:
-        """The one that runs does."""
+        """Fail the running hook."""
         error = HookFailed("(no such unit)", killed=killed, clean=clean)
         self.hooks.running.pop(("ip", "a")).errback(error)
         self.settle()
 
     def fail_often(self, times: int, *, killed: bool = False) -> None:
-        """So do the next ones."""
+        """Fail several consecutive attempts."""
         for _ in range(times):
             self.fail(killed=killed)
             self.wait(30)
 
 
 class NeverLiveTests(FailingCase):
-    """`alive` never ended well, and `down` does not either."""
+    """Neither `alive` nor `down` ever succeeds."""
 
-    def test_never_begun(self) -> None:
-        """A hook that could not even be started has left nothing: no `down` is needed."""
+    def test_alive_that_never_started_needs_no_down(self) -> None:
         self.want("a")
         for _ in range(2):
             self.fail(clean=True)
@@ -46,16 +45,14 @@ class NeverLiveTests(FailingCase):
         self.fail(clean=True)
         assert_that([self.want(), self.claims()], equal_to([[], {}]))
 
-    def test_begun_once(self) -> None:
-        """It needs one, if an earlier try came further."""
+    def test_down_is_needed_if_an_earlier_alive_started(self) -> None:
         self.want("a")
         self.fail()
         self.wait(30)
         self.fail(clean=True)
         assert_that([self.want(), self.claims()], equal_to([["down a"], {"a": "RELEASING"}]))
 
-    def test_down_fails(self) -> None:
-        """After many failures others may take it, and an event says so."""
+    def test_claim_is_dropped_with_an_event_after_repeated_failures(self) -> None:
         self.want("a")
         self.fail()
         self.want()
@@ -66,8 +63,8 @@ class NeverLiveTests(FailingCase):
         *_, event = self.journal.events(10)
         assert_that(event.text, contains_string("a was never active on this node"))
 
-    def test_journal_missing(self) -> None:
-        """A new server on which the hooks cannot work is in nobody's way for long."""
+    def test_claim_without_a_record_is_dropped_after_repeated_failures(self) -> None:
+        """A new server with broken hooks must not block its peers for long."""
         self.reconciler.remember([], complete=False)
         assert_that(self.want(), has_item("down a"))
         self.fail_often(VAIN - 1)
@@ -75,8 +72,8 @@ class NeverLiveTests(FailingCase):
         self.fail()
         assert_that("a" in self.claims(), equal_to(False))
 
-    def test_own_hook(self) -> None:
-        """flip's own ends well for what is not there: if it fails, there is something."""
+    def test_failing_built_in_hook_keeps_the_claim(self) -> None:
+        """It succeeds for an absent address, so a failure means that the address is present."""
         own = find_hook("ip_down", base=Path("/nowhere"), hook_dir=None, path="")
         self.patch(type(self), "found", HOOKS | {"down": own})
         self.build()
@@ -86,15 +83,14 @@ class NeverLiveTests(FailingCase):
         self.fail_often(3 * VAIN)
         assert_that(self.claims(), equal_to({"a": "RELEASING"}))
 
-    def test_was_live(self) -> None:
-        """What was live once is claimed until `down` ends well."""
+    def test_once_active_resource_stays_claimed_while_down_fails(self) -> None:
         self.hold("a")
         self.want()
         self.fail_often(3 * VAIN)
         assert_that(self.claims(), equal_to({"a": "RELEASING"}))
 
-    def test_killed(self) -> None:
-        """Nobody knows what a hook did that had to be killed."""
+    def test_killed_hook_keeps_the_claim(self) -> None:
+        """The effects of a killed hook are unknown."""
         for event in ("alive", "down"):
             self.build()
             self.want("a")
@@ -106,7 +102,7 @@ class NeverLiveTests(FailingCase):
 
 
 class VerifiedTests(FailingCase):
-    """The same with a hook that can look: its word counts."""
+    """With a `verify` hook, its result decides."""
 
     found = HOOKS | {"verify": Hook("verify", ("/hooks/verify",))}
 
@@ -118,21 +114,18 @@ class VerifiedTests(FailingCase):
         self.fail()
         assert_that(self.hooks.calls[-1].event, equal_to("check"))
 
-    def test_not_here(self) -> None:
-        """Others may take it at once."""
+    def test_claim_is_dropped_if_the_resource_is_absent(self) -> None:
         self.fail()
         assert_that(self.claims(), empty())
 
-    def test_here(self) -> None:
-        """It got that far: nobody may."""
+    def test_claim_is_kept_if_the_resource_is_present(self) -> None:
         self.hooks.succeed("a")
         self.settle()
         self.wait(30)
         self.fail_often(3 * VAIN)
         assert_that(self.claims(), equal_to({"a": "RELEASING"}))
 
-    def test_cannot_look(self) -> None:
-        """A look that had to be killed says nothing; another one follows."""
+    def test_killed_verify_hook_is_inconclusive_and_repeated(self) -> None:
         self.fail(killed=True)
         assert_that(self.wait(30), equal_to(["down a"]))
         self.fail()
@@ -141,10 +134,10 @@ class VerifiedTests(FailingCase):
 
 
 class CorrectedTests(Bed):
-    """The configuration was wrong when the journal named it, and is not any more."""
+    """The recorded configuration was wrong, and has since been corrected."""
 
     def start(self, phase: Phase) -> list[str]:
-        """The configurations with which `down` is run until it ends well, or ten times."""
+        """Return the configurations that `down` gets until it succeeds, in at most ten attempts."""
         self.hooks.running.clear()
         self.build(remove_on_start=False)
         self.reconciler.remember([Held("ip", "a", phase, DOWN, NOWHERE, ("a",))], complete=True)
@@ -160,19 +153,16 @@ class CorrectedTests(Bed):
             self.wait(30)
         return [call.config for call in self.hooks.calls]
 
-    def test_never_seen_live(self) -> None:
-        """The corrected one is used as well, when the old one proves useless."""
+    def test_never_active_resource_falls_back_to_the_new_config(self) -> None:
         assert_that(self.start(Phase.TAKING), equal_to([NOWHERE] * 3 + [LO0]))
         assert_that([self.claims(), phases(self.journal)], equal_to([{}, {}]))
 
-    def test_seen_live(self) -> None:
-        """What was live with the old one can only be taken away with that."""
+    def test_once_active_resource_is_released_only_with_the_old_config(self) -> None:
         for phase in (Phase.HELD, Phase.RELEASING, Phase.UNSURE):
             assert_that(set(self.start(phase)), equal_to({NOWHERE}))
             assert_that(self.claims(), equal_to({"a": "RELEASING"}))
 
-    def test_remembered(self) -> None:
-        """Over another restart, too, before the file is corrected."""
+    def test_never_active_state_survives_a_restart(self) -> None:
         self.want("a")
         self.hooks.running.pop(("ip", "a")).errback(HookFailed("(1)", killed=False))
         self.want()
@@ -182,8 +172,7 @@ class CorrectedTests(Bed):
         self.reconciler.remember(left, complete=True)
         assert_that(phases(self.journal), equal_to({"a": "TAKING"}))
 
-    def test_kept(self) -> None:
-        """What an earlier life held is not named as if it had never been live."""
+    def test_previously_held_resource_is_not_recorded_as_never_active(self) -> None:
         self.build(remove_on_start=False)
         self.reconciler.remember([Held("ip", "a", Phase.HELD, DOWN, LO0, ("a",))], complete=True)
         assert_that(self.want("a"), equal_to(["alive a"]))

@@ -22,8 +22,8 @@ def held(datum: str) -> Held:
     return Held("old", datum, Phase.HELD, ("/old/down", "-v"), '{"interface": "eth7"}', (datum,))
 
 
-class LeftoversTests(SynchronousTestCase):
-    """What no configured system can let go of."""
+class OrphanedResourcesTests(SynchronousTestCase):
+    """Resources that no configured system can release."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -44,16 +44,14 @@ class LeftoversTests(SynchronousTestCase):
         self.clock.advance(seconds)
         return self.hooks.news()
 
-    def end(self, datum: str, *, well: bool = True) -> None:
-        (self.hooks.succeed if well else self.hooks.fail)(datum, "old")
+    def end(self, datum: str, *, success: bool = True) -> None:
+        (self.hooks.succeed if success else self.hooks.fail)(datum, "old")
 
-    def test_claimed(self) -> None:
-        """They are claimed until they are released, and nothing is done before it may be."""
+    def test_orphans_are_claimed_and_untouched_until_the_node_acts(self) -> None:
         claims = {"old": {"a": Phase.UNSURE, "b": Phase.UNSURE}}
         assert_that([self.orphaned.claims(), self.wait(60)], equal_to([claims, []]))
 
-    def test_released(self) -> None:
-        """One after the other, each with the hook that the journal names."""
+    def test_orphans_are_released_in_sequence_with_the_recorded_hook(self) -> None:
         self.orphaned.act()
         self.orphaned.act()
         first = self.wait()
@@ -69,8 +67,8 @@ class LeftoversTests(SynchronousTestCase):
         assert_that([self.orphaned.claims(), phases(self.journal)], equal_to([{}, {}]))
         assert_that([self.turns, self.clock.getDelayedCalls()], equal_to([2, []]))
 
-    def test_addresses(self) -> None:
-        """What takes no process goes many at a time: there may be thousands."""
+    def test_addresses_are_released_in_batches(self) -> None:
+        """They need no process, and there may be thousands."""
         data = [f"10.0.0.{n}" for n in range(SHARE + 7)]
         self.orphaned.remember(
             Held("old", datum, Phase.HELD, ("address",), "{}", (datum,)) for datum in data
@@ -82,47 +80,44 @@ class LeftoversTests(SynchronousTestCase):
                 self.end(call.datum)
         assert_that(self.orphaned.claims(), empty())
 
-    def test_failing(self) -> None:
-        """What fails stays claimed, is shown, and is tried again; the others do not wait for it."""
+    def test_failed_release_stays_claimed_and_is_retried_with_backoff(self) -> None:
+        """The failure is reported, and does not delay the other orphans."""
         self.orphaned.act()
-        stubborn = self.hooks.calls[0].datum
-        self.end(stubborn, well=False)
-        (other,) = {"a", "b"} - {stubborn}
+        failing = self.hooks.calls[0].datum
+        self.end(failing, success=False)
+        (other,) = {"a", "b"} - {failing}
         self.wait()
         self.end(other)
         self.wait()
-        assert_that(self.orphaned.claims(), equal_to({"old": {stubborn: Phase.UNSURE}}))
-        assert_that(self.orphaned.errors["old", stubborn], contains_string("exit status 1"))
+        assert_that(self.orphaned.claims(), equal_to({"old": {failing: Phase.UNSURE}}))
+        assert_that(self.orphaned.errors["old", failing], contains_string("exit status 1"))
         for pause in (0.5, 1, 2, 4, 8, 16, 30, 30):
             assert_that(self.wait(pause - 0.01), empty())
-            assert_that(self.wait(0.02), equal_to([f"down {stubborn}"]))
-            self.end(stubborn, well=False)
+            assert_that(self.wait(0.02), equal_to([f"down {failing}"]))
+            self.end(failing, success=False)
             self.wait()
         self.orphaned.retry()
-        self.end(stubborn)
+        self.end(failing)
         assert_that([self.orphaned.claims(), self.orphaned.errors], equal_to([{}, {}]))
 
-    def test_retry(self) -> None:
-        """An operator does not have to wait for the next round."""
+    def test_retry_command_skips_the_backoff(self) -> None:
         self.orphaned.act()
         for _ in "ab":
-            self.end(self.hooks.calls[-1].datum, well=False)
+            self.end(self.hooks.calls[-1].datum, success=False)
             self.wait()
         self.orphaned.retry()
         assert_that(self.wait(), has_length(1))
 
-    def test_forsaken(self) -> None:
-        """What an operator drops is claimed no more, even while its hook runs."""
+    def test_forced_release_drops_the_claim_even_while_down_runs(self) -> None:
         self.orphaned.act()
         running = self.hooks.calls[0].datum
         for datum in "ab":
             self.orphaned.forsake(("old", datum))
         assert_that([self.orphaned.claims(), phases(self.journal)], equal_to([{}, {}]))
-        self.end(running, well=False)
+        self.end(running, success=False)
         assert_that([self.wait(60), self.orphaned.errors], equal_to([[f"down {running}"], {}]))
 
-    def test_bug_in_a_runner(self) -> None:
-        """An error that no runner may have does not end the tries."""
+    def test_unexpected_runner_error_is_logged_and_does_not_block(self) -> None:
         self.orphaned.act()
         point, running = self.hooks.running.popitem()
         running.errback(ZeroDivisionError("what"))
@@ -130,25 +125,22 @@ class LeftoversTests(SynchronousTestCase):
         assert_that(self.orphaned.errors, equal_to({point: "what"}))
         assert_that(self.wait(), equal_to(["down b", "down a"]))
 
-    def test_stop(self) -> None:
-        """After a stop the hook that runs may end; no other starts and no timer is left."""
+    def test_stop_starts_no_further_hook(self) -> None:
         self.orphaned.act()
         self.wait()
         self.orphaned.stop()
         self.end(self.hooks.calls[0].datum)
         assert_that([self.wait(60), self.clock.getDelayedCalls()], equal_to([[], []]))
 
-    def test_stop_between_rounds(self) -> None:
-        """The next round is cancelled."""
+    def test_stop_cancels_the_next_retry(self) -> None:
         self.orphaned.act()
         for _ in "ab":
-            self.end(self.hooks.calls[-1].datum, well=False)
+            self.end(self.hooks.calls[-1].datum, success=False)
             self.wait()
         self.orphaned.stop()
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_many(self) -> None:
-        """Thousands of hooks that end at once are no problem, and few lines in the log."""
+    def test_thousands_of_orphans_are_released_with_few_log_lines(self) -> None:
 
         class Quick:
             def run(self, call: HookCall) -> Deferred[HookResult]:

@@ -44,22 +44,20 @@ def blocked(listed, members="p", *, orphan=False, recorded=HOOK, configured=HOOK
 
 
 class OverlapTests(SynchronousTestCase):
-    def test_moved(self):
+    def test_moved_resource_waits_for_its_old_record(self):
         assert_that(blocked({"s": "q", "t": "pr"}), equal_to(["t p"]))
 
-    def test_reconfigured(self):
-        """A resource that stays in its data point does not hold up one of the same name."""
+    def test_reconfigured_resource_does_not_block_a_namesake(self):
         assert_that(blocked({"s": "p", "t": "p"}), empty())
 
-    def test_ungrouped(self):
+    def test_only_the_former_member_waits_after_ungrouping(self):
         """The group's own data point releases before it acquires, so it need not wait."""
         assert_that(blocked({"s": "pq"}, "pq"), equal_to(["s q"]))
 
-    def test_orphan_is_configured_again(self):
+    def test_reconfigured_orphan_waits_for_its_release(self):
         assert_that(blocked({"s": "p"}, orphan=True), equal_to(["s p"]))
 
-    def test_provider(self):
-        """Only between two systems of the provider can the order be left to it."""
+    def test_move_waits_unless_both_systems_use_the_provider(self):
         for recorded, configured, expected in (
             (ADDRESS, ADDRESS, []),
             (ADDRESS, HOOK, ["t p"]),

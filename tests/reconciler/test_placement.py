@@ -24,12 +24,12 @@ from tests.reconciler.bed import HOOKS, Others, open_journal, roster_of
 DELAY = 0.05
 
 
-class DivisionTestCase(SynchronousTestCase):
-    """The division of one system, on the node "me" of three."""
+class PlacementTestCase(SynchronousTestCase):
+    """The placement of one system, on the node "me" of three."""
 
     def setUp(self) -> None:
         self.clock = Clock()
-        self.divisions: list[dict[str, str]] = []
+        self.placements: list[dict[str, str]] = []
         self.build()
 
     def build(self, **settings: Any) -> None:
@@ -42,7 +42,7 @@ class DivisionTestCase(SynchronousTestCase):
         self.addCleanup(journal.close)
         self.resource_table = ResourceTable("me", self.config.systems["ip"], HOOKS, journal)
         turn = PassScheduler(self.clock, self.take_turn)
-        self.division = SystemPlacement(
+        self.placement = SystemPlacement(
             self.config, self.resource_table, self.clock, turn, cluster_view
         )
 
@@ -53,79 +53,71 @@ class DivisionTestCase(SynchronousTestCase):
         roster.subscribe(learn)
         self.others.say("flip1")
         self.others.say("flip2")
-        self.divisions.clear()
+        self.placements.clear()
 
     def take_turn(self) -> None:
-        """Have it look, and write down what it says anew."""
-        before = self.division.owners
-        changed = self.division.update()
-        owners = self.division.owners
+        """Update the placement and record it if it is new."""
+        before = self.placement.owners
+        changed = self.placement.update()
+        owners = self.placement.owners
         assert changed or owners == before
         if owners is not before:
-            self.divisions.append(owners)
+            self.placements.append(owners)
 
     def latest(self) -> dict[str, str]:
-        return self.divisions[-1]
+        return self.placements[-1]
 
 
-class TimingTests(DivisionTestCase):
-    """`delay` gathers what starts and returns; nothing else waits."""
+class TimingTests(PlacementTestCase):
+    """`delay` batches starts and returns; failures do not wait."""
 
-    def test_first(self) -> None:
-        """A node divides as soon as it looks, and what is its own is told apart."""
-        self.division.update()
+    def test_initial_placement_is_computed_without_delay(self) -> None:
+        self.placement.update()
         owners = {"a": "me", "b": "flip1", "c": "flip2"}
-        assert_that(self.division.owners, equal_to(owners))
-        assert_that(self.divisions, empty())
+        assert_that(self.placement.owners, equal_to(owners))
+        assert_that(self.placements, empty())
 
-    def test_gone(self) -> None:
-        """Who is down loses his data at once."""
+    def test_down_peer_loses_its_data_points_at_once(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
-        assert_that(self.divisions, has_length(1))
+        assert_that(self.placements, has_length(1))
         assert_that(sorted(self.latest().values()), equal_to(["flip2", "me", "me"]))
-        assert_that(self.division.wanted, equal_to(frozenset("ab")))
+        assert_that(self.placement.wanted, equal_to(frozenset("ab")))
 
-    def test_unfit(self) -> None:
-        """Who cannot serve any more loses his data at once."""
+    def test_unhealthy_peer_loses_its_data_points_at_once(self) -> None:
         self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
         assert_that(self.latest(), has_entries(b="me"))
 
-    def test_drained(self) -> None:
-        """Who makes room for others, and could serve, is in no hurry."""
+    def test_drained_peer_loses_its_data_points_after_the_delay(self) -> None:
         self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.DRAINED)
-        assert_that(self.divisions, empty())
+        assert_that(self.placements, empty())
         self.clock.advance(DELAY)
         assert_that(self.latest(), has_entries(b="me"))
 
-    def test_leaving(self) -> None:
-        """So does who is about to leave."""
+    def test_leaving_peer_loses_its_data_points_at_once(self) -> None:
         self.others.say("flip1", status=Status.LEAVING)
         assert_that(self.latest(), has_entries(b="me"))
 
-    def test_back(self) -> None:
-        """Several that come back within the delay are one plan."""
+    def test_returns_within_the_delay_cause_one_placement(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
         self.others.accuse("flip2", "me", "flip1")
-        self.divisions.clear()
+        self.placements.clear()
         self.others.say("flip1", incarnation=2)
         self.clock.advance(DELAY - 0.01)
         self.others.say("flip2", incarnation=2)
-        assert_that(self.divisions, empty())
+        assert_that(self.placements, empty())
         self.clock.advance(0.01)
         assert_that(self.latest(), equal_to({"a": "me", "b": "flip1", "c": "flip2"}))
-        assert_that([len(self.divisions), self.clock.getDelayedCalls()], equal_to([1, []]))
+        assert_that([len(self.placements), self.clock.getDelayedCalls()], equal_to([1, []]))
 
-    def test_back_and_gone(self) -> None:
-        """Who comes back and goes within the delay changes nothing."""
+    def test_return_and_failure_within_the_delay_change_nothing(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
-        self.divisions.clear()
+        self.placements.clear()
         self.others.say("flip1", incarnation=2)
         self.others.accuse("flip1", "me", "flip2", incarnation=2)
         self.clock.advance(1)
-        assert_that([self.divisions, self.clock.getDelayedCalls()], equal_to([[], []]))
+        assert_that([self.placements, self.clock.getDelayedCalls()], equal_to([[], []]))
 
-    def test_gone_while_another_is_back(self) -> None:
-        """A loss does not wait for the delay of a return, nor count on who is hardly back."""
+    def test_failover_neither_waits_for_nor_uses_a_returning_peer(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
         self.others.say("flip1", incarnation=2)
         self.others.accuse("flip2", "me", "flip1")
@@ -134,57 +126,53 @@ class TimingTests(DivisionTestCase):
         assert_that(self.latest(), equal_to({"a": "me", "b": "flip1", "c": "me"}))
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_stop(self) -> None:
-        """A division that is due later is forgotten."""
+    def test_stop_cancels_a_pending_placement(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
         self.others.say("flip1", incarnation=2)
-        self.division.stop()
+        self.placement.stop()
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_each_alone(self) -> None:
-        """Where each server stands alone, all of it is wanted whoever is there."""
+    def test_replicated_system_wants_every_data_point(self) -> None:
         self.build(type="replicate")
         self.others.accuse("flip1", "me", "flip2")
         self.clock.advance(DELAY)
-        assert_that(self.division.owners, empty())
-        assert_that(self.division.wanted, equal_to(frozenset("abc")))
+        assert_that(self.placement.owners, empty())
+        assert_that(self.placement.wanted, equal_to(frozenset("abc")))
 
 
-class StayTests(DivisionTestCase):
-    """No server is fit, and the data stays with whoever has it."""
+class StayTests(PlacementTestCase):
+    """No server is healthy, and resources stay with their current owners."""
 
     def all_unfit(self) -> None:
-        self.division.update()
+        self.placement.update()
         for id, claims in (("flip1", {"a": Phase.HELD}), ("flip2", {}), ("me", {})):
             unfit = {"ineligible": ("ip",), "standing": EligibilityState.UNFIT}
             self.others.say(id, {"ip": claims}, **unfit)  # type: ignore[arg-type]
 
-    def test_stays(self) -> None:
-        """What somebody has stays there; the rest is divided as if all were fit."""
+    def test_held_resources_stay_and_the_rest_get_default_owners(self) -> None:
         self.all_unfit()
-        assert_that(self.division.owners, equal_to({"a": "flip1", "b": "flip1", "c": "flip2"}))
+        assert_that(self.placement.owners, equal_to({"a": "flip1", "b": "flip1", "c": "flip2"}))
 
-    def test_own_claims(self) -> None:
-        """This node's own claims count as soon as it has them."""
+    def test_own_claims_count_at_once(self) -> None:
         self.all_unfit()
         self.resource_table.claim("c", Holding(), Phase.TAKING)
-        self.division.update()
-        assert_that(self.division.owners, has_entries(c="me"))
+        self.placement.update()
+        assert_that(self.placement.owners, has_entries(c="me"))
 
-    def test_all_fit_at_once(self) -> None:
-        """When all are fit again, as many as before, the data is divided all the same."""
+    def test_simultaneous_recovery_restores_the_default_placement(self) -> None:
+        """The set of candidates is the same before and after."""
         self.all_unfit()
-        look = self.patch(self, "take_turn", lambda: None)  # it stands still
+        stalled = self.patch(self, "take_turn", lambda: None)  # simulates a stall
         for id in ("flip1", "flip2", "me"):
             self.others.say(id, hidden=True)
-        look.restore()
+        stalled.restore()
         self.take_turn()
         self.clock.advance(DELAY)
-        assert_that(self.division.owners, equal_to({"a": "me", "b": "flip1", "c": "flip2"}))
+        assert_that(self.placement.owners, equal_to({"a": "me", "b": "flip1", "c": "flip2"}))
 
 
-class ReportTests(DivisionTestCase):
-    """What an operator reads about a plan."""
+class ReportTests(PlacementTestCase):
+    """The log lines for a new placement."""
 
     def moves(self, data: int) -> list[str]:
         self.build(data=[str(number) for number in range(data)])
@@ -192,8 +180,7 @@ class ReportTests(DivisionTestCase):
             self.others.accuse("flip1", "me", "flip2")
         return [formatEvent(event) for event in logs]
 
-    def test_few(self) -> None:
-        """A line per data point that moves: where from and where to."""
+    def test_each_move_is_logged_with_both_owners(self) -> None:
         assert_that(
             self.moves(6),
             equal_to(
@@ -204,18 +191,15 @@ class ReportTests(DivisionTestCase):
             ),
         )
 
-    def test_twenty(self) -> None:
-        """Twenty moves are still twenty lines."""
+    def test_twenty_moves_get_a_line_each(self) -> None:
         assert_that(self.moves(60), has_length(20))
 
-    def test_many(self) -> None:
-        """More are one line."""
+    def test_more_than_twenty_moves_get_one_summary(self) -> None:
         (line,) = self.moves(63)
         ways = "11 from flip1 to me, 10 from flip1 to flip2"
         assert_that(line, equal_to(f"ip: 21 of 63 data points move: {ways}"))
 
-    def test_nobody_left(self) -> None:
-        """A data point that nobody can have is said to be nobody's."""
+    def test_data_point_without_an_owner_is_logged(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
         self.others.accuse("flip2", "me", "flip1")
         with capturedLogs() as logs:

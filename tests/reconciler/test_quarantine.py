@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.quarantine`; those of whole clusters are in tests/cluster."""
+"""Tests for `flip.reconciler.quarantine`; tests/cluster covers complete clusters."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class QuarantineTests(KeeperTestCase):
         return super().hooks_of(name) | {"alive": program}
 
     def give_up(self) -> None:
-        """`alive` fails until others take over."""
+        """Fail `alive` until peers take over."""
         self.act()
         while self.eligible():
             self.hooks.fail("a")
@@ -43,20 +43,19 @@ class QuarantineTests(KeeperTestCase):
         self.wait()
 
     def serve(self) -> None:
-        """The others serve everything."""
+        """Let the peers hold everything."""
         self.others.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         self.others.say("flip2", {"ip": {"c": Phase.HELD}})
 
     def eligible(self) -> bool:
-        """Whether others may give it data."""
+        """Return whether this node is published as eligible."""
         return not self.membership.own.record.ineligible
 
     def pass_time(self, seconds: float, step: float = 1.0) -> None:
         for _ in range(int(seconds / step)):
             self.clock.advance(step)
 
-    def test_others_serve(self) -> None:
-        """Time alone lets nobody in; status says what does."""
+    def test_quarantine_lasts_until_retry_while_peers_serve(self) -> None:
         self.give_up()
         self.pass_time(100 * RETRY, RETRY / 2)
         assert_that([self.eligible(), self.wait()], equal_to([False, []]))
@@ -67,15 +66,13 @@ class QuarantineTests(KeeperTestCase):
         assert_that([self.eligible(), alarm != ""], equal_to([True, True]))
         assert_that(self.reconciler.systems["ip"].quarantine.alarm, equal_to(""))
 
-    def test_nobody_serves(self) -> None:
-        """What nobody else serves either is tried again."""
+    def test_quarantine_ends_if_no_peer_serves_the_resource(self) -> None:
         self.give_up()
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.pass_time(RETRY + 1)
         assert_that(self.eligible(), equal_to(True))
 
-    def test_in_their_way(self) -> None:
-        """The others' time begins when this node has let go."""
+    def test_retry_timer_starts_after_the_release(self) -> None:
         self.hold_own()
         self.reconciler.lose([("ip", "a")])
         self.clock.advance(0)
@@ -84,21 +81,20 @@ class QuarantineTests(KeeperTestCase):
             self.clock.advance(pause)
             self.clock.advance(0)
         self.pass_time(RETRY - 1)
-        self.succeed_all()  # `down` had taken so long
+        self.succeed_all()  # a slow `down` completes
         self.pass_time(RETRY - 1)
         assert_that([self.claims(), self.eligible()], equal_to([{}, False]))
         self.pass_time(RETRY + 1)
         assert_that(self.eligible(), equal_to(True))
 
-    def test_unfit_holder(self) -> None:
-        """Whose own check fails does not serve it."""
+    def test_unhealthy_holder_does_not_count_as_serving(self) -> None:
         self.give_up()
         self.others.say("flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=4)
         self.pass_time(RETRY + 1)
         assert_that(self.eligible(), equal_to(True))
 
-    def test_less_and_less(self) -> None:
-        """That costs those who serve the rest: the pauses double."""
+    def test_retry_interval_doubles(self) -> None:
+        """Each retry disturbs the peers that serve the other resources."""
         self.give_up()
         pauses = []
         for _ in range(4):
@@ -113,8 +109,7 @@ class QuarantineTests(KeeperTestCase):
             self.give_up()
         assert_that(pauses, equal_to([1, 2, 4, 8]))
 
-    def test_one_more_try(self) -> None:
-        """Who held it well is given one more, and `alive` may fail once."""
+    def test_stable_owner_earns_one_more_attempt(self) -> None:
         self.hold_own()
         self.pass_time(CALM + 1)
         self.reconciler.lose([("ip", "a")])
@@ -132,15 +127,13 @@ class QuarantineTests(KeeperTestCase):
         self.pass_time(100 * RETRY, RETRY / 2)
         assert_that(self.eligible(), equal_to(False))
 
-    def test_other_program(self) -> None:
-        """Who repairs the hook need not tell flip."""
+    def test_changed_hook_program_ends_the_quarantine(self) -> None:
         self.give_up()
         self.program.write_text("#!/bin/sh\nexit 0\n")
         self.pass_time(RETRY + 1)
         assert_that(self.eligible(), equal_to(True))
 
-    def test_mended(self) -> None:
-        """What made it unfit as well is gone: that counts once."""
+    def test_recovery_from_a_different_fault_ends_it_only_once(self) -> None:
         self.give_up()
         found = []
         for _ in range(3):
@@ -154,24 +147,22 @@ class QuarantineTests(KeeperTestCase):
             self.give_up()
         assert_that(found, equal_to([True, False, False]))
 
-    def test_trial(self) -> None:
-        """What can be tried without data decides, if it failed as well."""
+    def test_failed_dry_run_is_repeated_and_success_ends_the_quarantine(self) -> None:
         outcomes: list[Deferred[None]] = [fail(HookFailed("(no IPv6)")) for _ in range(3)]
         tried = []
 
-        def trial(datum: str) -> Deferred[None]:
+        def dry_run(datum: str) -> Deferred[None]:
             tried.append(datum)
             return outcomes.pop() if outcomes else succeed(None)
 
-        self.reconciler.systems["ip"].quarantine.try_with(trial)
+        self.reconciler.systems["ip"].quarantine.try_with(dry_run)
         self.give_up()
         self.pass_time(2.5 * RETRY)
         assert_that([self.eligible(), tried], equal_to([False, ["a"] * 3]))
         self.pass_time(RETRY)
         assert_that(self.eligible(), equal_to(True))
 
-    def test_trial_after_a_start(self) -> None:
-        """Who is kept out from its start on tries as well."""
+    def test_node_quarantined_at_start_also_does_dry_runs(self) -> None:
         self.journal.remember_trust(
             "ip", QuarantineRecord(-5, self.reconciler.systems["ip"].quarantine._version)
         )
@@ -186,36 +177,33 @@ class QuarantineTests(KeeperTestCase):
         self.pass_time(RETRY + 1)
         assert_that(self.eligible(), equal_to(True))
 
-    def test_trial_says_nothing(self) -> None:
-        """One that passes at once does not."""
+    def test_dry_run_that_never_failed_does_not_end_the_quarantine(self) -> None:
         self.reconciler.systems["ip"].quarantine.try_with(lambda datum: succeed(None))
         self.give_up()
         self.pass_time(10 * RETRY)
         assert_that(self.eligible(), equal_to(False))
 
-    def test_stopped(self) -> None:
-        """Nothing is left to do."""
+    def test_stop_cancels_all_timers(self) -> None:
         self.give_up()
         self.reconciler.stop()
         assert_that(self.clock.getDelayedCalls(), empty())
 
 
 class TrustTests(KeeperTestCase):
-    """What one life remembers of the one before."""
+    """The trust level that persists across restarts."""
 
     def trust(self, level: int, version: int = 0) -> None:
-        """A node starts whose journal says this."""
+        """Build a node with this recorded trust level."""
         self.build()
         self.journal.remember_trust("ip", QuarantineRecord(level, version))
 
     def start(self, left: tuple[Held, ...] = ()) -> bool:
-        """Start; returns whether it may be given data."""
+        """Start the quarantine and return whether the node is eligible."""
         quarantine = self.reconciler.systems["ip"].quarantine
         quarantine.start(left)
         return not self.membership.own.record.ineligible
 
-    def test_start(self) -> None:
-        """One start is worth a try, many are not; other hooks begin anew."""
+    def test_repeated_failures_quarantine_a_start_unless_hooks_changed(self) -> None:
         version = self.reconciler.systems["ip"].quarantine._version  # of the same hooks
         found = []
         for level, of in ((0, 0), (-1, version), (-2, version), (-9, version), (-9, version + 1)):
@@ -223,22 +211,21 @@ class TrustTests(KeeperTestCase):
             found.append(self.start())
         assert_that(found, equal_to([True, True, False, False, True]))
 
-    def test_held(self) -> None:
-        """What the journal names was held."""
+    def test_recorded_resource_proves_the_node(self) -> None:
         self.start((Held("ip", "a", Phase.HELD, ("x",), "{}", ("a",)),))
         assert_that(self.journal.trust("ip").level, equal_to(PROVEN))
 
 
 class LossTests(KeeperTestCase):
-    """What is held vanishes."""
+    """Held resources disappear."""
 
     def lose(self, times: int, pause: float) -> None:
         for _ in range(times):
             self.reconciler.systems["ip"].quarantine.lost("a")
             self.clock.advance(pause)
 
-    def test_yields(self) -> None:
-        """Three times in a row are too many; in one go, or now and then, they are not."""
+    def test_only_repeated_separate_losses_cause_a_quarantine(self) -> None:
+        """Three in a row are too many, unless they are simultaneous or far apart."""
         for times, pause, yields in (
             (LOSSES - 1, 3, False),
             (LOSSES, 3, True),
@@ -251,16 +238,14 @@ class LossTests(KeeperTestCase):
             found = bool(self.membership.own.record.ineligible)
             assert_that((times, pause, found), equal_to((times, pause, yields)))
 
-    def test_alone(self) -> None:
-        """With nobody to yield to it stays."""
+    def test_only_eligible_node_is_not_quarantined(self) -> None:
         self.hold_own()
         for other in ("flip1", "flip2"):
             self.others.say(other, ineligible=("ip",))
         self.lose(10, 3)
         assert_that(self.membership.own.record.ineligible, empty())
 
-    def test_stays_at_last(self) -> None:
-        """Who had to keep it, and does, is as good as any other."""
+    def test_quarantine_ends_once_the_resource_stays_up(self) -> None:
         self.hold_own()
         self.lose(LOSSES, 3)
         for other in ("flip1", "flip2"):

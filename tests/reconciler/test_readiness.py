@@ -18,7 +18,7 @@ DELAY, TIMEOUT, PATIENCE = 0.05, 1.5, 5.0
 
 
 class ReadinessTests(SynchronousTestCase):
-    """R1: when a node may act."""
+    """R1: the conditions under which a node may act."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -29,7 +29,7 @@ class ReadinessTests(SynchronousTestCase):
         self.readiness = self.build()
 
     def take_turn(self) -> None:
-        """Write down what has changed since the last one."""
+        """Record the changes since the last pass."""
         now = self.readiness.open, self.readiness.isolated
         if now != [(False, False), *self.changes][-1]:
             self.changes.append(now)
@@ -60,8 +60,8 @@ class ReadinessTests(SynchronousTestCase):
     def status(self) -> Status:
         return Status(self.membership.own.record.status)
 
-    def test_start(self) -> None:
-        """Joining until it may act, a little after it has settled: others let go for the active."""
+    def test_node_becomes_active_a_delay_after_the_initial_sync(self) -> None:
+        """It is joining until then, because peers release resources to an active node."""
         self.become(in_touch=True, settled=False)
         assert_that([self.readiness.open, self.status()], equal_to([False, Status.JOINING]))
         self.become(in_touch=True, settled=True)
@@ -70,8 +70,7 @@ class ReadinessTests(SynchronousTestCase):
         assert_that(self.status(), equal_to(Status.ACTIVE))
         assert_that(self.changes, equal_to([(True, False)]))
 
-    def test_out_of_touch(self) -> None:
-        """It closes at once, and says so; isolated is what lasts."""
+    def test_quorum_loss_deactivates_at_once_and_isolates_later(self) -> None:
         self.become(in_touch=True, settled=True)
         self.clock.advance(DELAY)
         self.become(in_touch=False, settled=False)
@@ -85,23 +84,20 @@ class ReadinessTests(SynchronousTestCase):
             self.changes, equal_to([(True, False), (False, False), (False, True), (False, False)])
         )
 
-    def test_short_cut(self) -> None:
-        """A cut that ends before the timeout isolates nobody, and the next counts anew."""
+    def test_short_partitions_do_not_add_up_to_an_isolation(self) -> None:
         for _ in range(3):
             self.become(in_touch=False, settled=False)
             self.clock.advance(TIMEOUT - 0.1)
             self.become(in_touch=True, settled=True)
         assert_that(self.readiness.isolated, equal_to(False))
 
-    def test_lost_while_opening(self) -> None:
-        """It does not open for who is out of touch again."""
+    def test_quorum_loss_during_the_delay_prevents_activation(self) -> None:
         self.become(in_touch=True, settled=True)
         self.become(in_touch=False, settled=False)
         self.clock.advance(1)
         assert_that(self.changes, empty())
 
-    def test_patience(self) -> None:
-        """In touch but not settled for long: it says so once, and takes it back on settling."""
+    def test_overdue_sync_excludes_the_node_until_it_completes(self) -> None:
         self.become(in_touch=True, settled=False)
         self.become(in_touch=True, settled=False)
         self.clock.advance(PATIENCE)
@@ -109,23 +105,22 @@ class ReadinessTests(SynchronousTestCase):
         self.become(in_touch=True, settled=True)
         assert_that(self.unsettled, equal_to([True, False]))
 
-    def test_slow_node_of_a_large_cluster(self) -> None:
-        """It has more time while it is slow, but not for ever."""
+    def test_slow_node_of_a_large_cluster_gets_a_bounded_extension(self) -> None:
         self.readiness = self.build(large=True)
         self.membership.health.late(1.0)
-        self.assert_indulged()
+        self.assert_extended()
 
-    def test_new_node_of_a_large_cluster(self) -> None:
+    def test_new_node_of_a_large_cluster_gets_a_bounded_extension(self) -> None:
         self.readiness = self.build(large=True, new=True)
-        self.assert_indulged()
+        self.assert_extended()
 
-    def test_no_peer_could_take_over(self) -> None:
+    def test_overdue_node_stays_eligible_if_no_peer_could_take_over(self) -> None:
         self.readiness = self.build(large=True)
         self.become(in_touch=True, settled=False)
         self.clock.pump([PATIENCE] * 2 * INDULGENCE)
         assert_that(self.unsettled, empty())
 
-    def assert_indulged(self) -> None:
+    def assert_extended(self) -> None:
         Others(config(), self.membership.roster).say("flip1")
         self.become(in_touch=True, settled=False)
         for _ in range(INDULGENCE - 1):
@@ -134,23 +129,22 @@ class ReadinessTests(SynchronousTestCase):
         self.clock.advance(PATIENCE)
         assert_that(self.unsettled, equal_to([True]))
 
-    def test_no_patience_out_of_touch(self) -> None:
-        """Out of touch the others decide by their votes."""
+    def test_sync_is_not_overdue_without_quorum(self) -> None:
+        """Peers decide by failure votes in that case."""
         self.become(in_touch=True, settled=False)
         self.become(in_touch=False, settled=False)
         self.clock.advance(2 * PATIENCE)
         assert_that(self.unsettled, empty())
 
-    def test_newcomer(self) -> None:
-        """Who is new, and not listened to, says so: most have no file with it, nor a vote."""
+    def test_isolated_new_node_excludes_itself(self) -> None:
+        """Most peers do not have it in their configuration, and so cannot vote against it."""
         self.readiness = self.build(new=True)
         self.become(in_touch=False, settled=False)
         self.clock.advance(TIMEOUT)
         self.become(in_touch=True, settled=True)
         assert_that(self.unsettled, equal_to([True, False]))
 
-    def test_leaving(self) -> None:
-        """The status of who leaves is not touched any more."""
+    def test_leaving_status_is_not_overwritten(self) -> None:
         self.become(in_touch=True, settled=True)
         self.membership.amend(status=Status.LEAVING)
         self.readiness.leave()
@@ -183,16 +177,14 @@ class ReadinessTests(SynchronousTestCase):
         self.clock.advance(0.2)
         assert_that(self.readiness.isolated, equal_to(True))
 
-    def test_readmitted(self) -> None:
-        """A node that became ready while it was removed reports that afterwards."""
+    def test_readmitted_node_publishes_readiness_gained_while_removed(self) -> None:
         self.readiness.leave()
         self.become(in_touch=True, settled=True)
         self.clock.advance(DELAY)
         self.readiness.stay()
         assert_that([self.readiness.leaving, self.status()], equal_to([False, Status.ACTIVE]))
 
-    def test_stop(self) -> None:
-        """No timer is left."""
+    def test_stop_cancels_all_timers(self) -> None:
         self.become(in_touch=True, settled=True)
         self.become(in_touch=False, settled=False)
         self.readiness.stop()

@@ -12,15 +12,14 @@ from tests.reconciler.bed import HOOKS
 from tests.reconciler.case import DELAY, KeeperTestCase
 
 
-class LastWordTests(KeeperTestCase):
-    """R6: after a conflict the one that keeps a data point announces it."""
+class ReannouncerTests(KeeperTestCase):
+    """R6: after a conflict, the remaining owner re-announces the resource."""
 
     def setUp(self) -> None:
         super().setUp()
         self.hold_own()
 
-    def test_conflict(self) -> None:
-        """The one that the topology names announces at once, and again when the other let go."""
+    def test_winner_announces_at_once_and_after_the_rival_releases(self) -> None:
         self.others.say("flip2", {"ip": {"a": Phase.HELD}})
         assert_that(self.wait(), equal_to(["alive a"]))
         self.succeed_all()
@@ -29,8 +28,8 @@ class LastWordTests(KeeperTestCase):
         self.others.say("flip2")
         assert_that(self.wait(), equal_to(["alive a"]))
 
-    def test_removed(self) -> None:
-        """A server that is removed from the file cannot say any more that it let go."""
+    def test_removal_of_a_rival_server_triggers_an_announcement(self) -> None:
+        """A removed server can no longer report its release."""
         self.others.say("flip2", {"ip": {"a": Phase.HELD}})
         self.wait()
         self.succeed_all()
@@ -40,8 +39,7 @@ class LastWordTests(KeeperTestCase):
         self.reconciler.switch(after, {"ip": HOOKS}, lambda: None)
         assert_that(self.wait(), has_item("alive a"))
 
-    def test_let_go_while_announcing(self) -> None:
-        """What was let go during the first announcement is announced once more."""
+    def test_release_during_an_announcement_triggers_another(self) -> None:
         self.others.say("flip2", {"ip": {"a": Phase.HELD}})
         self.wait()
         self.others.say("flip2")
@@ -49,8 +47,7 @@ class LastWordTests(KeeperTestCase):
         self.hooks.succeed("a")
         assert_that(self.wait(), equal_to(["alive a"]))
 
-    def test_loser(self) -> None:
-        """The one that the topology does not name lets go, and tells the winner first."""
+    def test_loser_releases_and_notifies_the_winner(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
         self.wait()
         self.succeed_all()
@@ -61,8 +58,7 @@ class LastWordTests(KeeperTestCase):
         self.succeed_all()
         assert_that(self.membership.concerned, equal_to(["flip1"]))
 
-    def test_back_with_the_same_claims(self) -> None:
-        """A member that comes back may have held all the time what is ours now."""
+    def test_returning_peer_with_its_old_claims_triggers_an_announcement(self) -> None:
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.others.accuse("flip1", "me", "flip2")
         assert_that(self.wait(), equal_to(["alive b"]))
@@ -70,20 +66,17 @@ class LastWordTests(KeeperTestCase):
         self.others.say("flip1", {"ip": {"b": Phase.HELD}}, incarnation=2, ineligible=("ip",))
         assert_that(self.wait(), equal_to(["alive b"]))
 
-    def test_back_in_touch(self) -> None:
-        """Whoever was out of touch announces when it may act again, whatever it saw."""
+    def test_node_announces_after_regaining_quorum(self) -> None:
         self.membership.become(in_touch=False, settled=False)
         assert_that(self.wait(3), empty())
         self.act()
         assert_that(self.hooks.news(), equal_to(["alive a"]))
 
-    def test_found_down(self) -> None:
-        """Whoever was voted down announces, whatever it saw."""
+    def test_node_announces_after_being_voted_down(self) -> None:
         self.membership.find_down()
         assert_that(self.wait(), equal_to(["alive a"]))
 
-    def test_handoff(self) -> None:
-        """A planned handoff costs the new owner one hook."""
+    def test_planned_handover_runs_alive_only_once(self) -> None:
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.others.say("flip1", {"ip": {"b": Phase.RELEASING}}, status=Status.LEAVING)
         assert_that(self.wait(), empty())
@@ -94,62 +87,57 @@ class LastWordTests(KeeperTestCase):
         assert_that(self.wait(), empty())
 
 
-class UnheardTests(KeeperTestCase):
-    """Another one took, and let go of, what this node has taken, and nothing was heard of that."""
+class MissedRecordTests(KeeperTestCase):
+    """A peer may have acquired and released this node's resource in records that were missed."""
 
     def setUp(self) -> None:
-        """flip1 last answered this node before that took "a"."""
+        """Let flip1 send its last ack before this node acquires "a"."""
         super().setUp()
         self.membership.quorum_tracker.acked("flip1", self.clock.seconds())
         self.clock.advance(0.5)
         self.hold_own()
 
-    def lose(self) -> None:
-        """flip1 is voted down."""
+    def vote_down_peer(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
         self.wait()
         self.succeed_all()
         self.hooks.news()
 
-    def test_late(self) -> None:
-        """The neighbours may look at it since then, though it claims nothing any more."""
+    def test_missed_records_of_a_silent_peer_trigger_an_announcement(self) -> None:
+        """Neighbours may still send to that peer, although it no longer claims anything."""
         self.clock.advance(5)
         self.others.say("flip1", unheard=2)
         assert_that(self.wait(), equal_to(["alive a"]))
 
-    def test_cut_off(self) -> None:
-        """So they may at one that was down."""
-        self.lose()
+    def test_missed_records_of_a_down_peer_trigger_an_announcement(self) -> None:
+        self.vote_down_peer()
         self.others.say("flip1", incarnation=2, unheard=2)
         assert_that(self.wait(DELAY), has_item("alive a"))
 
-    def test_loser_is_silent(self) -> None:
-        """What goes to the member that is back is not announced first."""
-        self.lose()
+    def test_resource_that_fails_back_is_not_announced(self) -> None:
+        self.vote_down_peer()
         self.others.say("flip1", incarnation=2, unheard=2)
         assert_that([step for step in self.wait(DELAY) if "b" in step], equal_to(["down b"]))
 
-    def test_not_enough(self) -> None:
-        """To take something and to let go of it are three records."""
+    def test_one_missed_record_triggers_nothing(self) -> None:
+        """An acquisition and a release take three records."""
         self.clock.advance(5)
         self.others.say("flip1", unheard=1)
         assert_that(self.wait(), empty())
 
-    def test_out_of_order(self) -> None:
-        """While a member answers in its turn its packets only overtake one another."""
+    def test_reordered_records_of_a_responsive_peer_trigger_nothing(self) -> None:
         self.others.say("flip1", unheard=2)
         assert_that(self.wait(), empty())
 
-    def test_heard_in_time(self) -> None:
-        """What the member knew to be claimed here it has not taken."""
+    def test_peer_that_knew_of_the_claim_triggers_nothing(self) -> None:
         self.clock.advance(1)
         self.membership.quorum_tracker.acked("flip1", self.clock.seconds())
         self.clock.advance(5)
         self.others.say("flip1", unheard=2)
         assert_that(self.wait(), empty())
 
-    def test_another_life(self) -> None:
-        """After a restart it claims all that it may have had, and is heard when that ends."""
-        self.lose()
+    def test_restarted_peer_triggers_nothing(self) -> None:
+        """It claims everything that it may have held, so its releases are visible."""
+        self.vote_down_peer()
         self.others.say("flip1", incarnation=2, boot=2, unheard=2)
         assert_that(self.wait(DELAY), not_(has_item("alive a")))

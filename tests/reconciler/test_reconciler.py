@@ -36,15 +36,13 @@ PATIENCE = 5.0
 class StartTests(KeeperTestCase):
     """From the start to the first hook."""
 
-    def test_claimed_at_once(self) -> None:
-        """What the journal names is claimed before anybody is heard, and acted on when settled."""
+    def test_recorded_resources_are_claimed_at_once_and_handled_when_ready(self) -> None:
         self.build(left=(Held("ip", "b", Phase.HELD, ("x",), LO0, ("b",)),))
         assert_that([self.claims(), self.wait(60)], equal_to([{"b": "UNSURE"}, []]))
         self.act()
         assert_that(self.hooks.news(), contains_inanyorder("alive a", "down b"))
 
     def test_claim_is_published_before_the_hook(self) -> None:
-        """When a hook starts everybody may know of the claim."""
         seen: list[dict[str, str]] = []
         run = self.hooks.run
 
@@ -56,27 +54,24 @@ class StartTests(KeeperTestCase):
         self.act()
         assert_that(seen, equal_to([{"a": "TAKING"}]))
 
-    def test_delay(self) -> None:
-        """Several nodes that start together become one plan."""
+    def test_first_acquisition_waits_for_the_delay(self) -> None:
+        """Nodes that start together then cause only one placement."""
         self.membership.become(in_touch=True, settled=True)
         assert_that(self.wait(DELAY - 0.01), empty())
         assert_that(self.wait(0.01), equal_to(["alive a"]))
 
-    def test_journal_missing(self) -> None:
-        """Without its journal a node claims all that its systems may have left."""
+    def test_node_without_a_state_database_claims_everything_as_unsure(self) -> None:
         self.build(clean=False)
         assert_that(self.claims(), equal_to(dict.fromkeys("abc", "UNSURE")))
 
-    def test_arbiter(self) -> None:
-        """A node without systems holds nothing and fails at nothing."""
+    def test_arbiter_runs_no_hooks_and_claims_nothing(self) -> None:
         self.build(config(servers={"me": (), "flip1": ("ip",), "flip2": ("ip",)}))
         self.act()
         self.others.accuse("flip1", "me", "flip2")
         self.membership.find_down()
         assert_that([self.wait(1), self.reconciler.claims()], equal_to([[], {}]))
 
-    def test_left_by_an_older_configuration(self) -> None:
-        """What no system knows is claimed by name, and released with the journal's hook."""
+    def test_unconfigured_resources_are_released_with_the_recorded_hook(self) -> None:
         old = Held("gone", "x", Phase.HELD, ("/old/down",), "{}", ("x",))
         renamed = Held("ip", "z", Phase.HELD, ("/old/down",), "{}", ("z",))
         self.build(left=(old, renamed))
@@ -98,17 +93,15 @@ class StartTests(KeeperTestCase):
 
 
 class FailoverTests(KeeperTestCase):
-    """Members go and come."""
+    """Peers fail and return."""
 
-    def test_down(self) -> None:
-        """What a dead member held is taken at once."""
+    def test_resources_of_a_down_peer_are_acquired_at_once(self) -> None:
         self.hold_own()
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.others.accuse("flip1", "me", "flip2")
         assert_that(self.wait(), equal_to(["alive b"]))
 
-    def test_back(self) -> None:
-        """It gets its data back when it can take it, and hears of it first."""
+    def test_failback_waits_for_an_active_peer_and_notifies_it(self) -> None:
         self.hold_own()
         self.others.accuse("flip1", "me", "flip2")
         self.wait()
@@ -121,15 +114,13 @@ class FailoverTests(KeeperTestCase):
         self.succeed_all()
         assert_that(self.membership.concerned, has_item("flip1"))
 
-    def test_no_quorum(self) -> None:
-        """Out of touch nothing is taken and nothing is let go."""
+    def test_nothing_is_acquired_or_released_without_quorum(self) -> None:
         self.hold_own()
         self.membership.become(in_touch=False, settled=False)
         self.others.accuse("flip1", "me", "flip2")
         assert_that([self.wait(60), self.claims()], equal_to([[], {"a": "HELD"}]))
 
-    def test_isolation(self) -> None:
-        """Where the system says so, an isolated node lets go; back in touch it takes again."""
+    def test_release_on_isolation_releases_then_reacquires_with_quorum(self) -> None:
         self.build(on_isolation="release")
         self.hold_own()
         self.membership.become(in_touch=False, settled=False)
@@ -142,8 +133,7 @@ class FailoverTests(KeeperTestCase):
         self.act()
         assert_that(self.hooks.news(), equal_to(["alive a"]))
 
-    def test_short_isolation(self) -> None:
-        """Back in touch while `down` runs: it is taken again afterwards."""
+    def test_resource_is_reacquired_if_quorum_returns_during_down(self) -> None:
         self.build(on_isolation="release")
         self.hold_own()
         self.membership.become(in_touch=False, settled=False)
@@ -167,8 +157,7 @@ class FailingTests(KeeperTestCase):
         self.act()
         self.hooks.news()
 
-    def test_others_take_over(self) -> None:
-        """After three failures: ineligible, `down`, no claim; and status says why."""
+    def test_three_failures_make_the_node_ineligible_and_release(self) -> None:
         self.fail_alive("a", 3)
         assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
         assert_that(self.hooks.news()[-1], equal_to("down a"))
@@ -180,8 +169,7 @@ class FailingTests(KeeperTestCase):
         kinds = [event.kind for event in self.journal.events(10)]
         assert_that(kinds, equal_to(["failed", "gave-up"]))
 
-    def test_retry_after(self) -> None:
-        """After `retry_after` it is eligible again, tries again, and nothing is shown as failed."""
+    def test_node_tries_again_after_retry_after(self) -> None:
         self.fail_alive("a", 3)
         self.succeed_all()
         self.hooks.news()
@@ -190,16 +178,14 @@ class FailingTests(KeeperTestCase):
         self.succeed_all()
         assert_that(self.reconciler.systems["ip"].failures(), empty())
 
-    def test_retry_command(self) -> None:
-        """`flip retry` ends that sooner."""
+    def test_retry_command_tries_again_at_once(self) -> None:
         self.fail_alive("a", 3)
         self.succeed_all()
         self.hooks.news()
         self.reconciler.retry("ip")
         assert_that(self.wait(DELAY), equal_to(["alive a"]))
 
-    def test_nobody_else(self) -> None:
-        """Where nobody else is eligible it goes on trying."""
+    def test_only_eligible_node_keeps_trying(self) -> None:
         for other in ("flip1", "flip2"):
             self.others.say(other, ineligible=("ip",))
         self.clock.advance(0)
@@ -207,8 +193,7 @@ class FailingTests(KeeperTestCase):
         assert_that(self.membership.own.record.ineligible, empty())
         assert_that(self.hooks.news().count("alive a"), equal_to(4))
 
-    def test_somebody_else_at_last(self) -> None:
-        """It goes on trying only until somebody else is eligible."""
+    def test_node_gives_up_once_a_peer_is_eligible(self) -> None:
         for other in ("flip1", "flip2"):
             self.others.say(other, ineligible=("ip",))
         self.clock.advance(0)
@@ -218,8 +203,7 @@ class FailingTests(KeeperTestCase):
         self.fail_alive("a", 1)
         assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
 
-    def test_everybody_fails(self) -> None:
-        """When the others turn out to be unfit, too, it tries again."""
+    def test_node_tries_again_if_all_peers_become_ineligible(self) -> None:
         self.fail_alive("a", 3)
         self.succeed_all()
         self.hooks.news()
@@ -227,8 +211,7 @@ class FailingTests(KeeperTestCase):
             self.others.say(other, ineligible=("ip",))
         assert_that(self.wait(DELAY), equal_to(["alive a"]))
 
-    def test_many_data_points(self) -> None:
-        """Giving up is one line and one event, however many data points fail."""
+    def test_giving_up_is_logged_once_for_many_data_points(self) -> None:
         self.build(data=[f"d{number}" for number in range(12)])
         self.act()
         with capturedLogs() as logs:
@@ -240,8 +223,7 @@ class FailingTests(KeeperTestCase):
         assert_that(gave_up, has_length(1))
         assert_that(self.reconciler.systems["ip"].failures(), has_length(4))
 
-    def test_replicate(self) -> None:
-        """Where each server stands alone nobody takes over, so it goes on trying."""
+    def test_replicated_system_keeps_trying(self) -> None:
         self.build(type="replicate", data="a")
         self.act()
         self.fail_alive("a", 4)
@@ -251,8 +233,7 @@ class FailingTests(KeeperTestCase):
 class ConfigurationTests(KeeperTestCase):
     """R7: different configurations do not fight."""
 
-    def test_alarm(self) -> None:
-        """A difference is an alarm, once, with who plans; and its end is told."""
+    def test_mismatch_raises_one_alarm_and_its_end_is_logged(self) -> None:
         self.hold_own()
         with capturedLogs() as logs:
             self.others.say("flip1", digest=OTHER)
@@ -272,21 +253,18 @@ class ConfigurationTests(KeeperTestCase):
         assert_that(formatEvent(logs[0]), contains_string("same configuration again"))
         assert_that(self.reconciler.difference.alarm, equal_to(""))
 
-    def test_starts_nothing_new(self) -> None:
-        """Under a configuration that does not plan nothing is taken, and what is held is kept."""
+    def test_outranked_node_keeps_its_resources_and_acquires_none(self) -> None:
         self.hold_own()
         self.others.say("flip2", config_version=1, digest=OTHER)
         self.others.accuse("flip1", "me", "flip2")
         assert_that([self.wait(1), self.claims()], equal_to([[], {"a": "HELD"}]))
 
-    def test_yields(self) -> None:
-        """A claim of the member that plans is yielded to."""
+    def test_outranked_node_yields_to_a_claim(self) -> None:
         self.hold_own()
         self.others.say("flip2", {"ip": {"a": Phase.TAKING}}, config_version=1, digest=OTHER)
         assert_that(self.wait(), equal_to(["down a"]))
 
-    def test_claims(self) -> None:
-        """The member that plans claims what others have to yield, and takes it when they did."""
+    def test_planning_node_claims_first_and_acquires_after_the_release(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
         self.others.say("flip2", {"ip": {"a": Phase.HELD}}, digest=OTHER)
         self.act()
@@ -295,8 +273,7 @@ class ConfigurationTests(KeeperTestCase):
         self.others.say("flip2", digest=OTHER)
         assert_that(self.wait(), equal_to(["alive a"]))
 
-    def test_passes_on(self) -> None:
-        """What a member that is behind lets go of, its heir hears of from here."""
+    def test_release_by_an_outdated_peer_is_relayed_to_the_next_owner(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
         self.others.say("flip2", {"ip": {"b": Phase.HELD}}, digest=OTHER)
         self.act()
@@ -304,8 +281,7 @@ class ConfigurationTests(KeeperTestCase):
         self.others.say("flip2", digest=OTHER)
         assert_that(self.membership.concerned, equal_to(["flip1"]))
 
-    def test_stands_in(self) -> None:
-        """It serves what nobody has and is due to a member that is behind, until that one can."""
+    def test_node_serves_for_an_outdated_peer_until_it_catches_up(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
         self.others.say("flip2", digest=OTHER)
         self.act()
@@ -316,8 +292,7 @@ class ConfigurationTests(KeeperTestCase):
         self.others.say("flip2", incarnation=2, config_version=1)
         assert_that(self.wait(1), equal_to(["down c"]))
 
-    def test_held_by_who_is_behind(self) -> None:
-        """What a member that is behind has, and the plan gives to it, it keeps."""
+    def test_outdated_peer_keeps_its_assigned_resource(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
         self.others.say("flip2", {"ip": {"c": Phase.HELD}}, digest=OTHER)
         self.act()
@@ -325,19 +300,17 @@ class ConfigurationTests(KeeperTestCase):
 
 
 class FlappingTests(KeeperTestCase):
-    """R8: a node that is voted down again and again stays out for a while."""
+    """R8: a node that is voted down repeatedly is excluded for a while."""
 
     def find_down(self) -> tuple[str, ...]:
         self.membership.find_down()
         self.clock.advance(0)
         return self.membership.own.record.ineligible
 
-    def test_once(self) -> None:
-        """Once is no flapping."""
+    def test_single_failure_causes_no_exclusion(self) -> None:
         assert_that(self.find_down(), empty())
 
-    def test_growing(self) -> None:
-        """Twice within ten minutes is; the time out of service grows."""
+    def test_repeated_failures_cause_growing_exclusions(self) -> None:
         self.find_down()
         for seconds in (1, 2, 4, 8, 16, 32, 60, 60):
             assert_that(self.find_down(), equal_to(("ip",)))
@@ -348,14 +321,13 @@ class FlappingTests(KeeperTestCase):
         events = [event for event in self.journal.events(10) if event.kind == "flapping"]
         assert_that(events, has_length(8))
 
-    def test_acting(self) -> None:
-        """A node that acts is kept out as well: its data moved, and are to stay there."""
+    def test_active_node_is_excluded_too(self) -> None:
+        """Its resources have moved, and must not move back yet."""
         self.hold_own()
         self.find_down()
         assert_that(self.find_down(), equal_to(("ip",)))
 
-    def test_late_news(self) -> None:
-        """Old news reach a node that is back and acts: they count, it announces and stays."""
+    def test_late_votes_are_counted_but_do_not_exclude_an_active_node(self) -> None:
         self.find_down()
         self.hold_own()
         own = self.membership.own.record.incarnation
@@ -369,8 +341,7 @@ class FlappingTests(KeeperTestCase):
         assert_that(self.find_down(), equal_to(("ip",)))
         assert_that(self.journal.downs_since(600), equal_to(3))
 
-    def test_news_after_a_stall(self) -> None:
-        """What is heard before this node noticed that it had stood still is not late."""
+    def test_votes_received_after_a_stall_are_not_late(self) -> None:
         self.find_down()
         self.hold_own()
         own = self.membership.own.record.incarnation
@@ -381,26 +352,23 @@ class FlappingTests(KeeperTestCase):
         self.membership.roster.accuse("me", own, ("flip1", "flip2"))
         assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
 
-    def test_late_news_at_once(self) -> None:
-        """The same news, before it acts again, keep it out."""
+    def test_late_votes_exclude_a_node_that_is_not_yet_active(self) -> None:
         self.find_down()
         own = self.membership.own.record.incarnation
         self.membership.roster.accuse("me", own, ("flip1",))
         self.membership.roster.accuse("me", own, ("flip1", "flip2"))
         assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
 
-    def test_rare(self) -> None:
-        """Two times more than ten minutes apart are not."""
+    def test_failures_over_ten_minutes_apart_cause_no_exclusion(self) -> None:
         self.find_down()
         self.clock.advance(601)
         assert_that(self.find_down(), empty())
 
 
-class BehindTests(KeeperTestCase):
-    """A node that is in touch and cannot settle must not be waited for."""
+class OverdueSyncTests(KeeperTestCase):
+    """Peers must not wait for a node that has quorum but cannot finish its sync."""
 
-    def test_ineligible(self) -> None:
-        """It says that it is ineligible until it has settled."""
+    def test_node_is_ineligible_until_it_is_ready(self) -> None:
         self.membership.become(in_touch=True, settled=False)
         self.clock.advance(2 * (self.config.ping_timeout + self.config.gossip_interval))
         assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
@@ -408,11 +376,10 @@ class BehindTests(KeeperTestCase):
         assert_that(self.membership.own.record.ineligible, empty())
 
 
-class ForsakingTests(KeeperTestCase):
+class ForcedReleaseTests(KeeperTestCase):
     """An operator's last resort."""
 
-    def test_releasing(self) -> None:
-        """The claim goes, everybody hears of it, and it is told."""
+    def test_forced_release_drops_the_claim_and_records_an_event(self) -> None:
         self.hold_own()
         self.reconciler.release_all()
         self.wait()
@@ -424,15 +391,13 @@ class ForsakingTests(KeeperTestCase):
         assert_that(formatEvent(logs[0]), contains_string("dropped by force"))
         assert_that(self.journal.events(1)[0].kind, equal_to("forsaken"))
 
-    def test_leftover(self) -> None:
-        """What is left from an older configuration goes, too."""
+    def test_forced_release_drops_an_orphan(self) -> None:
         self.build(left=(Held("gone", "x", Phase.HELD, ("/old/down",), "{}", ("x",)),))
         self.reconciler.forsake("gone", "x")
         self.clock.advance(0)
         assert_that([self.claims("gone"), self.journal.held()], equal_to([{}, []]))
 
-    def test_served(self) -> None:
-        """What is served is not dropped; nor what was never claimed."""
+    def test_held_or_unclaimed_data_point_is_refused(self) -> None:
         self.hold_own()
         refused = raises(CannotRelease, "is in state 'held' on me, not being released")
         assert_that(calling(self.reconciler.forsake).with_args("ip", "a"), refused)
@@ -444,8 +409,8 @@ class ForsakingTests(KeeperTestCase):
 class SizeTests(KeeperTestCase):
     """A system of ten thousand data points."""
 
-    def test_a_turn_over_everything(self) -> None:
-        """It takes a fraction of a second: nothing in it grows with the square."""
+    def test_failover_of_thousands_of_data_points_is_fast(self) -> None:
+        """No part of a pass may take quadratic time."""
         self.build(data=[f"d{number}" for number in range(10_000)])
         self.act()
         phases = dict.fromkeys(self.config.systems["ip"].data[1::3], Phase.HELD)
@@ -459,10 +424,8 @@ class SizeTests(KeeperTestCase):
 
 
 class StopTests(KeeperTestCase):
-    """After a stop nothing happens any more."""
 
-    def test_no_timers(self) -> None:
-        """Whatever was pending and whatever is heard."""
+    def test_no_timer_is_left_or_started_after_stop(self) -> None:
         self.hold_own()
         self.others.accuse("flip1", "me", "flip2")
         self.wait()

@@ -39,28 +39,26 @@ class FindTests(SynchronousTestCase):
         hook = after(*history).find(call(members))
         assert_that(hook and hook.name, equal_to(name))
 
-    def test_own_system(self):
+    def test_original_system_is_preferred(self):
         self.assert_found("s", {"s": "p"}, {"s": "q"})
         self.assert_found("s", {"s": "p"}, {"s": "p", "t": "p"})
 
-    def test_successor(self):
+    def test_system_that_took_over_the_resource_is_found(self):
         self.assert_found("t", {"s": "pq"}, {"s": "q", "t": "p"})
         self.assert_found("u", {"s": "p"}, {"t": "p"}, {}, {"u": "p"})
 
-    def test_namesake(self):
-        """A system that had the same name for its own resource is no successor."""
+    def test_system_with_its_own_namesake_is_no_successor(self):
         self.assert_found(None, {"s": "p", "t": "p"}, {"t": "p"})
         self.assert_found(None, {"s": "p"}, {"s": "p", "t": "p"}, {"t": "p"})
         self.assert_found("u", {"s": "p", "t": "p"}, {"t": "p", "u": "p"})
 
-    def test_unknown_history(self):
+    def test_no_hook_is_found_without_history(self):
         self.assert_found(None, {"t": "p"})
 
-    def test_ambiguous(self):
+    def test_no_hook_is_found_among_several_successors(self):
         self.assert_found(None, {"s": "p"}, {"t": "p", "u": "p"})
 
-    def test_group(self):
-        """One hook must release all members."""
+    def test_group_needs_one_hook_for_all_members(self):
         self.assert_found("t", {"s": "pq"}, {"t": "pq"}, members="pq")
         self.assert_found(None, {"s": "pq"}, {"t": "p"}, members="pq")
         self.assert_found(None, {"s": "pq"}, {"t": "p", "u": "q"}, members="pq")
@@ -75,8 +73,8 @@ class ReleaseTests(SynchronousTestCase):
         running = release(Runner(), call(), after({"s": "p"}, {"t": "p"}))
         return isinstance(self.successResultOf(Deferred.fromCoroutine(running)), HookResult)
 
-    def test_both_fail(self):
-        """The error names the old program, because restoring it is one remedy."""
+    def test_error_names_both_programs_if_both_fail(self):
+        """Restoring the old program is one remedy."""
 
         class Runner:
             def run(self, call):
@@ -86,12 +84,12 @@ class ReleaseTests(SynchronousTestCase):
         error = self.successResultOf(Deferred.fromCoroutine(running))
         assert_that(error.details, string_contains_in_order("/old", "replacement", "/t"))
 
-    def test_reported_by_the_guard(self):
-        """It forks first, so the error takes the place of an exit status."""
+    def test_missing_program_reported_by_the_guard_is_replaced(self):
+        """The guard forks first, so the error takes the place of an exit status."""
         verdict = f"cannot be started: {why_not(call(), OSError(ENOENT, ''))}"
         assert_that(self.released(failed(call(), verdict, "")), is_(True))
 
-    def test_only_if_the_program_is_gone(self):
+    def test_only_a_missing_program_is_replaced(self):
         """A program that has failed, or that the host was too busy to start, is tried again."""
         assert_that(self.released(not_started(call(), OSError(ENOENT, ""))), is_(True))
         assert_that(self.released(not_started(call(), OSError(EAGAIN, ""))), is_(False))

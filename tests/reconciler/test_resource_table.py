@@ -1,4 +1,4 @@
-"""What a new description of a system means for what this node holds of it."""
+"""The effect of a system's reconfiguration on the resources that this node holds."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PLACE = {"interface": "eth0", "label": "web"}
 STAYS, AGAIN, MOVES = "stays", "alive runs again", "is let go of first"
 
 
-class BookTests(SynchronousTestCase):
+class ResourceTableTests(SynchronousTestCase):
     """A node that holds the data point a."""
 
     def resource_table(self, one: System, hooks: Mapping[str, Hook]) -> ResourceTable:
@@ -35,7 +35,7 @@ class BookTests(SynchronousTestCase):
         return ResourceTable("me", one, hooks, journal)
 
     def switched(self, before: System, after: System, hooks: Mapping[str, Hook]) -> str:
-        """What becomes of a when the system is described anew."""
+        """Return the effect of a reconfiguration on a."""
         resource_table = self.resource_table(before, hooks)
         resource_table.claim("a", Holding(), Phase.TAKING)
         resource_table.hold("a")
@@ -43,15 +43,13 @@ class BookTests(SynchronousTestCase):
         holding = resource_table.holdings["a"]
         return MOVES if holding.outdated else AGAIN if holding.again else STAYS
 
-    def test_place(self) -> None:
-        """An address that belongs elsewhere now is taken away where it was."""
+    def test_new_interface_label_or_prefix_requires_a_release(self) -> None:
         before = addresses("a", config=PLACE)
         for other in ({"interface": "eth1"}, {"label": "mail"}, {"prefix": 24}):
             after = addresses("a", config=PLACE | other)
             assert_that(self.switched(before, after, PROVIDED), equal_to(MOVES), str(other))
 
-    def test_same_address(self) -> None:
-        """A default that is spelled out, or an interface that is left to detection, is no move."""
+    def test_explicit_defaults_and_interface_detection_need_no_release(self) -> None:
         before = addresses(["10.0.0.1"], config={"interface": "eth0"})
         spelled = {"interface": "eth0", "prefix": 32, "label": "flip", "virtual_mac": False}
         for config in ({}, spelled):
@@ -60,8 +58,7 @@ class BookTests(SynchronousTestCase):
         after = addresses(["10.0.0.1"], config={"prefix": 24})
         assert_that(outdated(before, after), equal_to({"10.0.0.1"}))
 
-    def test_keeping(self) -> None:
-        """How an address is kept and announced is no reason to take it away."""
+    def test_announcement_and_kernel_lease_changes_need_no_release(self) -> None:
         before = addresses("a", config=PLACE)
         announced: dict[str, Any] = PLACE | {"announce": {"repeat": 60000}}
         after = addresses("a", config=announced, repeat=60.0)
@@ -69,8 +66,8 @@ class BookTests(SynchronousTestCase):
         after = addresses("a", config=PLACE | {"kernel_lease": 3000}, kernel_lease=3)
         assert_that(self.switched(before, after, PROVIDED), equal_to(AGAIN))
 
-    def test_recorded(self) -> None:
-        """The journal learns of it all the same: what moves along is looked for after a crash."""
+    def test_record_follows_a_change_that_needs_no_release(self) -> None:
+        """Cleanup after a crash finds the routes through the record."""
         resource_table = self.resource_table(addresses("a", config=PLACE), PROVIDED)
         resource_table.claim("a", Holding(), Phase.TAKING)
         config = PLACE | {"routes": ["default"]}
@@ -81,13 +78,12 @@ class BookTests(SynchronousTestCase):
             [one.config for one in resource_table._journal.held()], equal_to([json.dumps(PLACE)])
         )
 
-    def test_hooks(self) -> None:
-        """What a program makes of its config, flip cannot know."""
+    def test_any_config_change_for_hooks_requires_a_release(self) -> None:
+        """flip cannot know how a program interprets its config."""
         before, after = system(config=PLACE), system(config=PLACE | {"announce": {}})
         assert_that(self.switched(before, after, HOOKS), equal_to(MOVES))
 
-    def test_same_program(self) -> None:
-        """Only a different command runs `alive` again; its spelling and other hooks do not."""
+    def test_only_a_changed_command_runs_alive_again(self) -> None:
         spelled = {event: hook._replace(name="./other") for event, hook in HOOKS.items()}
         other = Hook("other", ("/other",))
         for hooks, expected in (
@@ -102,8 +98,7 @@ class BookTests(SynchronousTestCase):
             resource_table.switch(system(), hooks)
             assert_that(AGAIN if holding.again else STAYS, equal_to(expected))
 
-    def test_restarted(self) -> None:
-        """A restart takes another description in the same way."""
+    def test_restart_applies_the_same_rules_as_a_reconfiguration(self) -> None:
         for other, expected in (({"kernel_lease": 3000}, False), ({"label": "mail"}, True)):
             resource_table = self.resource_table(addresses("a", config=PLACE), PROVIDED)
             config = json.dumps(PLACE | other)

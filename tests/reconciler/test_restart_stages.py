@@ -34,7 +34,7 @@ def reachable(start, avoiding=None):
 
 
 class StageTests(SynchronousTestCase):
-    def test_transitions(self):
+    def test_transitions_match_the_table(self):
         inputs, *rows = map(str.split, TABLE.strip().splitlines())
         expected = {
             (Stage[stage], Input[input]): Stage[stage if cell == "." else cell]
@@ -43,7 +43,7 @@ class StageTests(SynchronousTestCase):
         }
         assert_that(TRANSITIONS, equal_to(expected))
 
-    def test_all_stages_occur(self):
+    def test_all_stages_are_reachable(self):
         assert_that(reachable(Stage.IDLE), equal_to(set(Stage)))
 
     def test_no_replacement_without_a_check_of_the_active_configuration(self):

@@ -18,14 +18,14 @@ LIMIT = 17.0  # seconds that a stop may take with a `down` that survives its tim
 
 
 class DepartureTests(KeeperTestCase):
-    """R5: a clean stop lets go of everything."""
+    """R5: a graceful shutdown releases everything."""
 
     def leave(self) -> Deferred[bool]:
         membership = self.membership.as_membership()
         return Deferred.fromCoroutine(leave(self.clock, membership, self.reconciler))
 
     def seconds_until(self, left: Deferred[bool], act: Callable[[], None] = lambda: None) -> float:
-        """How long it took, while `act` is called every 10 ms."""
+        """Return the duration of the shutdown, calling `act` every 10 ms."""
         began = self.clock.seconds()
         while not left.called:
             assert_that(self.clock.seconds() - began, less_than(LIMIT))
@@ -36,16 +36,14 @@ class DepartureTests(KeeperTestCase):
     def status(self) -> Status:
         return Status(self.membership.own.record.status)
 
-    def test_nothing_held(self) -> None:
-        """Who holds nothing says good-bye, several times, and is gone."""
+    def test_node_without_resources_announces_and_leaves_at_once(self) -> None:
         left = self.leave()
         assert_that(self.status(), equal_to(Status.LEAVING))
         assert_that(self.seconds_until(left), less_than(0.2))
         assert_that(self.successResultOf(left), equal_to(True))
         assert_that([self.status(), self.membership.pushes], equal_to([Status.LEFT, GOOD_BYES]))
 
-    def test_taken_over(self) -> None:
-        """`down` runs, the claims go, and `left` is said when others have it all."""
+    def test_node_leaves_when_peers_have_taken_over(self) -> None:
         self.hold_own()
         left = self.leave()
         self.clock.advance(0)
@@ -60,8 +58,7 @@ class DepartureTests(KeeperTestCase):
         assert_that(self.successResultOf(left), equal_to(True))
         assert_that(self.status(), equal_to(Status.LEFT))
 
-    def test_not_taken_over(self) -> None:
-        """When nobody takes it, it leaves all the same, a second later."""
+    def test_node_leaves_after_a_second_if_no_peer_takes_over(self) -> None:
         self.hold_own()
         left = self.leave()
         self.clock.advance(0)
@@ -69,8 +66,7 @@ class DepartureTests(KeeperTestCase):
         assert_that(self.seconds_until(left), less_than(1.5))
         assert_that(self.successResultOf(left), equal_to(True))
 
-    def test_nobody_to_take_over(self) -> None:
-        """The last one does not wait for anybody."""
+    def test_last_node_does_not_wait(self) -> None:
         self.hold_own()
         for other in ("flip1", "flip2"):
             self.others.say(other, status=Status.LEFT)
@@ -79,8 +75,8 @@ class DepartureTests(KeeperTestCase):
         self.hooks.succeed("a")
         assert_that(self.seconds_until(left), less_than(0.2))
 
-    def test_down_hangs(self) -> None:
-        """With a claim it never says `left`; it ends in time, and the journal remembers."""
+    def test_hanging_down_keeps_claim_and_record_and_ends_in_time(self) -> None:
+        """A node with a claim never publishes `left`."""
         self.hold_own()
         left = self.leave()
         with capturedLogs() as logs:
@@ -91,8 +87,7 @@ class DepartureTests(KeeperTestCase):
         assert_that([held.datum for held in self.journal.held()], equal_to(["a"]))
         assert_that(formatEvent(logs[-1]), contains_string("ip: a"))
 
-    def test_orphan(self) -> None:
-        """A slow `down` for a data point of an earlier configuration is awaited too."""
+    def test_slow_release_of_an_orphan_is_awaited(self) -> None:
         self.build(left=(Held("old", "x", Phase.HELD, ("/hooks/down",), "{}", ("x",)),))
         left = self.leave()
         self.clock.pump([0, 9, 0.1])
@@ -101,8 +96,7 @@ class DepartureTests(KeeperTestCase):
         self.seconds_until(left)
         assert_that(self.successResultOf(left), equal_to(True))
 
-    def test_down_fails(self) -> None:
-        """The same for a `down` that fails as often as it is tried."""
+    def test_persistently_failing_down_fails_the_shutdown(self) -> None:
         self.hold_own()
         left = self.leave()
 
@@ -113,8 +107,7 @@ class DepartureTests(KeeperTestCase):
         self.seconds_until(left, fail)
         assert_that([self.successResultOf(left), self.status()], equal_to([False, Status.LEAVING]))
 
-    def test_down_fails_once(self) -> None:
-        """A `down` that works the second time is good enough."""
+    def test_down_that_succeeds_on_retry_completes_the_shutdown(self) -> None:
         self.hold_own()
         left = self.leave()
         self.clock.advance(0)
@@ -124,8 +117,7 @@ class DepartureTests(KeeperTestCase):
         self.seconds_until(left)
         assert_that([self.successResultOf(left), self.status()], equal_to([True, Status.LEFT]))
 
-    def test_alive_runs(self) -> None:
-        """An `alive` that runs is waited for, and undone."""
+    def test_running_alive_is_awaited_and_undone(self) -> None:
         self.act()
         assert_that(self.hooks.news(), equal_to(["alive a"]))
         left = self.leave()
@@ -137,8 +129,7 @@ class DepartureTests(KeeperTestCase):
         self.seconds_until(left)
         assert_that(self.successResultOf(left), equal_to(True))
 
-    def test_out_of_touch(self) -> None:
-        """Who is cut off lets go all the same."""
+    def test_node_without_quorum_still_releases(self) -> None:
         self.hold_own()
         self.membership.become(in_touch=False, settled=False)
         left = self.leave()
@@ -148,8 +139,7 @@ class DepartureTests(KeeperTestCase):
         self.seconds_until(left)
         assert_that(self.successResultOf(left), equal_to(True))
 
-    def test_nothing_is_taken(self) -> None:
-        """What others drop meanwhile is not taken any more."""
+    def test_leaving_node_acquires_nothing(self) -> None:
         self.hold_own()
         self.leave()
         self.clock.advance(0)
@@ -157,8 +147,7 @@ class DepartureTests(KeeperTestCase):
         self.clock.advance(0.1)
         assert_that(self.hooks.news(), equal_to(["down a"]))
 
-    def test_twice(self) -> None:
-        """A second request to leave changes nothing for the first."""
+    def test_concurrent_shutdown_requests_both_succeed(self) -> None:
         self.hold_own()
         lefts = [self.leave(), self.leave()]
         self.clock.advance(0)
@@ -167,8 +156,7 @@ class DepartureTests(KeeperTestCase):
             self.seconds_until(left)
         assert_that([self.successResultOf(left) for left in lefts], equal_to([True, True]))
 
-    def test_stopped_afterwards(self) -> None:
-        """After that nothing is left that could happen."""
+    def test_no_timer_is_left_after_shutdown_and_stop(self) -> None:
         self.hold_own()
         left = self.leave()
         self.seconds_until(left)

@@ -53,8 +53,7 @@ class SuccessionTests(SynchronousTestCase):
             self.succession.mark()
             assert_that(self.view.blocks("new", "x"), str(phase))
 
-    def test_group_that_lost_a_member(self):
-        """Only a claim from before the change can include that member."""
+    def test_former_group_member_is_blocked_only_by_an_old_claim(self):
         for phase, behind, blocked in (
             (Phase.HELD, True, True),
             (Phase.RELEASING, False, True),
@@ -77,7 +76,7 @@ class SuccessionTests(SynchronousTestCase):
         self.view.present_claimants = lambda *point: self.fail("examined again")
         self.succession.mark()
 
-    def test_former_name_that_is_learnt_late(self):
+    def test_claim_on_a_former_name_blocks_even_if_it_arrives_late(self):
         self.changed(NEW)
         self.view.unreadable = {"peer"}
         self.succession.mark()
@@ -86,8 +85,8 @@ class SuccessionTests(SynchronousTestCase):
         self.succession.mark()
         assert_that(self.view.blocks("new", "x"))
 
-    def test_data_point_that_was_added_again(self):
-        """It does not wait for itself: the ordinary rules about claims apply."""
+    def test_restored_data_point_does_not_wait_for_itself(self):
+        """The ordinary rules about claims apply."""
         self.changed(OLD, APART, OLD)
         self.view.claims["old", "x"] = Phase.RELEASING
         assert_that(not self.view.blocks("old", "x"))

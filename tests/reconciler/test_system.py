@@ -44,8 +44,8 @@ LO0 = '{"interface": "lo0"}'
 BRIEF = 0.5  # seconds until a hook that failed once is tried again
 
 
-class Plan:
-    """A division that the test decides about."""
+class FakePlacement:
+    """A placement that the test controls."""
 
     def __init__(self) -> None:
         self.owners: dict[str, str] = {}
@@ -53,40 +53,40 @@ class Plan:
         self.deputed: frozenset[str] = frozenset()
 
     def stop(self) -> None:
-        """It has no timers."""
+        """Do nothing, because there are no timers."""
 
 
-class Doctor:
-    """What is heard of a quarantine: whether others take over is for the test to say.
+class FakeQuarantine:
+    """A quarantine in which the test decides whether peers take over.
 
-    :ivar told: the data points for which `alive` failed too often, one for each time.
+    :ivar reported: a data point for each time that `alive` failed too often.
     """
 
     def __init__(self) -> None:
         self.given_up: dict[str, str] = {}
         self.attempts = 3
         self.yields = True
-        self.told: list[str] = []
+        self.reported: list[str] = []
 
     def gave_up(self, datum: str, error: str) -> None:
-        self.told.append(datum)
+        self.reported.append(datum)
         if self.yields:
             self.given_up[datum] = error
 
     def lost(self, datum: str) -> None:
-        """What vanishes is put back here, whatever becomes of it."""
+        """Ignore the loss of a resource."""
 
     def forgive(self) -> None:
         self.given_up.clear()
 
     def stop(self) -> None:
-        """It has no timers."""
+        """Do nothing, because there are no timers."""
 
 
 class SystemTestCase(SynchronousTestCase):
-    """One system of the node "me", whose wanted data and hooks the test decides about.
+    """One system of the node "me", whose placement and hooks the test controls.
 
-    The other members are there and claim nothing, unless a test says otherwise.
+    Peers are alive and claim nothing, unless a test says otherwise.
     """
 
     found: ClassVar = HOOKS
@@ -99,7 +99,7 @@ class SystemTestCase(SynchronousTestCase):
         self.build()
 
     def build(self, one: Config | System | None = None, **settings: Any) -> None:
-        """A keeper for a system with other settings."""
+        """Build a reconciler for a system with these settings."""
         self.config = one if isinstance(one, Config) else config(one or system(**settings))
         self.roster = roster_of(self.config)
         reachable = dict.fromkeys(self.roster.others, True)
@@ -110,14 +110,14 @@ class SystemTestCase(SynchronousTestCase):
         self.addCleanup(self.journal.close)
         self.conflict_check = ClaimConflictCheck(self.cluster_view, self.clock, 2.0)
         self.turn = PassScheduler(self.clock, self.take_turn)
-        self.plan, self.doctor = Plan(), Doctor()
+        self.placement, self.doctor = FakePlacement(), FakeQuarantine()
         self.reconciler = SystemReconciler(
             ResourceTable("me", self.config.systems["ip"], self.found, self.journal),
             self.clock,
             self.turn,
             self.cluster_view,
             self.journal,
-            cast(SystemPlacement, self.plan),
+            cast(SystemPlacement, self.placement),
             cast(Quarantine, self.doctor),
             self.conflict_check,
             self.permit,
@@ -131,7 +131,7 @@ class SystemTestCase(SynchronousTestCase):
         self.reconciler.heed([datum for _, datum in self.cluster_view.learn(change)])
 
     def take_turn(self) -> None:
-        """What the keeper of all systems does in each, and a look at the order of things."""
+        """Run a pass as `Reconciler` does, and check that claims precede `alive`."""
         self.turns += 1
         assert self.turns < 50, "the keeper never comes to rest"
         self.reconciler.acting = self.reconciler.in_touch = self.acting
@@ -145,22 +145,22 @@ class SystemTestCase(SynchronousTestCase):
                 assert claims.get(datum) in (Phase.TAKING, Phase.HELD), started
 
     def settle(self) -> list[str]:
-        """Have turns until nobody asks for one; returns the hooks that were started."""
+        """Run all pending passes and return the hooks that were started."""
         return self.wait(0)
 
     def want(self, *data: str, owner: str = "flip1") -> list[str]:
-        """The topology gives these to this node and the rest to another."""
+        """Assign these data points to this node, and the rest to `owner`."""
         owners = dict.fromkeys(self.config.systems["ip"].data, owner)
-        return self.divide(owners | dict.fromkeys(data, "me"), data)
+        return self.place(owners | dict.fromkeys(data, "me"), data)
 
-    def divide(self, owners: dict[str, str], data: Iterable[str]) -> list[str]:
-        """There is a new plan, by which this node should have `data`."""
-        self.plan.owners, self.plan.wanted = owners, frozenset(data)
+    def place(self, owners: dict[str, str], data: Iterable[str]) -> list[str]:
+        """Apply a placement that assigns `data` to this node."""
+        self.placement.owners, self.placement.wanted = owners, frozenset(data)
         self.reconciler.mark(self.config.systems["ip"].data)
         return self.settle()
 
     def hold(self, *data: str) -> None:
-        """Have these held."""
+        """Acquire these data points."""
         self.want(*data)
         for datum in data:
             self.hooks.succeed(datum)
@@ -176,17 +176,15 @@ class SystemTestCase(SynchronousTestCase):
         return self.hooks.news()
 
     def stop(self) -> None:
-        """The node stops."""
         self.turn.stop()
         self.reconciler.stop()
 
 
-class TakingTests(SystemTestCase):
-    """From wanted to held."""
+class AcquisitionTests(SystemTestCase):
+    """From assigned to held."""
 
-    def test_claim_comes_first(self) -> None:
-        """The claim is there, and in the journal, before the hook starts."""
-        self.plan.owners, self.plan.wanted = {"a": "me"}, frozenset("a")
+    def test_claim_is_made_and_recorded_before_the_hook(self) -> None:
+        self.placement.owners, self.placement.wanted = {"a": "me"}, frozenset("a")
         self.reconciler.acting = True
         self.reconciler.mark("a")
         self.reconciler.consider()
@@ -195,8 +193,7 @@ class TakingTests(SystemTestCase):
         self.reconciler.run_hooks()
         assert_that(self.hooks.started, equal_to(["alive a"]))
 
-    def test_held_after_success(self) -> None:
-        """Only a hook that ended well makes it held."""
+    def test_resource_is_held_only_after_alive_succeeds(self) -> None:
         self.want("a")
         assert_that(self.claims(), equal_to({"a": "TAKING"}))
         self.hooks.succeed("a")
@@ -204,39 +201,35 @@ class TakingTests(SystemTestCase):
         assert_that(phases(self.journal), equal_to({"a": "HELD"}))
         assert_that(self.settle(), empty())
 
-    def test_call(self) -> None:
-        """The hook is told everything it may need."""
+    def test_hook_call_carries_all_arguments(self) -> None:
         self.want("a")
         (call,) = self.hooks.calls
-        told = (call.hook, call.event, call.system, call.datum, call.config, call.node)
-        assert_that(told, equal_to((HOOKS["alive"], "alive", "ip", "a", LO0, "me")))
+        reported = (call.hook, call.event, call.system, call.datum, call.config, call.node)
+        assert_that(reported, equal_to((HOOKS["alive"], "alive", "ip", "a", LO0, "me")))
         assert_that(call.timeout, equal_to(10.0))
 
-    def test_waits_for_a_holder(self) -> None:
-        """What another member claims is taken when it was dropped, and not sooner."""
+    def test_acquisition_waits_until_a_peer_drops_its_claim(self) -> None:
         self.others.say("flip1", {"ip": {"a": Phase.RELEASING}})
         assert_that([self.want("a"), self.claims()], equal_to([[], {}]))
         self.others.say("flip1")
         assert_that(self.settle(), equal_to(["alive a"]))
 
-    def test_member_never_heard_of(self) -> None:
-        """A member that may claim anything blocks everything, until it is down."""
+    def test_peer_with_unknown_claims_blocks_until_it_is_down(self) -> None:
         self.others.say("flip2", {"ip": {"b": Phase.HELD}}, hidden=True)
         assert_that(self.want("a"), empty())
         self.others.accuse("flip2", "me", "flip1")
         self.reconciler.mark_all()
         assert_that(self.settle(), equal_to(["alive a"]))
 
-    def test_out_of_touch(self) -> None:
-        """Nothing is taken before this node may act."""
+    def test_nothing_is_acquired_until_the_node_is_active(self) -> None:
         self.acting = False
         assert_that([self.want("a"), self.claims()], equal_to([[], {}]))
         self.acting = True
         self.reconciler.mark_all()
         assert_that(self.settle(), equal_to(["alive a"]))
 
-    def test_concurrency_and_order(self) -> None:
-        """At most `hook_concurrency` at once: alive, then down, then cleaning."""
+    def test_hooks_obey_the_concurrency_limit_and_priority(self) -> None:
+        """The order is `alive`, `down`, then cleanup."""
         self.build(data="abcdef", hook_concurrency=2)
         self.reconciler.remember([self.record("a"), self.record("b")], complete=True)
         started = self.want("c", "d")
@@ -247,8 +240,7 @@ class TakingTests(SystemTestCase):
         expected = ["alive c", "alive d", "down a", "down b", "down e", "down f"]
         assert_that(started, equal_to(expected))
 
-    def test_hooks_that_cannot_be_ended(self) -> None:
-        """Those that hang in the kernel keep their own data points, and nobody else's."""
+    def test_unkillable_hooks_block_only_their_own_data_points(self) -> None:
         self.build(data="abcd", hook_concurrency=2)
         self.reconciler.remember([self.record("d")], complete=True)
         assert_that(self.want("a", "b", "c"), equal_to(["alive a", "alive b"]))
@@ -261,34 +253,31 @@ class TakingTests(SystemTestCase):
 
 
 class ManyAddressesTests(SystemTestCase):
-    """What flip provides itself costs no process each; but all at once would be late, all of it."""
+    """Provided addresses need no process, but one huge batch would delay all of them."""
 
     def setUp(self) -> None:
         super().setUp()
         self.data = [f"10.0.0.{n}" for n in range(SHARE + FEWEST)]
         self.build(addresses(self.data))
 
-    def test_a_few_at_a_time(self) -> None:
-        """The next ones begin when the first ones are there."""
+    def test_addresses_start_as_earlier_ones_complete(self) -> None:
         assert_that(self.want(*self.data), has_length(SHARE))
         for datum in self.data[:7]:
             self.hooks.succeed(datum)
         assert_that(self.settle(), has_length(7))
 
-    def test_put_before_more_are_claimed(self) -> None:
-        """While the provider has all that it takes at once, the others are not even claimed."""
-        put = Deferred()
+    def test_no_more_are_claimed_while_the_provider_is_busy(self) -> None:
+        added = Deferred()
         self.patch(Attempts, "provided", True)
-        self.hooks.run_all = lambda calls: Deferred() if put.called else put
+        self.hooks.run_all = lambda calls: Deferred() if added.called else added
         self.reconciler._attempts._provider = self.hooks
         self.want(*self.data)
         assert_that(self.reconciler.claims(), has_length(SHARE))
-        put.callback([HookResult(0.0)] * SHARE)
+        added.callback([HookResult(0.0)] * SHARE)
         self.settle()
         assert_that(self.reconciler.claims(), has_length(len(self.data)))
 
-    def test_handed_over(self) -> None:
-        """What the heir has not taken yet counts like what is being let go of."""
+    def test_pending_handovers_limit_further_releases(self) -> None:
         self.want(*self.data)
         while self.hooks.running:
             self.hooks.succeed(next(iter(self.hooks.running))[1])
@@ -302,8 +291,7 @@ class ManyAddressesTests(SystemTestCase):
         assert_that(self.settle(), has_length(9))
         assert_that(self.wait(PATIENCE), has_length(FEWEST - 9), "an heir that does not come")
 
-    def test_too_many(self) -> None:
-        """A clean stop has little time to wait for heirs."""
+    def test_shutdown_stops_waiting_for_next_owners(self) -> None:
         self.reconciler._handover.hurry()
         self.clock.advance(LINGER)
         self.want(*self.data)
@@ -316,48 +304,45 @@ class ManyAddressesTests(SystemTestCase):
         assert_that(self.settle(), has_length(FEWEST))
 
 
-class CrossingTests(SystemTestCase):
-    """R2: others may be taking the same at this moment."""
+class SimultaneousClaimTests(SystemTestCase):
+    """R2: a peer may be acquiring the same data point at the same time."""
 
     def setUp(self) -> None:
         super().setUp()
-        self.heard = False
-        self.patch(self.conflict_check, "over", lambda system, datum: self.heard)
+        self.checked = False
+        self.patch(self.conflict_check, "over", lambda system, datum: self.checked)
 
-    def hear(self) -> list[str]:
-        """Everybody knows of this node's claims now."""
-        self.heard = True
+    def complete_check(self) -> list[str]:
+        """Complete the conflict check and return the hooks that were started."""
+        self.checked = True
         self.reconciler.mark_all()
         return self.settle()
 
-    def test_heard_first(self) -> None:
-        """The claim is there at once, `alive` runs when nobody has anything to say to it."""
+    def test_alive_waits_for_the_conflict_check(self) -> None:
         assert_that(self.want("a"), empty())
         assert_that(self.claims(), equal_to({"a": "TAKING"}))
-        assert_that(self.hear(), equal_to(["alive a"]))
+        assert_that(self.complete_check(), equal_to(["alive a"]))
 
-    def test_goes_first(self) -> None:
-        """Of two that have only claimed it the first one waits until the other withdraws."""
+    def test_first_server_keeps_its_claim_until_the_rival_withdraws(self) -> None:
         self.want("a")
         self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
-        assert_that((self.hear(), self.claims()), equal_to(([], {"a": "TAKING"})))
+        assert_that((self.complete_check(), self.claims()), equal_to(([], {"a": "TAKING"})))
         self.others.say("flip1")
         assert_that(self.settle(), equal_to(["alive a"]))
 
-    def test_goes_second(self) -> None:
-        """The other one withdraws, and takes it when the first one does not want it any more."""
+    def test_later_server_withdraws_until_the_rival_does(self) -> None:
         servers = dict.fromkeys(("flip1", "flip2", "me"), ("ip",))
         self.build(config(system(), servers=servers))
-        self.patch(self.conflict_check, "over", lambda system, datum: self.heard)
+        self.patch(self.conflict_check, "over", lambda system, datum: self.checked)
         self.want("a")
         self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
-        assert_that((self.hear(), self.claims()), equal_to(([], {})))
+        assert_that((self.complete_check(), self.claims()), equal_to(([], {})))
         self.others.say("flip1")
         assert_that(self.settle(), equal_to(["alive a"]))
 
-    def test_begun(self) -> None:
-        """Who has begun goes on: the other one, which has not, sees that claim and waits."""
-        self.heard = True
+    def test_started_alive_continues_despite_a_rival_claim(self) -> None:
+        """The rival has not started, so it sees this claim and waits."""
+        self.checked = True
         assert_that(self.want("a"), equal_to(["alive a"]))
         self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
         self.hooks.succeed("a")
@@ -365,10 +350,9 @@ class CrossingTests(SystemTestCase):
 
 
 class ReleasingTests(SystemTestCase):
-    """From held to nothing."""
+    """From held to unclaimed."""
 
-    def test_planned_handoff(self) -> None:
-        """`down` runs, and only its end drops the claim, from the journal too."""
+    def test_claim_and_record_are_dropped_only_after_down(self) -> None:
         self.hold("a", "b")
         assert_that(self.want("a"), equal_to(["down b"]))
         assert_that(self.claims(), equal_to({"a": "HELD", "b": "RELEASING"}))
@@ -378,8 +362,7 @@ class ReleasingTests(SystemTestCase):
             [self.reconciler.dropped, phases(self.journal)], equal_to([["b"], {"a": "HELD"}])
         )
 
-    def test_failing_down_keeps_the_claim(self) -> None:
-        """A `down` that fails is tried again with growing pauses, and the claim stays."""
+    def test_failing_down_keeps_the_claim_and_is_retried_with_backoff(self) -> None:
         self.hold("a")
         self.want()
         for pause in (0.5, 1, 2, 4, 8, 16, 30, 30):
@@ -391,8 +374,7 @@ class ReleasingTests(SystemTestCase):
         self.hooks.succeed("a")
         assert_that([self.claims(), self.reconciler.failures()], equal_to([{}, {}]))
 
-    def test_heir_not_ready(self) -> None:
-        """What nobody can take yet is kept."""
+    def test_resource_is_kept_until_the_next_owner_is_ready(self) -> None:
         self.hold("a")
         self.roster.subscribe(lambda change: self.reconciler.mark_all())
         self.others.say("flip1", status=Status.JOINING)
@@ -400,10 +382,9 @@ class ReleasingTests(SystemTestCase):
         self.others.say("flip1", status=Status.ACTIVE)
         assert_that(self.settle(), equal_to(["down a"]))
 
-    def test_ending(self) -> None:
-        """A node that ends lets go of everything, out of touch or not, and takes nothing."""
+    def test_stopping_node_releases_without_quorum_and_acquires_nothing(self) -> None:
         self.hold("a")
-        self.acting, self.reconciler.ending = False, True  # as `look` finds it
+        self.acting, self.reconciler.ending = False, True  # as `look` sets them
         self.reconciler.mark_all()
         assert_that(self.settle(), equal_to(["down a"]))
         self.hooks.succeed("a")
@@ -411,41 +392,36 @@ class ReleasingTests(SystemTestCase):
         assert_that([self.want("a", "b"), self.claims()], equal_to([[], {}]))
 
 
-class LastWishTests(SystemTestCase):
-    """Hooks of one data point never overlap; what was wished last comes true."""
+class ReassignmentTests(SystemTestCase):
+    """Hooks of one data point never overlap, and the latest placement wins."""
 
-    def test_unwanted_while_alive_runs(self) -> None:
-        """`down` follows when `alive` has ended."""
+    def test_down_follows_alive_if_unassigned_meanwhile(self) -> None:
         self.want("a")
         assert_that(self.want(), empty())
         self.hooks.succeed("a")
         assert_that(self.settle(), equal_to(["down a"]))
 
-    def test_wanted_again_while_alive_runs(self) -> None:
-        """Two changes of mind during one hook cost no hook at all."""
+    def test_two_reassignments_during_alive_need_no_hook(self) -> None:
         self.want("a")
         self.want()
         self.want("a")
         self.hooks.succeed("a")
         assert_that([self.settle(), self.claims()], equal_to([[], {"a": "HELD"}]))
 
-    def test_wanted_again_while_down_runs(self) -> None:
-        """`alive` follows when `down` has ended."""
+    def test_alive_follows_down_if_reassigned_meanwhile(self) -> None:
         self.hold("a")
         self.want()
         assert_that(self.want("a"), empty())
         self.hooks.succeed("a")
         assert_that(self.settle(), equal_to(["alive a"]))
 
-    def test_wanted_again_after_down_failed(self) -> None:
-        """What could not be released is made alive again at once."""
+    def test_reassignment_after_a_failed_down_runs_alive_at_once(self) -> None:
         self.hold("a")
         self.want()
         self.hooks.fail("a")
         assert_that(self.want("a"), equal_to(["alive a"]))
 
-    def test_queued_hook_that_is_no_longer_needed(self) -> None:
-        """A hook that waits for a slot is not run when the plan changed meanwhile."""
+    def test_queued_hook_is_skipped_if_no_longer_needed(self) -> None:
         self.build(hook_concurrency=1)
         self.want("a", "b")
         (waiting,) = {"a", "b"} - {datum for _, datum in self.hooks.running}
@@ -466,8 +442,7 @@ class FailureTests(SystemTestCase):
             if count < times - 1:
                 assert_that(self.wait(BRIEF * 2**count), equal_to(["alive a"]))
 
-    def test_retried(self) -> None:
-        """It is tried again after a pause, and shown meanwhile."""
+    def test_failed_alive_is_reported_and_retried(self) -> None:
         self.want("a")
         self.hooks.fail("a")
         reason = "alive: (exit status 1)"
@@ -477,24 +452,21 @@ class FailureTests(SystemTestCase):
         self.hooks.succeed("a")
         assert_that([self.claims(), self.reconciler.failures()], equal_to([{"a": "HELD"}, {}]))
 
-    def test_gives_up(self) -> None:
-        """After three failures the keeper says so; the plan without this node makes it let go."""
+    def test_node_gives_up_after_three_failures_and_releases(self) -> None:
         self.fail_often(3)
-        assert_that(self.doctor.told, equal_to(["a"]))
+        assert_that(self.doctor.reported, equal_to(["a"]))
         assert_that(self.want(), equal_to(["down a"]))
         self.hooks.succeed("a")
         assert_that(self.claims(), empty())
         assert_that(self.reconciler.failures(), has_entries(a=contains_string("alive: ")))
 
-    def test_nobody_else(self) -> None:
-        """Where nobody else can take it, it is tried on."""
+    def test_alive_is_retried_if_no_peer_can_take_over(self) -> None:
         self.doctor.yields = False
         self.fail_often(5)
-        assert_that([self.doctor.told, self.claims()], equal_to([["a"] * 3, {"a": "TAKING"}]))
+        assert_that([self.doctor.reported, self.claims()], equal_to([["a"] * 3, {"a": "TAKING"}]))
         assert_that(self.wait(30), equal_to(["alive a"]))
 
-    def test_given_up_until_it_works(self) -> None:
-        """What was given up is shown until `alive` works here."""
+    def test_failure_is_reported_until_alive_succeeds(self) -> None:
         self.fail_often(3)
         self.want()
         self.hooks.succeed("a")
@@ -504,25 +476,23 @@ class FailureTests(SystemTestCase):
         self.hooks.succeed("a")
         assert_that(self.reconciler.failures(), empty())
 
-    def test_down_fails_after_giving_up(self) -> None:
-        """A claim is dropped by a `down` that ended well, and by nothing else."""
+    def test_failed_down_keeps_the_claim_after_giving_up(self) -> None:
         self.fail_often(3)
         self.want()
         self.hooks.fail("a")
         assert_that(self.claims(), equal_to({"a": "RELEASING"}))
         assert_that(self.reconciler.failures(), has_entries(a=contains_string("down: ")))
 
-    def test_retry(self) -> None:
-        """`flip retry` does not wait, and counts from nought."""
+    def test_retry_command_runs_at_once_and_resets_the_count(self) -> None:
         self.fail_often(3)
         self.reconciler.retry()
         assert_that(self.settle(), equal_to(["alive a"]))
         self.hooks.fail("a")
-        assert_that(self.doctor.told, equal_to(["a"]))
+        assert_that(self.doctor.reported, equal_to(["a"]))
         assert_that(self.wait(BRIEF), equal_to(["alive a"]))
 
-    def test_retried_out_of_touch(self) -> None:
-        """R1: a node that is cut off tries on what it began."""
+    def test_failed_alive_is_retried_without_quorum(self) -> None:
+        """R1: a node without quorum completes what it began."""
         self.want("a")
         self.hooks.fail("a")
         self.acting = False
@@ -530,23 +500,21 @@ class FailureTests(SystemTestCase):
         self.hooks.succeed("a")
         assert_that(self.claims(), equal_to({"a": "HELD"}))
 
-    def test_down_retried_out_of_touch(self) -> None:
-        """R1: the same for letting go."""
+    def test_failed_down_is_retried_without_quorum(self) -> None:
+        """R1: a node without quorum completes what it began."""
         self.hold("a")
         self.want()
         self.hooks.fail("a")
         self.acting = False
         assert_that(self.wait(BRIEF), equal_to(["down a"]))
 
-    def test_bug_in_a_runner(self) -> None:
-        """An error that no runner may have leaves no data point stuck."""
+    def test_unexpected_runner_failure_is_logged_and_retried(self) -> None:
         self.want("a")
         self.hooks.running.pop(("ip", "a")).errback(ZeroDivisionError("what"))
         assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
         assert_that(self.wait(BRIEF), equal_to(["alive a"]))
 
-    def test_runner_that_raises(self) -> None:
-        """Nor does one that comes at once."""
+    def test_synchronous_runner_exception_is_logged_and_retried(self) -> None:
         broken = self.patch(self.hooks, "run", self.explode)
         self.want("a")
         assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
@@ -558,25 +526,22 @@ class FailureTests(SystemTestCase):
 
 
 class AnnouncingTests(SystemTestCase):
-    """R6: the last word to the neighbours."""
+    """R6: re-announcement to the neighbours."""
 
-    def test_held(self) -> None:
-        """`alive` runs again, under the same claim."""
+    def test_announcement_runs_alive_under_the_same_claim(self) -> None:
         self.hold("a")
         self.reconciler.announce("ab")
         assert_that([self.settle(), self.claims()], equal_to([["alive a"], {"a": "HELD"}]))
         self.hooks.succeed("a")
         assert_that(self.settle(), empty())
 
-    def test_while_alive_runs(self) -> None:
-        """What a running `alive` may have said too early is said again."""
+    def test_announcement_during_alive_runs_it_again(self) -> None:
         self.want("a")
         self.reconciler.announce("a")
         self.hooks.succeed("a")
         assert_that(self.settle(), equal_to(["alive a"]))
 
-    def test_many_times(self) -> None:
-        """Many reasons while it waits are one announcement."""
+    def test_pending_announcements_are_merged(self) -> None:
         self.hold("a")
         for _ in range(3):
             self.reconciler.announce("a")
@@ -584,24 +549,21 @@ class AnnouncingTests(SystemTestCase):
         self.hooks.succeed("a")
         assert_that(self.settle(), empty())
 
-    def test_not_while_down_runs(self) -> None:
-        """What goes is not announced."""
+    def test_resource_being_released_is_not_announced(self) -> None:
         self.hold("a")
         self.want()
         self.reconciler.announce("a")
         self.hooks.succeed("a")
         assert_that(self.settle(), empty())
 
-    def test_not_what_goes(self) -> None:
-        """What is held and has to go is let go and not announced first."""
+    def test_release_supersedes_a_pending_announcement(self) -> None:
         self.hold("a")
         self.reconciler.announce("a")
         assert_that(self.want(), equal_to(["down a"]))
         self.hooks.succeed("a")
         assert_that(self.settle(), empty())
 
-    def test_later(self) -> None:
-        """Out of touch it waits until this node may act again."""
+    def test_announcement_waits_for_quorum(self) -> None:
         self.hold("a")
         self.acting = False
         self.reconciler.announce("a")
@@ -610,8 +572,7 @@ class AnnouncingTests(SystemTestCase):
         self.reconciler.mark_all()
         assert_that(self.settle(), equal_to(["alive a"]))
 
-    def test_failing(self) -> None:
-        """One that fails is tried again, also out of touch; the claim stays."""
+    def test_failed_announcement_is_retried_even_without_quorum(self) -> None:
         self.hold("a")
         self.reconciler.announce("a")
         self.settle()
@@ -620,14 +581,13 @@ class AnnouncingTests(SystemTestCase):
         assert_that([self.wait(BRIEF), self.claims()], equal_to([["alive a"], {"a": "HELD"}]))
 
 
-class LeftBehindTests(SystemTestCase):
-    """R4: what an earlier life left behind."""
+class RecoveryTests(SystemTestCase):
+    """R4: resources of a previous run."""
 
     def record(self, datum: str, config: str = LO0) -> Held:
         return Held("ip", datum, Phase.HELD, ("/old/down",), config, (datum,))
 
-    def test_kept(self) -> None:
-        """What was held and is wanted is claimed at once, and made alive again when it may be."""
+    def test_assigned_resource_is_claimed_at_once_and_reacquired_later(self) -> None:
         self.build(remove_on_start=False)
         self.acting = False
         self.reconciler.remember([self.record("a")], complete=True)
@@ -637,23 +597,20 @@ class LeftBehindTests(SystemTestCase):
         self.reconciler.mark_all()
         assert_that([self.settle(), self.claims()], equal_to([["alive a"], {"a": "TAKING"}]))
 
-    def test_not_wanted(self) -> None:
-        """What was held and is another's now is released with the present hook."""
+    def test_unassigned_resource_is_released_with_the_current_hook(self) -> None:
         self.reconciler.remember([self.record("a")], complete=True)
         self.want("b")
         assert_that(self.hooks.calls[-1].hook, equal_to(HOOKS["down"]))
         assert_that(self.claims(), equal_to({"a": "RELEASING", "b": "TAKING"}))
 
-    def test_loses_against_a_holder(self) -> None:
-        """What somebody else holds by now is let go, although it is wanted."""
+    def test_assigned_resource_is_released_if_a_peer_holds_it(self) -> None:
         self.reconciler.remember([self.record("a")], complete=True)
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         assert_that(self.want("a"), contains_inanyorder("down a", "down b"))
         self.hooks.succeed("a")
         assert_that([self.settle(), self.claims()], equal_to([[], {}]))
 
-    def test_nobody_listens(self) -> None:
-        """What only the lack of a journal speaks for goes to who wants it, out of touch, too."""
+    def test_unrecorded_claim_yields_to_a_peer_even_without_quorum(self) -> None:
         for recorded in (True, False):
             self.build(remove_on_start=False)
             self.acting = False
@@ -662,8 +619,7 @@ class LeftBehindTests(SystemTestCase):
             self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
             assert_that(self.settle(), equal_to([] if recorded else ["down a"]))
 
-    def test_restarted_before_it_knew(self) -> None:
-        """Two starts without anything in between know no more than one."""
+    def test_unrecorded_claim_still_yields_after_a_second_restart(self) -> None:
         self.reconciler.remember([], complete=False)
         named = self.journal.held()
         self.build()
@@ -672,8 +628,7 @@ class LeftBehindTests(SystemTestCase):
         self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
         assert_that(self.settle(), equal_to(["down a"]))
 
-    def test_kept_and_then_not(self) -> None:
-        """What was to be kept and is another's before `alive` started needs its `down` still."""
+    def test_resource_unassigned_before_alive_still_needs_down(self) -> None:
         self.build(hook_concurrency=1, remove_on_start=False)
         self.reconciler.remember([self.record("a"), self.record("b")], complete=True)
         assert_that(self.want("a", "b"), equal_to(["alive a"]))
@@ -682,8 +637,7 @@ class LeftBehindTests(SystemTestCase):
         self.hooks.succeed("a")
         assert_that(self.settle(), equal_to(["down b"]))
 
-    def test_another_hook_configuration(self) -> None:
-        """What was made with another hook configuration is removed with that one first."""
+    def test_outdated_resource_is_first_released_with_its_old_config(self) -> None:
         self.reconciler.remember([self.record("a", '{"interface": "eth0"}')], complete=True)
         assert_that(self.want("a", "b"), contains_inanyorder("down a", "alive b"))
         (call,) = (call for call in self.hooks.calls if call.datum == "a")
@@ -696,8 +650,7 @@ class LeftBehindTests(SystemTestCase):
         assert_that(self.settle(), equal_to(["alive a"]))
         assert_that(self.hooks.calls[-1].config, equal_to(LO0))
 
-    def test_cleaning(self) -> None:
-        """What was never claimed is cleaned once: `down` without a claim."""
+    def test_cleanup_runs_down_once_without_a_claim(self) -> None:
         self.reconciler.remember([], complete=True)
         assert_that([self.want(), self.claims()], equal_to([["down a", "down b"], {}]))
         self.hooks.succeed("a")
@@ -705,8 +658,7 @@ class LeftBehindTests(SystemTestCase):
         self.reconciler.mark_all()
         assert_that(self.settle(), empty())
 
-    def test_cleaning_fails(self) -> None:
-        """What cannot be cleaned is given up after three tries."""
+    def test_cleanup_is_abandoned_after_three_failures(self) -> None:
         self.reconciler.remember([], complete=True)
         self.want("b")
         for pause in (0.5, 1.0):
@@ -715,16 +667,14 @@ class LeftBehindTests(SystemTestCase):
         self.hooks.fail("a")
         assert_that(self.wait(60), empty())
 
-    def test_wanted_while_it_is_cleaned(self) -> None:
-        """`alive` follows the cleaning that runs."""
+    def test_alive_follows_a_running_cleanup(self) -> None:
         self.reconciler.remember([], complete=True)
         self.want("b")
         assert_that(self.want("a", "b"), empty())
         self.hooks.succeed("a")
         assert_that(self.settle(), equal_to(["alive a"]))
 
-    def test_wanted_in_vain_before_it_is_cleaned(self) -> None:
-        """What a plan gives and takes again before `alive` starts still has to be cleaned."""
+    def test_briefly_assigned_data_point_is_still_cleaned_up(self) -> None:
         self.build(hook_concurrency=1)
         self.reconciler.remember([], complete=True)
         assert_that(self.want("a", "b"), equal_to(["alive a"]))
@@ -735,22 +685,19 @@ class LeftBehindTests(SystemTestCase):
         self.reconciler.mark_all()
         assert_that(self.settle(), empty())
 
-    def test_no_cleaning(self) -> None:
-        """Without `remove_on_start` only what the journal names is touched."""
+    def test_only_recorded_resources_are_released_without_remove_on_start(self) -> None:
         self.build(remove_on_start=False)
         self.reconciler.remember([self.record("a")], complete=True)
         assert_that(self.want(), equal_to(["down a"]))
 
-    def test_journal_missing(self) -> None:
-        """Without a journal all of it may be there: claimed until it was cleaned."""
+    def test_everything_is_claimed_until_cleaned_if_records_are_missing(self) -> None:
         self.reconciler.remember([], complete=False)
         assert_that(self.claims(), equal_to({"a": "UNSURE", "b": "UNSURE"}))
         assert_that(self.want("b"), contains_inanyorder("alive b", "down a"))
         self.hooks.succeed("a")
         assert_that(self.claims(), equal_to({"b": "TAKING"}))
 
-    def test_journal_missing_and_no_cleaning(self) -> None:
-        """Without a journal nobody knows what is left: only a `down` makes it sure."""
+    def test_missing_records_force_cleanup_without_remove_on_start(self) -> None:
         self.build(remove_on_start=False)
         self.reconciler.remember([], complete=False)
         assert_that(self.want("b"), equal_to(["alive b", "down a"]))
@@ -758,64 +705,57 @@ class LeftBehindTests(SystemTestCase):
 
 
 class ReplicateTests(SystemTestCase):
-    """A topology in which each server stands alone."""
+    """A replicated system, in which servers are independent."""
 
     def setUp(self) -> None:
         super().setUp()
         self.build(type="replicate")
 
     def want_all(self) -> list[str]:
-        return self.divide({}, "ab")
+        return self.place({}, "ab")
 
-    def test_others_do_not_matter(self) -> None:
-        """What others claim, or may claim, keeps nobody from holding it too."""
+    def test_peer_claims_do_not_block_acquisition(self) -> None:
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.others.say("flip2", {"ip": {"a": Phase.HELD}}, hidden=True)
         assert_that(self.want_all(), equal_to(["alive a", "alive b"]))
 
-    def test_kept(self) -> None:
-        """What was held before is made alive again, whoever has it."""
+    def test_recorded_resource_is_reacquired_although_a_peer_holds_it(self) -> None:
         self.reconciler.remember([Held("ip", "a", Phase.HELD, ("x",), LO0, ("a",))], complete=True)
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         assert_that(self.want_all(), contains_inanyorder("alive a", "alive b"))
 
 
-class ForsakingTests(SystemTestCase):
-    """An operator drops a claim whose `down` never ends well."""
+class ForcedReleaseTests(SystemTestCase):
+    """An operator drops a claim whose `down` never succeeds."""
 
     def setUp(self) -> None:
         super().setUp()
         self.hold("a")
         self.want()
 
-    def test_between_two_tries(self) -> None:
-        """The claim goes, and with it the timer of the next try."""
+    def test_forced_release_drops_the_claim_and_cancels_the_retry(self) -> None:
         self.hooks.fail("a")
         self.reconciler.forsake("a")
         assert_that([self.claims(), phases(self.journal)], equal_to([{}, {}]))
         assert_that(self.reconciler.dropped, equal_to(["a"]))
         assert_that([self.wait(60), self.clock.getDelayedCalls()], equal_to([[], []]))
 
-    def test_while_down_runs(self) -> None:
-        """The claim goes at once; nothing else is run for it before that hook has ended."""
+    def test_claim_is_dropped_at_once_but_alive_waits_for_the_running_down(self) -> None:
         self.reconciler.forsake("a")
         assert_that([self.claims(), self.reconciler.dropped], equal_to([{}, ["a"]]))
         assert_that(self.want("a"), empty())
         self.hooks.fail("a")
         assert_that(self.settle(), equal_to(["alive a"]))
 
-    def test_down_ends_well_after_all(self) -> None:
-        """A result that comes too late changes nothing."""
+    def test_late_success_of_down_changes_nothing(self) -> None:
         self.reconciler.forsake("a")
         self.hooks.succeed("a")
         assert_that([self.settle(), self.claims()], equal_to([[], {}]))
 
 
 class StopTests(SystemTestCase):
-    """A keeper that was stopped does nothing more."""
 
-    def test_nothing_follows(self) -> None:
-        """Hooks that run may end; none follows, and no timer is left."""
+    def test_no_hook_or_timer_follows_a_stop(self) -> None:
         self.build(data="abc", hook_concurrency=2)
         self.want("a", "b", "c")
         self.hooks.news()
@@ -825,8 +765,7 @@ class StopTests(SystemTestCase):
         self.hooks.succeed(second)
         assert_that([self.hooks.news(), self.clock.getDelayedCalls()], equal_to([[], []]))
 
-    def test_waiting_retries(self) -> None:
-        """The next tries of failed hooks are cancelled."""
+    def test_stop_cancels_pending_retries(self) -> None:
         self.want("a")
         self.hooks.fail("a")
         self.stop()
@@ -836,8 +775,7 @@ class StopTests(SystemTestCase):
 class SizeTests(SystemTestCase):
     """Many data points."""
 
-    def test_one_line_for_many(self) -> None:
-        """Thousands of hooks are a line when the last has ended, not a line each."""
+    def test_thousands_of_hooks_are_logged_in_one_line(self) -> None:
         self.build(data=[str(number) for number in range(2000)])
         with capturedLogs() as logs:
             self.want(*self.config.systems["ip"].data)

@@ -1,4 +1,4 @@
-"""Tests for what `flip.reconciler.system` and `attempts` make of a permit."""
+"""Tests for the use of a permit by `flip.reconciler.system` and `attempts`."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from tests.reconciler.test_system import SystemTestCase
 
 
 class FakePermit:
-    """A permit that the test gives and takes; it remembers what it is told, in order."""
+    """A permit that the test grants and revokes, and that records its calls in order."""
 
     def __init__(self) -> None:
         self.given: set[str] = set()
         self.begun: dict[str, HookCall] = {}
-        self.told: list[str] = []
+        self.calls: list[str] = []
 
     def permitted(self, datum: str) -> bool:
         return datum in self.given
@@ -28,23 +28,23 @@ class FakePermit:
         return datum in self.begun and datum not in self.given
 
     def pursue(self, datum: str) -> None:
-        self.told.append(f"pursue {datum}")
+        self.calls.append(f"pursue {datum}")
 
     def begin(self, datum: str, down: HookCall) -> None:
         assert datum in self.given
         self.begun[datum] = down
-        self.told.append(f"begin {datum}")
+        self.calls.append(f"begin {datum}")
 
     def kill(self, datum: str) -> None:
-        self.told.append(f"kill {datum}")
+        self.calls.append(f"kill {datum}")
 
     def relinquish(self, datum: str) -> None:
         self.begun.pop(datum, None)
-        self.told.append(f"relinquish {datum}")
+        self.calls.append(f"relinquish {datum}")
 
     def news(self) -> list[str]:
-        told, self.told = self.told, []
-        return told
+        calls, self.calls = self.calls, []
+        return calls
 
 
 class PermitTestCase(SystemTestCase):
@@ -55,50 +55,47 @@ class PermitTestCase(SystemTestCase):
         self.permit = self.given = FakePermit()
         self.build(exclusive=True, hook_timeout=1.0)
 
-    def give(self, *data: str) -> list[str]:
-        """The right comes; returns the hooks that were started."""
+    def grant(self, *data: str) -> list[str]:
+        """Grant leases and return the hooks that were started."""
         self.given.given.update(data)
         self.reconciler.mark(data)
         return self.settle()
 
-    def take(self, *data: str) -> list[str]:
-        """The right goes."""
+    def revoke(self, *data: str) -> list[str]:
+        """Revoke leases and return the hooks that were started."""
         self.given.given.difference_update(data)
         self.reconciler.mark(data)
         return self.settle()
 
     def hold(self, *data: str) -> None:
-        """This node serves these."""
+        """Acquire these data points."""
         self.want(*data)
-        self.give(*data)
+        self.grant(*data)
         for datum in data:
             self.hooks.succeed(datum)
         self.settle()
         self.given.news()
 
 
-class TakeTests(PermitTestCase):
-    """Claim, ask, and only then `alive`."""
+class AcquisitionTests(PermitTestCase):
+    """The order is claim, lease request, `alive`."""
 
-    def test_asks_first(self) -> None:
-        """What is wanted is claimed and asked for; no hook runs before the right is there."""
+    def test_alive_waits_for_the_lease(self) -> None:
         assert_that(self.want("a"), empty())
         assert_that(self.reconciler.claims(), equal_to({"a": Phase.TAKING}))
         assert_that(self.given.news(), equal_to(["pursue a"]))
-        assert_that(self.give("a"), equal_to(["alive a"]))
+        assert_that(self.grant("a"), equal_to(["alive a"]))
 
-    def test_begun_before_the_hook(self) -> None:
-        """Whoever watches over the right knows the `down` hook before `alive` starts."""
+    def test_down_hook_is_registered_before_alive_starts(self) -> None:
         self.want("a")
         self.given.news()
-        self.give("a")
+        self.grant("a")
         assert_that(self.given.news(), equal_to(["begin a"]))
         down = self.given.begun["a"]
         assert_that([down.event, down.datum, down.timeout], equal_to(["down", "a", 1.0]))
         assert_that(down.hook.name, equal_to("down"))
 
-    def test_nothing_is_asked_while_another_serves(self) -> None:
-        """The voters are not bothered while a member has it that can be heard."""
+    def test_no_lease_is_requested_while_a_peer_holds_the_resource(self) -> None:
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.want("a")
         assert_that(self.given.news(), empty())
@@ -106,115 +103,103 @@ class TakeTests(PermitTestCase):
         self.settle()
         assert_that(self.given.news(), equal_to(["pursue a"]))
 
-    def test_withdrawn(self) -> None:
-        """What is not wanted any more before the right came is given back without a hook."""
+    def test_unneeded_lease_request_is_withdrawn_without_a_hook(self) -> None:
         self.want("a")
         assert_that(self.want(), empty())
         assert_that(self.given.news(), equal_to(["pursue a", "relinquish a"]))
         assert_that([self.reconciler.claims(), self.reconciler.dropped], equal_to([{}, ["a"]]))
 
-    def test_lost_before_its_turn(self) -> None:
-        """A right that is gone when a slot is free starts nothing."""
+    def test_queued_alive_does_not_start_if_the_lease_has_lapsed(self) -> None:
         self.build(data="abcde", exclusive=True, hook_concurrency=1)
         self.want("a", "b")
-        assert_that(self.give("a", "b"), equal_to(["alive a"]))
+        assert_that(self.grant("a", "b"), equal_to(["alive a"]))
         self.given.given.discard("b")
         self.hooks.succeed("a")
         assert_that(self.settle(), empty())
-        assert_that(self.give("b"), equal_to(["alive b"]))
+        assert_that(self.grant("b"), equal_to(["alive b"]))
 
 
 class LapseTests(PermitTestCase):
-    """The right ends: whatever else, `down`."""
+    """The end of a lease always causes `down`."""
 
-    def test_held(self) -> None:
-        """What is held goes, also when this node may not act, and is asked for again."""
+    def test_lapse_releases_without_quorum_and_requests_a_new_lease(self) -> None:
         self.hold("a")
         self.acting = False
-        assert_that(self.take("a"), equal_to(["down a"]))
+        assert_that(self.revoke("a"), equal_to(["down a"]))
         self.acting = True
         self.hooks.succeed("a")
         self.settle()
         assert_that(self.given.news(), equal_to(["relinquish a", "pursue a"]))
 
-    def test_all_at_once(self) -> None:
-        """However many hooks may run at once otherwise."""
+    def test_lapse_ignores_the_concurrency_limit(self) -> None:
         self.build(data="abcdef", exclusive=True, hook_concurrency=1)
         self.want(*"abcdef")
-        self.give(*"abcdef")
+        self.grant(*"abcdef")
         while self.hooks.running:
             self.hooks.succeed(next(iter(self.hooks.running))[1])
             self.settle()
         assert_that(
-            self.take(*"abcdef"), contains_inanyorder(*(f"down {datum}" for datum in "abcdef"))
+            self.revoke(*"abcdef"), contains_inanyorder(*(f"down {datum}" for datum in "abcdef"))
         )
 
-    def test_running_alive(self) -> None:
-        """An `alive` that runs is killed, and `down` follows at once, without a pause."""
+    def test_lapse_kills_a_running_alive_and_runs_down_at_once(self) -> None:
         self.want("a")
-        self.give("a")
-        assert_that(self.take("a"), empty())
+        self.grant("a")
+        assert_that(self.revoke("a"), empty())
         assert_that(self.given.news()[-1], equal_to("kill a"))
         self.hooks.fail("a")
         assert_that(self.settle(), equal_to(["down a"]))
 
-    def test_killed_alive_is_no_failure(self) -> None:
-        """This node does not give up because of hooks that it has killed itself."""
+    def test_alive_killed_by_a_lapse_does_not_count_as_a_failure(self) -> None:
         self.build(exclusive=True)
         self.doctor.attempts = 1
         self.want("a")
-        self.give("a")
-        self.take("a")
+        self.grant("a")
+        self.revoke("a")
         self.hooks.fail("a")
         self.settle()
-        assert_that(self.doctor.told, empty())
+        assert_that(self.doctor.calls, empty())
 
-    def test_failing_alive_is_one(self) -> None:
-        """Because of those that fail by themselves it does."""
+    def test_alive_that_fails_by_itself_counts_as_a_failure(self) -> None:
         self.build(exclusive=True)
         self.doctor.attempts = 1
         self.want("a")
-        self.give("a")
+        self.grant("a")
         self.hooks.fail("a")
         self.settle()
-        assert_that(self.doctor.told, equal_to(["a"]))
+        assert_that(self.doctor.calls, equal_to(["a"]))
 
-    def test_announcement(self) -> None:
-        """`alive` is not run again without the right."""
+    def test_announcement_needs_a_lease(self) -> None:
         self.hold("a")
         self.given.given.clear()
         self.reconciler.announce(("a",))
         assert_that(self.settle(), equal_to(["down a"]))
 
-    def test_failing_down(self) -> None:
-        """While `down` fails nothing is given back, and the claim stays."""
+    def test_failing_down_keeps_the_claim_and_the_grants(self) -> None:
         self.hold("a")
-        self.take("a")
+        self.revoke("a")
         self.hooks.fail("a")
         self.settle()
         assert_that(self.given.news(), empty())
         assert_that(self.reconciler.claims(), equal_to({"a": Phase.RELEASING}))
 
-    def test_back_before_down_ended_well(self) -> None:
-        """When the right comes back meanwhile, what failed to go is served again."""
+    def test_resource_is_reacquired_if_the_lease_returns_after_a_failed_down(self) -> None:
         self.hold("a")
-        self.take("a")
+        self.revoke("a")
         self.hooks.fail("a")
         self.settle()
-        assert_that(self.give("a"), equal_to(["alive a"]))
+        assert_that(self.grant("a"), equal_to(["alive a"]))
 
-    def test_planned_release(self) -> None:
-        """A planned move gives the right back when `down` has ended well."""
+    def test_handover_relinquishes_the_lease_only_after_down(self) -> None:
         self.hold("a")
         assert_that(self.want(), equal_to(["down a"]))
         assert_that(self.given.news(), empty())
         self.hooks.succeed("a")
         assert_that(self.given.news(), equal_to(["relinquish a"]))
 
-    def test_forsaken(self) -> None:
-        """An operator who drops the claim gives the right back."""
+    def test_forced_release_relinquishes_the_lease(self) -> None:
         self.hold("a")
-        self.take("a")
+        self.revoke("a")
         self.hooks.fail("a")
         self.settle()
         self.reconciler.forsake("a")
@@ -222,10 +207,9 @@ class LapseTests(PermitTestCase):
 
 
 class StartTests(PermitTestCase):
-    """R4, stricter: an earlier life's grants count for nothing."""
+    """R4, stricter: the leases of a previous run do not count."""
 
-    def test_everything_goes_first(self) -> None:
-        """At the start `down` runs for every data point, before this node may act."""
+    def test_down_runs_for_every_data_point_before_the_node_is_active(self) -> None:
         self.acting = False
         self.reconciler.remember((), complete=True)
         self.reconciler.mark_all()
@@ -233,15 +217,13 @@ class StartTests(PermitTestCase):
         self.hooks.succeed("a")
         assert_that(self.given.news(), equal_to(["relinquish a"]))
 
-    def test_whatever_the_settings_say(self) -> None:
-        """Also where a clean journal names nothing, and remove_on_start is off."""
+    def test_cleanup_runs_even_without_remove_on_start(self) -> None:
         self.build(exclusive=True, remove_on_start=False)
         self.reconciler.remember((), complete=True)
         self.reconciler.mark_all()
         assert_that(self.settle(), has_length(2))
 
-    def test_failing(self) -> None:
-        """What does not go stays claimed, and its grants are not given back."""
+    def test_failing_cleanup_keeps_the_claim_and_the_grants(self) -> None:
         self.reconciler.remember((), complete=True)
         self.reconciler.mark_all()
         self.settle()
@@ -254,8 +236,8 @@ class StartTests(PermitTestCase):
         assert_that(self.reconciler.claims()["a"], equal_to(Phase.RELEASING))
 
 
-class LookTests(PermitTestCase):
-    """A look at what is held never extends the right to it."""
+class VerificationTests(PermitTestCase):
+    """Verification never extends a lease."""
 
     found: ClassVar = HOOKS | {"verify": Hook("verify", ("/hooks/verify",))}
 
@@ -272,24 +254,21 @@ class LookTests(PermitTestCase):
         self.settle()
         self.hold("a")
 
-    def test_lapses_meanwhile(self) -> None:
-        """When the right goes `down` runs at once, and the look is ended."""
+    def test_lapse_interrupts_a_verification_and_runs_down(self) -> None:
         self.clock.advance(30)
         assert_that(self.hooks.news(), equal_to(["check a"]))
-        assert_that(self.take("a"), equal_to(["down a"]))
+        assert_that(self.revoke("a"), equal_to(["down a"]))
 
-    def test_gone(self) -> None:
-        """To make it live again takes the right, as ever."""
+    def test_missing_resource_is_not_restored_without_a_lease(self) -> None:
         self.clock.advance(30)
         self.given.given.clear()
         self.hooks.news()
         self.hooks.fail("a")
         assert_that(self.settle(), equal_to(["down a"]))
 
-    def test_nothing_is_kept(self) -> None:
-        """What an earlier life left is let go of first, whatever a look would say."""
+    def test_resources_of_a_previous_run_are_released_unverified(self) -> None:
         self.given.given.clear()
         self.build(exclusive=True, hook_timeout=1.0, verify="verify")
         self.reconciler.remember((), complete=True)
         self.addCleanup(self.stop)
-        assert_that(self.divide({}, "ab"), contains_inanyorder("down a", "down b"))
+        assert_that(self.place({}, "ab"), contains_inanyorder("down a", "down b"))

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.verification`, in a whole keeper: the node "me" of three."""
+"""Tests for `flip.reconciler.verification` in a complete reconciler: the node "me" of three."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ EVERY = 30.0
 
 
 def held(datum: str) -> Held:
-    """What the journal names, of the present configuration."""
+    """Return a record that matches the current configuration."""
     return Held("ip", datum, Phase.HELD, ("/hooks/down",), '{"interface": "lo0"}', (datum,))
 
 
 class VerificationCase(KeeperTestCase):
-    """The system "ip" has a hook that looks, every `EVERY` seconds."""
+    """The system "ip" has a `verify` hook, which runs every `EVERY` seconds."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -34,8 +34,8 @@ class VerificationCase(KeeperTestCase):
         described: dict[str, Any] = {"verify": "verify", "check_interval": EVERY} | settings
         self.build(**described)
 
-    def look(self) -> list[str]:
-        """The time of the next look comes."""
+    def next_round(self) -> list[str]:
+        """Advance to the next verification and return the hooks that were started."""
         return self.wait(EVERY)
 
     def events(self) -> list[str]:
@@ -43,21 +43,18 @@ class VerificationCase(KeeperTestCase):
 
 
 class HeldTests(VerificationCase):
-    """What is held."""
 
-    def test_here(self) -> None:
-        """What is here is looked at again and again, and nothing follows."""
+    def test_present_resource_is_verified_periodically(self) -> None:
         self.hold_own()
         for _ in range(3):
-            assert_that(self.look(), equal_to(["check a"]))
+            assert_that(self.next_round(), equal_to(["check a"]))
             self.hooks.succeed("a")
             assert_that(self.wait(1), empty())
         assert_that([self.claims(), self.events()], equal_to([{"a": "HELD"}, []]))
 
-    def test_drift(self) -> None:
-        """What is not here is made live again, and that is told."""
+    def test_missing_resource_is_restored_and_reported(self) -> None:
         self.hold_own()
-        self.look()
+        self.next_round()
         with capturedLogs() as logs:
             self.hooks.fail("a")
         assert_that(self.wait(), equal_to(["alive a"]))
@@ -67,66 +64,59 @@ class HeldTests(VerificationCase):
         assert_that(self.events()[0], contains_string("a is missing on this node"))
         assert_that(logs, has_length(1))
 
-    def test_only_what_is_held(self) -> None:
-        """What is not this node's is nobody's business here."""
-        assert_that(self.look(), empty())
+    def test_unheld_data_points_are_not_verified(self) -> None:
+        assert_that(self.next_round(), empty())
 
-    def test_out_of_touch(self) -> None:
-        """Without a quorum nothing is made live again (R1), but as soon as there is one."""
+    def test_missing_resource_is_restored_only_with_quorum(self) -> None:
+        """This is rule R1."""
         self.hold_own()
-        self.look()
+        self.next_round()
         self.membership.become(in_touch=False, settled=False)
         self.hooks.fail("a")
         assert_that([self.wait(1), len(self.events())], equal_to([[], 1]))
         self.act()
         assert_that(self.hooks.news(), equal_to(["alive a"]))
 
-    def test_slow(self) -> None:
-        """A round that lasts is not joined by another."""
+    def test_verification_rounds_do_not_overlap(self) -> None:
         self.hold_own()
-        assert_that(self.look(), equal_to(["check a"]))
-        assert_that(self.look(), empty())
+        assert_that(self.next_round(), equal_to(["check a"]))
+        assert_that(self.next_round(), empty())
         self.hooks.succeed("a")
-        assert_that(self.look(), equal_to(["check a"]))
+        assert_that(self.next_round(), equal_to(["check a"]))
 
-    def test_stop(self) -> None:
-        """When the node stops a look is ended, and that is no drift."""
+    def test_stop_during_a_verification_reports_no_drift(self) -> None:
         self.hold_own()
-        self.look()
+        self.next_round()
         self.reconciler.stop()
         assert_that(self.events(), empty())
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_no_hook(self) -> None:
-        """Without a hook nobody looks."""
+    def test_nothing_is_verified_without_a_verify_hook(self) -> None:
         self.build()
         self.hold_own()
-        assert_that(self.look(), empty())
+        assert_that(self.next_round(), empty())
 
 
-class InTheWayTests(VerificationCase):
-    """A look does not stand in the way of anything."""
+class InterruptionTests(VerificationCase):
+    """Other work arrives while a `verify` hook runs."""
 
     def setUp(self) -> None:
         super().setUp()
         self.hold_own()
-        assert_that(self.look(), equal_to(["check a"]))
+        assert_that(self.next_round(), equal_to(["check a"]))
 
-    def test_release(self) -> None:
-        """What has to be let go of is let go of at once."""
+    def test_release_interrupts_a_verification(self) -> None:
         self.reconciler.failback.drain(("ip",))
         assert_that(self.wait(0.06), equal_to(["down a"]))
         assert_that(self.events(), empty())
 
-    def test_announcement(self) -> None:
-        """The last word waits for the end of the look: it is no change."""
+    def test_announcement_waits_for_a_verification(self) -> None:
         self.reconciler.systems["ip"].announce(("a",))
         assert_that(self.wait(), empty())
         self.hooks.succeed("a")
         assert_that(self.wait(), equal_to(["alive a"]))
 
-    def test_nothing_to_do(self) -> None:
-        """Whatever else happens, it goes on."""
+    def test_unrelated_change_does_not_interrupt_a_verification(self) -> None:
         self.others.say("flip1", incarnation=2)
         self.wait(1)
         assert_that(self.hooks.running, has_length(1))
@@ -144,26 +134,24 @@ class ManyTests(VerificationCase):
         self.succeed_all()
         self.hooks.news()
 
-    def test_concurrency(self) -> None:
-        """Only a few are looked at at once, all one after the other."""
-        assert_that(self.look(), has_length(CONCURRENCY))
+    def test_all_are_verified_with_limited_concurrency(self) -> None:
+        assert_that(self.next_round(), has_length(CONCURRENCY))
         while self.hooks.running:
             assert_that(len(self.hooks.running) <= CONCURRENCY, equal_to(True))
             self.hooks.succeed(next(datum for _, datum in self.hooks.running))
             self.clock.advance(0)
         assert_that(self.hooks.news(), has_length(60 - CONCURRENCY))
 
-    def test_hanging(self) -> None:
-        """Looks that cannot be ended are not joined by others of the same data points."""
-        looked = self.look()
+    def test_hanging_verification_is_not_duplicated(self) -> None:
+        started = self.next_round()
         for _ in range(3):
-            looked += self.look()
-        assert_that(sorted(looked), equal_to(sorted(set(looked))))
-        assert_that(len(looked), greater_than(CONCURRENCY))
+            started += self.next_round()
+        assert_that(sorted(started), equal_to(sorted(set(started))))
+        assert_that(len(started), greater_than(CONCURRENCY))
 
-    def test_reports(self) -> None:
-        """An interface that is gone is one story, not one for each of its addresses."""
-        self.look()
+    def test_mass_drift_is_summarized(self) -> None:
+        """A lost interface must not cause an event for each of its addresses."""
+        self.next_round()
         while any(name.startswith("check") for name in self.hooks.started) or self.hooks.running:
             self.hooks.started.clear()
             for name, datum in list(self.hooks.running):
@@ -179,23 +167,21 @@ class ManyTests(VerificationCase):
         assert_that(self.events()[-1], contains_string("60 data points were missing"))
 
 
-class KeptTests(VerificationCase):
-    """What an earlier life of the node left, and is to stay."""
+class RecoveryTests(VerificationCase):
+    """Resources of a previous run."""
 
     def start(self, **settings: Any) -> None:
         self.build_with(left=(held("a"),), **settings)
         self.act()
 
-    def test_here(self) -> None:
-        """What is here still need not be made live again."""
+    def test_present_resource_is_kept_without_alive(self) -> None:
         self.start()
         assert_that(self.hooks.news(), equal_to(["check a"]))
         self.hooks.succeed("a")
         assert_that(self.wait(1), empty())
         assert_that(self.claims(), equal_to({"a": "HELD"}))
 
-    def test_gone(self) -> None:
-        """After a reboot it is not here."""
+    def test_missing_resource_is_reacquired(self) -> None:
         self.start()
         self.hooks.fail("a")
         self.hooks.news()
@@ -203,21 +189,19 @@ class KeptTests(VerificationCase):
         self.succeed_all()
         assert_that(self.claims(), equal_to({"a": "HELD"}))
 
-    def test_journal_missing(self) -> None:
-        """What nobody knows of was hardly here: it is made live, and nothing has drifted."""
+    def test_unrecorded_resource_is_acquired_unverified(self) -> None:
         self.build_with(clean=False)
         self.act()
         assert_that(self.hooks.news()[0], equal_to("alive a"))
 
-    def test_not_kept(self) -> None:
-        """What is not to stay is let go of, wherever it is."""
+    def test_unassigned_resource_is_released_unverified(self) -> None:
         self.build_with(left=(held("b"),))
         self.others.say("flip1", {"ip": {"b": Phase.HELD}}, digest=self.config.digest)
         self.act()
         assert_that(self.hooks.news(), equal_to(["alive a", "down b"]))
 
-    def test_provided(self) -> None:
-        """What flip provides itself has to be told, for it is to look after it."""
+    def test_provided_resource_is_reacquired_unverified(self) -> None:
+        """The provider must learn of the address in order to maintain it."""
         self.patch(
             self,
             "hooks_of",
