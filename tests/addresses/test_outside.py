@@ -29,7 +29,7 @@ from flip.wire.messages import Status
 from tests.addresses.case import addresses
 from tests.configuration import config
 from tests.kernel.fake import ETH0, FakeKernel, on
-from tests.reconciler.bed import Others, StandIn, roster_of
+from tests.reconciler.fakes import FakeMembership, FakePeers, roster_of
 
 LATENESS = 1.2
 
@@ -44,7 +44,7 @@ class LinksTests(SynchronousTestCase):
         self.eligibility = Eligibility(
             self.clock,
             PassScheduler(self.clock, lambda: None),
-            StandIn(config(addresses(), other)).as_membership(),
+            FakeMembership(config(addresses(), other)).as_membership(),
             ("ip", "other"),
         )
         self.recovered: list[str] = []
@@ -123,7 +123,7 @@ class RosterCase(SynchronousTestCase):
         self.clock.advance(1000)
         self.config = config(self.system)
         self.roster = roster_of(self.config)
-        self.others = Others(self.config, self.roster)
+        self.others = FakePeers(self.config, self.roster)
         self.marked: list[Any] = []
 
     def claim(self, member: str, *data: str) -> None:

@@ -26,7 +26,16 @@ from tests.addresses.case import ADDRESS, addresses
 from tests.configuration import config, system
 from tests.kernel.fake import ETH0, FakeKernel, on
 from tests.matchers import has_item
-from tests.reconciler.bed import HOOKS, Hooks, Others, StandIn, Wire, asking, open_journal, phases
+from tests.reconciler.fakes import (
+    HOOKS,
+    FakeMembership,
+    FakePeers,
+    Hooks,
+    Wire,
+    make_lease_client,
+    open_journal,
+    phases,
+)
 
 ONE, TWO, THREE = "10.0.0.1", "10.0.0.2", "10.0.0.3"
 CONFIG = json.dumps({"interface": "eth0"}, sort_keys=True)
@@ -58,8 +67,8 @@ class AddressesCase(SynchronousTestCase):
         data = (ONE, TWO, THREE)
         self.systems = systems or (addresses(data, **{"remove_on_start": False} | settings),)
         self.config = config(*self.systems)
-        self.membership = StandIn(self.config)
-        self.others = Others(self.config, self.membership.roster)
+        self.membership = FakeMembership(self.config)
+        self.others = FakePeers(self.config, self.membership.roster)
         self.hooks = Processes()
         directory = Path(self.mktemp())
         before = open_journal(directory, self.clock)
@@ -97,7 +106,7 @@ class AddressesCase(SynchronousTestCase):
             self.journal,
             HookDispatcher(self.hooks, self.addresses.provider),
             hooks,
-            asking(self.config, self.clock, Wire()),
+            make_lease_client(self.config, self.clock, Wire()),
         )
         self.reconciler.start()
         self.addresses.start(self.config, self.reconciler, self.membership.roster)

@@ -19,7 +19,7 @@ from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.eligibility import EligibilityState, standing
 from tests.configuration import config, system
-from tests.reconciler.bed import StandIn
+from tests.reconciler.fakes import FakeMembership
 from tests.samples import examples
 
 INTERVAL, TIMEOUT, RISE, FALL = 1.0, 0.5, 2, 3
@@ -63,7 +63,7 @@ class HealthCase(SynchronousTestCase):
         self.events: list[tuple[str, str]] = []
         self.said: list[EligibilityState] = []
         one = config(system(check=check(rise, fall)))
-        membership = StandIn(one)
+        membership = FakeMembership(one)
         membership.roster.subscribe(self.changed)
         turn = PassScheduler(self.clock, lambda: self.eligibility.declare())
         self.eligibility = Eligibility(self.clock, turn, membership.as_membership(), ("ip",))

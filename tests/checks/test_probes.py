@@ -29,7 +29,7 @@ from flip.config import Check
 from flip.errors import CheckFailed, HookFailed
 from flip.programs.call import Hook
 from tests.configuration import config, system
-from tests.reconciler.bed import HOOKS, Hooks
+from tests.reconciler.fakes import HOOKS, Hooks
 
 TIMEOUT = 0.5
 

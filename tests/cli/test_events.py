@@ -16,7 +16,7 @@ from flip.errors import ControlUnavailable
 from flip.journal.journal import EventDetails
 from flip.monitoring.events import PAGE, EventLog
 from tests.cli.case import CommandCase
-from tests.reconciler.bed import NOON, open_journal
+from tests.reconciler.fakes import NOON, open_journal
 
 MOVED = EventDetails("ip", ("10.0.0.1", "10.0.0.2"), source="web1", target="web2")
 

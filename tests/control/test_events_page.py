@@ -13,7 +13,7 @@ from flip.control.events_page import LONGEST_WAIT, MOST_DATA, read_events
 from flip.errors import BadRequest
 from flip.journal.journal import EventDetails
 from flip.monitoring.events import EventLog
-from tests.reconciler.bed import NOON, open_journal
+from tests.reconciler.fakes import NOON, open_journal
 
 
 class PageTests(SynchronousTestCase):

@@ -39,7 +39,7 @@ from flip.wire.messages import (
 )
 from tests.configuration import config, system
 from tests.matchers import has_item
-from tests.reconciler.bed import NOON, Wire
+from tests.reconciler.fakes import NOON, Wire
 
 DOWN = HookCall(Hook("down", ("/hooks/down",)), "down", "ip", "a", "{}", "me", 1.0, ("a",))
 FIRST, SECOND = ClaimNumber(100, 1), ClaimNumber(100, 2)

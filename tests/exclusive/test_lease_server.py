@@ -29,7 +29,7 @@ from flip.wire.messages import (
     GrantRequest,
 )
 from tests.configuration import config, system
-from tests.reconciler.bed import Wire, open_journal
+from tests.reconciler.fakes import Wire, open_journal
 
 VOTERS = ("flip1", "flip2", "me")
 LEASE = 5.0

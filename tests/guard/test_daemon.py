@@ -34,7 +34,7 @@ from flip.guard.messages import (
 from flip.guard.takeover import OrphanedHook
 from flip.programs.call import HookCall, HookResult
 from tests.configuration import config, system
-from tests.guard.post import A, B, GivenTurn, call
+from tests.guard.harness import A, B, FakeLock, call
 
 
 class FakeLink:
@@ -64,7 +64,7 @@ class FakeLink:
         while self.pings:
             self.report(GuardPong(self.pings.pop(0)))
 
-    def news(self) -> list[Order]:
+    def take_orders(self) -> list[Order]:
         """Answer all pings and return the orders since the last call."""
         orders, self.orders = self.orders, []
         self.pong()
@@ -93,7 +93,7 @@ class RemoteGuardTestCase(SynchronousTestCase):
         self.clock = Clock()
         self.links: list[FakeLink] = []
         self.refuses: OSError | None = None
-        self.lock = GivenTurn()
+        self.lock = FakeLock()
         self.local_hooks: list[tuple[HookCall, Deferred[HookResult]]] = []
         self.guard = RemoteGuard(self.clock, self.connect, self, self.lock, longest=1.0)
         self.steps: list[ForcedRelease] = []
@@ -119,7 +119,7 @@ class RemoteGuardTestCase(SynchronousTestCase):
     def start(self) -> FakeLink:
         """Start a guard and make it ready."""
         self.guard.start()
-        assert_that(self.links[-1].news()[0], equal_to(Begin(1.0)))
+        assert_that(self.links[-1].take_orders()[0], equal_to(Begin(1.0)))
         return self.links[-1]
 
     def deadline(self, at: float, datum: str = "a") -> Deadline:
@@ -136,14 +136,14 @@ class RemoteGuardTests(RemoteGuardTestCase):
     def test_guard_is_ready_after_its_first_pong(self) -> None:
         self.guard.start()
         assert_that(self.guard.condition, equal_to((7, False, 0, 0, None)))
-        self.links[0].news()
+        self.links[0].take_orders()
         assert_that(self.guard.condition, equal_to((7, True, 0, 0, None)))
         assert_that(self.problems, empty())
 
     def test_hook_result_fires_its_deferred(self) -> None:
         link = self.start()
         good, bad = self.guard.run(call("down")), self.guard.run(call("down", "b"))
-        one, two = link.news()
+        one, two = link.take_orders()
         assert isinstance(one, Run)
         assert isinstance(two, Run)
         assert_that((one.call, two.call), equal_to((call("down"), call("down", "b"))))
@@ -158,7 +158,7 @@ class RemoteGuardTests(RemoteGuardTestCase):
         self.guard.arm({A: self.deadline(5.0), B: self.deadline(6.0, "b")})
         self.guard.arm({A: self.deadline(7.0)})
         assert_that(
-            link.news(),
+            link.take_orders(),
             equal_to(
                 [
                     Arm(((A, 5.0), (B, 6.0)), (call("down"), call("down", "b"))),
@@ -169,24 +169,24 @@ class RemoteGuardTests(RemoteGuardTestCase):
         assert_that(self.guard.condition.armed, equal_to(2))
         self.guard.disarm([A])
         self.guard.arm({A: self.deadline(8.0)})
-        assert_that(link.news(), equal_to([Disarm((A,)), Arm(((A, 8.0),), (call("down"),))]))
+        assert_that(link.take_orders(), equal_to([Disarm((A,)), Arm(((A, 8.0),), (call("down"),))]))
 
     def test_changed_down_hook_is_sent_again(self) -> None:
         link = self.start()
         self.guard.arm({A: self.deadline(5.0)})
         other = call("down", timeout=2.0)
         self.guard.arm({A: Deadline(5.0, other)})
-        assert_that(link.news()[1], equal_to(Arm(((A, 5.0),), (other,))))
+        assert_that(link.take_orders()[1], equal_to(Arm(((A, 5.0),), (other,))))
 
     def test_kill_is_forwarded(self) -> None:
         link = self.start()
         self.guard.kill(A)
-        assert_that(link.news(), equal_to([Kill(A)]))
+        assert_that(link.take_orders(), equal_to([Kill(A)]))
 
     def test_forced_release_is_reported_and_disarms_the_data_point(self) -> None:
         link = self.start()
         self.guard.arm({A: self.deadline(5.0)})
-        link.news()
+        link.take_orders()
         steps = [
             ForcedRelease(A, ReleaseStage.BEGAN, "late"),
             ForcedRelease(A, ReleaseStage.ENDED, "", 0.1),
@@ -200,9 +200,9 @@ class RemoteGuardTests(RemoteGuardTestCase):
         link = self.start()
         self.guard.arm({A: self.deadline(5.0)})
         link.report(ForcedRelease(A, ReleaseStage.ENDED, "", 0.1))
-        link.news()
+        link.take_orders()
         self.guard.arm({A: self.deadline(9.0), B: self.deadline(9.0, "b")})
-        disarm, arm = link.news()
+        disarm, arm = link.take_orders()
         assert_that(disarm, equal_to(Disarm((A,))))
         assert isinstance(arm, Arm)
         assert_that([point for point, _ in arm.deadlines], equal_to([A, B]))
@@ -210,12 +210,12 @@ class RemoteGuardTests(RemoteGuardTestCase):
     def test_dead_guard_is_replaced_and_armed_before_other_orders(self) -> None:
         link = self.start()
         self.guard.arm({A: self.deadline(5.0)})
-        link.news()
+        link.take_orders()
         link.die()
         pending = self.guard.run(call("alive"))
         self.clock.advance(0)
         assert_that(self.links, has_length(2))
-        begin, arm, run = self.links[1].news()
+        begin, arm, run = self.links[1].take_orders()
         assert_that(begin, equal_to(Begin(1.0)))
         assert_that(arm, equal_to(Arm(((A, 5.0),), (call("down"),))))
         assert isinstance(run, Run)
@@ -229,14 +229,14 @@ class RemoteGuardTests(RemoteGuardTestCase):
         link = self.start()
         self.guard.arm({A: self.deadline(5.0)})
         alive, down = self.guard.run(call("alive")), self.guard.run(call("down", "b"))
-        _, one, two = link.news()
+        _, one, two = link.take_orders()
         assert isinstance(one, Run)
         assert isinstance(two, Run)
         link.report(Started(one.number, 1001))
         link.report(Started(two.number, 1002))
         link.die()
         assert_that(link.groups, equal_to([1001]))
-        _, _, *again = self.links[1].news()
+        _, _, *again = self.links[1].take_orders()
         assert_that(again, equal_to([one, two]))
         for order in (one, two):
             self.links[1].report(Ended(order.number, None, 0.1))
@@ -261,7 +261,7 @@ class RemoteGuardTests(RemoteGuardTestCase):
         assert_that(self.guard.condition.ready, equal_to(False))
         self.refuses = None
         self.clock.advance(0.05)
-        assert_that(self.links[0].news()[1:], has_length(1))
+        assert_that(self.links[0].take_orders()[1:], has_length(1))
         self.assertIn("cannot be started", self.problems[0] or "")
         assert_that(self.problems[-1], equal_to(None))
 
@@ -332,12 +332,12 @@ class SlowGuardTests(RemoteGuardTestCase):
         assert_that((self.link.killed, len(self.links)), equal_to((False, 2)))
         later = self.deadline(2000.0)
         self.guard.arm({A: later})
-        begin, *arms = self.links[1].news()
+        begin, *arms = self.links[1].take_orders()
         assert_that(begin, equal_to(Begin(1.0)))
         assert_that(arms, equal_to([Arm(((A, 1000.0),), (call("down"),)), Arm(((A, 2000.0),), ())]))
         assert_that(self.link.killed, equal_to(True))
         self.link.die()
-        (run,) = self.links[1].news()
+        (run,) = self.links[1].take_orders()
         assert isinstance(run, Run)
         self.links[1].report(Ended(run.number, None, 0.1))
         self.successResultOf(pending)
@@ -369,7 +369,7 @@ class DeadlineTests(RemoteGuardTestCase):
     def hold(self, at: float = 2.0) -> FakeLink:
         link = self.start()
         self.guard.arm({A: self.deadline(at), B: self.deadline(1000.0, "b")})
-        link.news()
+        link.take_orders()
         return link
 
     def ran(self) -> list[str]:
@@ -390,7 +390,7 @@ class DeadlineTests(RemoteGuardTestCase):
         assert_that(
             [step.stage for step in self.steps], equal_to([ReleaseStage.BEGAN, ReleaseStage.ENDED])
         )
-        assert_that(self.links[1].news()[-1], equal_to(Disarm((A,))))
+        assert_that(self.links[1].take_orders()[-1], equal_to(Disarm((A,))))
         assert_that((self.lock.held, self.guard.condition.armed), equal_to((False, 1)))
 
     def test_responsive_guard_handles_the_deadline_itself(self) -> None:
@@ -398,7 +398,7 @@ class DeadlineTests(RemoteGuardTestCase):
         for _ in range(50):
             self.wait(0.1)
             self.guard.arm({B: self.deadline(1000.0, "b")})
-            link.news()
+            link.take_orders()
         assert_that((link.killed, self.local_hooks), equal_to((False, [])))
 
     def test_daemon_releases_without_killing_a_starting_guard(self) -> None:
@@ -426,7 +426,7 @@ class DeadlineTests(RemoteGuardTestCase):
         assert_that(absences, empty())
         self.wait(2)
         assert_that((absences, self.ran()), equal_to(([True], ["down a"])))
-        self.links[-1].news()
+        self.links[-1].take_orders()
         assert_that(absences, equal_to([True, False]))
 
     def test_daemon_waits_for_the_lock_and_for_orphaned_hooks(self) -> None:
@@ -463,7 +463,7 @@ class DeadlineTests(RemoteGuardTestCase):
             assert_that(self.ran(), equal_to(["down a"] * count))
             self.wait(0.6)
         self.local_hooks[-1][1].errback(HookFailed("down: exit status 1"))
-        self.links[1].news()
+        self.links[1].take_orders()
         self.wait(60)
         assert_that((len(self.local_hooks), self.lock.held), equal_to((3, False)))
 

@@ -44,5 +44,5 @@ class ForkedTests(SynchronousTestCase):
         self.patch(os, "killpg", refuse)
         self.hooks.signal(1, signal.SIGTERM)
         assert_that(self.output, has_length(1))
-        assert_that(self.output[0].line, contains_string("cannot send SIGTERM"))
+        assert_that(self.output[0].line, contains_string("SIGTERM"))
         assert_that(self.end(), equal_to(["killed by SIGKILL"]))

@@ -52,7 +52,6 @@ class AdoptingReactor(Clock):
 
 
 class ProcessLinkTests(SynchronousTestCase):
-
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).absolute()
         self.directory.mkdir()

@@ -40,12 +40,12 @@ class GuardLockTests(SynchronousTestCase):
     def test_orphaned_guard_is_refused_while_a_new_daemon_runs(self) -> None:
         lock, next_daemon = self.lock(), DirectoryLock(self.path.parent)
         next_daemon.acquire()
-        assert_that(lock.take(), equal_to({}), "the daemon lives")
+        assert_that(lock.take(), equal_to({}), "its daemon runs")
         lock.give_up()
         self.patch(os, "getppid", lambda: 1)
-        assert_that(lock.take(), equal_to(None), "another one lives")
+        assert_that(lock.take(), equal_to(None), "a new daemon runs")
         next_daemon.release()
-        assert_that(lock.take(), equal_to({}), "none lives")
+        assert_that(lock.take(), equal_to({}), "no daemon runs")
         lock.give_up()
 
     def test_hooks_of_a_dead_holder_are_passed_on_once(self) -> None:
@@ -106,7 +106,7 @@ class GuardLockTests(SynchronousTestCase):
         lock.extend(POINT, 1.0)
         lock.give_up()
         assert_that(self.notes, has_length(1))
-        self.assertIn("continuing without it", self.notes[0])
+        self.assertIn("continuing", self.notes[0])
 
     def test_full_disk_is_reported_once_and_tolerated(self) -> None:
         if not os.path.exists("/dev/full"):

@@ -80,7 +80,7 @@ class MessageTests(SynchronousTestCase):
         self.assertNotIn(b"\n", line)
 
     def test_message_of_the_wrong_kind_is_an_error(self) -> None:
-        """It indicates a bug, because both sides are the same program."""
+        """Such a message indicates a bug, because both sides are the same program."""
         with self.assertRaises(ValueError):
             decode_order(b'["Pong", 1]')
         with self.assertRaises(ValueError):

@@ -355,8 +355,7 @@ class ReleaseTests(GuardTestCase):
         assert_that(self.ran(), equal_to(["alive", "down", "over", "down"]))
 
     def test_down_waits_for_a_set_uid_alive_that_outlives_the_guard(self) -> None:
-        """The kernel clears the parent-death signal of a set-uid program. This hook clears its own.
-        """
+        """Set-uid programs lose their parent-death signal; this hook clears its own instead."""
         if not sys.platform.startswith("linux"):
             self.skipTest("needs PR_SET_PDEATHSIG")
         script = self.directory / "program"

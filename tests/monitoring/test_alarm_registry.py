@@ -13,7 +13,7 @@ from flip.log import LISTED
 from flip.monitoring.alarm_registry import DELAY, AlarmRegistry
 from flip.monitoring.events import plain
 from flip.monitoring.notify import variables
-from tests.reconciler.bed import open_journal
+from tests.reconciler.fakes import open_journal
 
 
 class AlarmRegistryTests(SynchronousTestCase):

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.journal.journal import Event, EventDetails
 from flip.monitoring.events import PAGE, EventLog, plain
-from tests.reconciler.bed import open_journal
+from tests.reconciler.fakes import open_journal
 
 
 class FollowTests(SynchronousTestCase):

@@ -16,7 +16,7 @@ from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status
 from tests.configuration import config
-from tests.reconciler.bed import Others, StandIn, open_journal
+from tests.reconciler.fakes import FakeMembership, FakePeers, open_journal
 
 
 class ChronicleTests(SynchronousTestCase):
@@ -25,8 +25,8 @@ class ChronicleTests(SynchronousTestCase):
     def setUp(self) -> None:
         clock = Clock()
         self.config = config()
-        self.membership = StandIn(self.config)
-        self.others = Others(self.config, self.membership.roster)
+        self.membership = FakeMembership(self.config)
+        self.others = FakePeers(self.config, self.membership.roster)
         self.journal = open_journal(Path(self.mktemp()), clock)
         self.addCleanup(self.journal.close)
         self.membership_log = MembershipLogger(
@@ -116,8 +116,8 @@ class ChronicleTests(SynchronousTestCase):
         """Of hundreds of votes not each is a line, and not each voter is named."""
         voters = [f"v{n:02}" for n in range(60)]
         everybody = config(servers=("me", "flip1", *voters))
-        membership = StandIn(everybody)
-        others = Others(everybody, membership.roster)
+        membership = FakeMembership(everybody)
+        others = FakePeers(everybody, membership.roster)
         MembershipLogger(everybody, membership.as_membership(), self.journal)
         others.say("flip1")
         self.news()

@@ -18,7 +18,7 @@ from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status
 from tests.configuration import config, system
-from tests.reconciler.bed import Others, StandIn, open_journal
+from tests.reconciler.fakes import FakeMembership, FakePeers, open_journal
 
 HELD, TAKING, RELEASING = Phase.HELD, Phase.TAKING, Phase.RELEASING
 
@@ -45,12 +45,12 @@ class MovesCase(SynchronousTestCase):
 
     def begin(self, config: Config) -> None:
         """The node starts."""
-        self.config, self.membership = config, StandIn(config)
+        self.config, self.membership = config, FakeMembership(config)
         self.membership.in_touch = True
         roster = self.membership.roster
         view = ClusterView(config, roster, {})
         roster.subscribe(view.learn)
-        self.others = Others(config, roster)
+        self.others = FakePeers(config, roster)
         self.moves = MoveTracker(
             config,
             self.clock,

@@ -19,7 +19,7 @@ from flip.monitoring.events import EventLog
 from flip.monitoring.notify import LAST_WORDS, MOST_RUNNING, MOST_WAITING, PAUSE, Notifier
 from flip.programs.call import EventCall, Hook, HookResult
 from flip.programs.listing import ResourceListing
-from tests.reconciler.bed import open_journal
+from tests.reconciler.fakes import open_journal
 
 MAIL, ROUTE = Hook("mail", ("/bin/mail",)), Hook("route", ("/bin/route",))
 

@@ -162,7 +162,9 @@ class InvariantTests(SynchronousTestCase):
         st.lists(st.sampled_from("abcdef"), min_size=1, unique=True),
         st.sets(st.sampled_from([(e, m) for e in ("alive", "down") for m in "abcdef"])),
     )
-    def test_alive_starts_all_members_or_undoes_them_in_reverse(self, members: list[str], failing: set[tuple[str, str]]) -> None:
+    def test_alive_starts_all_members_or_undoes_them_in_reverse(
+        self, members: list[str], failing: set[tuple[str, str]]
+    ) -> None:
         group_call = GroupCall(call("alive", *members), 0.1)
         ran = run_all(group_call, dict.fromkeys(failing, "no"))
         tried = [step.removeprefix("alive ") for step in ran if step.startswith("alive")]

@@ -153,7 +153,7 @@ class FindHookTests(SynchronousTestCase):
         assert_that(self.find("up").argv, equal_to((str(self.base / "up"),)))
 
     def test_script_without_a_shebang_is_refused(self) -> None:
-        """It would fail with ENOEXEC during a failover."""
+        """The script would fail with ENOEXEC during a failover."""
         self.write(self.base / "up", "echo hello\n")
         assert_that(self.refusal("up"), contains_string("without a #! line such as #!/bin/sh"))
 
@@ -194,7 +194,7 @@ class UnprivilegedFindHookTests(SynchronousTestCase):
     """Permission errors, which root does not get."""
 
     if os.geteuid() == 0:
-        skip = "root may execute whatever anybody may"
+        skip = "root may execute any file with an execute bit"
 
     def test_hook_that_only_other_users_may_execute_is_refused(self) -> None:
         with TemporaryDirectory() as directory:

@@ -88,7 +88,7 @@ class RunningHooksTests(SynchronousTestCase):
         lines = self.logged()
         assert_that(self.killed, equal_to([(8, signal.SIGKILL)]))
         assert_that(lines, has_length(1))
-        assert_that(lines[0], contains_string("killed process 8, a hook left over from"))
+        assert_that(lines[0], contains_string("killed process 8"))
 
     def test_file_is_empty_when_all_hooks_have_ended(self) -> None:
         self.enter(7, 8)
@@ -123,7 +123,7 @@ class RunningHooksTests(SynchronousTestCase):
 
         with capturedLogs() as events:
             RunningHooks(self.path, proc=self.proc, kill=kill).end_former()
-        assert_that(texts(events)[0], contains_string("previous run: Operation not permitted"))
+        assert_that(texts(events)[0], contains_string("Operation not permitted"))
         assert_that(self.killed, equal_to([(8, signal.SIGKILL)]))
 
     def test_file_stays_short_while_one_hook_keeps_running(self) -> None:

@@ -15,12 +15,20 @@ from flip.programs.hooks import Hook
 from flip.reconciler.reconciler import Reconciler
 from flip.wire.messages import Status
 from tests.configuration import config, system
-from tests.reconciler.bed import HOOKS, Hooks, Others, StandIn, Wire, asking, open_journal
+from tests.reconciler.fakes import (
+    HOOKS,
+    FakeMembership,
+    FakePeers,
+    Hooks,
+    Wire,
+    make_lease_client,
+    open_journal,
+)
 
 DELAY = 0.05  # seconds, of the systems
 
 
-class KeeperTestCase(SynchronousTestCase):
+class ReconcilerTestCase(SynchronousTestCase):
     """By default the system "ip" has the data a, b and c: one each for me, flip1 and flip2."""
 
     def setUp(self) -> None:
@@ -33,21 +41,21 @@ class KeeperTestCase(SynchronousTestCase):
         *,
         left: tuple[Held, ...] = (),
         clean: bool = True,
-        hear: Status | None = Status.ACTIVE,
+        peer_status: Status | None = Status.ACTIVE,
         **settings: Any,
     ) -> None:
         """Build a node that has just started.
 
         :param left: the records in its state database.
         :param clean: whether those records are complete.
-        :param hear: the peers' status in their first records, or None for no records yet.
+        :param peer_status: the peers' status in their first records, or None for no records yet.
         :param settings: the system's settings.
         """
         described: dict[str, Any] = {"data": "abc", "remove_on_start": False} | settings
         self.config = one or config(system(**described))
         self.hooks = Hooks()
-        self.membership = StandIn(self.config)
-        self.others = Others(self.config, self.membership.roster)
+        self.membership = FakeMembership(self.config)
+        self.peers = FakePeers(self.config, self.membership.roster)
         self.journal = self.open_journal(left, clean=clean)
         self.addCleanup(self.journal.close)
         self.wire = Wire()
@@ -59,12 +67,12 @@ class KeeperTestCase(SynchronousTestCase):
             self.journal,
             self.hooks,
             {name: self.hooks_of(name) for name in names},
-            asking(self.config, self.clock, self.wire),
+            make_lease_client(self.config, self.clock, self.wire),
         )
         self.reconciler.start()
         for other in self.config.servers:
-            if other != "me" and hear is not None:
-                self.others.say(other, digest=self.config.digest, status=hear)
+            if other != "me" and peer_status is not None:
+                self.peers.say(other, digest=self.config.digest, status=peer_status)
 
     def hooks_of(self, name: str) -> dict[str, Hook]:
         """Return a system's resolved hooks."""

@@ -51,7 +51,9 @@ class CandidatesTests(SynchronousTestCase):
             assert_that(among(UNFIT, FAILING, UNFIT, all_unfit=all_unfit), equal_to(expected))
 
     @given(standings, st.sampled_from(("stay", "divide", "release")))
-    def test_only_servers_in_the_best_usable_state_are_chosen(self, states: dict[str, EligibilityState], all_unfit: str) -> None:
+    def test_only_servers_in_the_best_usable_state_are_chosen(
+        self, states: dict[str, EligibilityState], all_unfit: str
+    ) -> None:
         chosen = candidates(states, all_unfit)
         best = min(states.values(), default=UNKNOWN)
         if best < FAILING:
@@ -87,6 +89,8 @@ class StaysWithTests(SynchronousTestCase):
         assert_that(self.owner({"a": Phase.HELD}, a=FAILING), equal_to("a"))
 
     @given(st.dictionaries(st.sampled_from(SERVERS), st.sampled_from(Phase)), standings)
-    def test_owner_is_always_a_present_claimant(self, claims: dict[str, Phase], states: dict[str, EligibilityState]) -> None:
+    def test_owner_is_always_a_present_claimant(
+        self, claims: dict[str, Phase], states: dict[str, EligibilityState]
+    ) -> None:
         owner = stays_with(claims, states, SERVERS)
         assert_that(owner, is_in([None, *(claims.keys() & states.keys())]))

@@ -35,7 +35,12 @@ class ClaimBatcherTests(SynchronousTestCase):
 
     def test_new_dropped_and_uncrowded_claims_are_published_at_once(self) -> None:
         new = {"c": Phase.TAKING}
-        others = ({"ip": PUBLISHED["ip"] | new}, {"ip": {"a": Phase.TAKING}}, PUBLISHED | {"job": new}, {})
+        others = (
+            {"ip": PUBLISHED["ip"] | new},
+            {"ip": {"a": Phase.TAKING}},
+            PUBLISHED | {"job": new},
+            {},
+        )
         found = [*map(self.due, others), self.due(HELD, ()), self.due(HELD, ["job"])]
         assert_that(set(found), equal_to({True}))
 

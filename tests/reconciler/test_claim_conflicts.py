@@ -14,7 +14,7 @@ from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
 from flip.reconciler.cluster_view import ClusterView
 from flip.wire.messages import Status
 from tests.configuration import config
-from tests.reconciler.bed import Others, roster_of
+from tests.reconciler.fakes import FakePeers, roster_of
 
 RECENT = 2.0  # seconds
 
@@ -28,14 +28,14 @@ class ConflictCheckTestCase(SynchronousTestCase):
         self.cleared: list[str] = []
         one = config()
         self.roster = roster_of(one)
-        self.others = Others(one, self.roster)
+        self.peers = FakePeers(one, self.roster)
         self.reachable = dict.fromkeys(self.roster.others, True)
         self.cluster_view = ClusterView(one, self.roster, self.reachable)
         self.roster.subscribe(self.cluster_view.learn)
         self.placement: Any = SimpleNamespace(candidates=None, owners={})
         self.conflict_check = self.new_check()
-        self.others.say("flip1")
-        self.others.say("flip2")
+        self.peers.say("flip1")
+        self.peers.say("flip2")
         self.candidates("me", "flip1", "flip2")
         self.clock.advance(RECENT + 1)
 
@@ -127,11 +127,11 @@ class ConsultationTests(ConflictCheckTestCase):
         assert_that(self.over(), equal_to(False))
 
     def test_down_leaving_and_unreachable_peers_are_not_asked(self) -> None:
-        self.others.accuse("flip1", "me", "flip2")
-        self.others.say("flip2", status=Status.LEAVING)
+        self.peers.accuse("flip1", "me", "flip2")
+        self.peers.say("flip2", status=Status.LEAVING)
         self.open("a")
         assert_that((self.asked, self.cleared), equal_to(({}, ["a"])))
-        self.others.say("flip2")
+        self.peers.say("flip2")
         self.reachable["flip2"] = False
         self.open("b")
         assert_that(self.asked, empty())

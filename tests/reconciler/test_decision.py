@@ -172,7 +172,9 @@ class BreakBeforeMakeTests(DecisionTestCase):
 
     def test_resource_is_released_only_when_the_next_owner_is_ready(self) -> None:
         self.only(lambda now: _held_undisturbed(now) and not now.heir_ready, Step.REST)
-        self.only(lambda now: _held_undisturbed(now) and now.heir_ready and now.planning, Step.RELEASE)
+        self.only(
+            lambda now: _held_undisturbed(now) and now.heir_ready and now.planning, Step.RELEASE
+        )
 
     def test_release_is_reversed_if_reassigned_and_uncontested(self) -> None:
         self.only(lambda now: _wanted_back(now) and not now.contested, Step.TAKE)
@@ -354,7 +356,7 @@ def _rest(now: Situation) -> Situation:
         if step is Step.REST:
             return now
         now = _carry_out(step, now)
-    raise AssertionError(f"never at rest: {now}")
+    raise AssertionError(f"never converges: {now}")
 
 
 def _carry_out(step: Step, now: Situation) -> Situation:

@@ -11,7 +11,7 @@ from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.eligibility import EligibilityState, standing
 from tests.configuration import config, system
-from tests.reconciler.bed import StandIn
+from tests.reconciler.fakes import FakeMembership
 
 
 class EligibilityTests(SynchronousTestCase):
@@ -19,18 +19,18 @@ class EligibilityTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.clock = Clock()
-        self.turns = 0
+        self.passes = 0
         one = config(system("ip"), system("web"))
-        self.membership = StandIn(one)
+        self.membership = FakeMembership(one)
         self.eligibility = Eligibility(
             self.clock,
-            PassScheduler(self.clock, self.take_turn),
+            PassScheduler(self.clock, self.run_pass),
             self.membership.as_membership(),
             one.systems,
         )
 
-    def take_turn(self) -> None:
-        self.turns += 1
+    def run_pass(self) -> None:
+        self.passes += 1
 
     def test_node_is_eligible_by_default(self) -> None:
         assert_that(self.eligibility.ineligible, empty())
@@ -48,7 +48,7 @@ class EligibilityTests(SynchronousTestCase):
         assert_that(self.eligibility.ineligible, equal_to(("ip",)))
         with capturedLogs() as logs:
             self.clock.advance(0.2)
-        assert_that([self.eligibility.ineligible, self.turns, len(logs)], equal_to([(), 2, 1]))
+        assert_that([self.eligibility.ineligible, self.passes, len(logs)], equal_to([(), 2, 1]))
 
     def test_exclusion_covers_all_systems_by_default(self) -> None:
         self.eligibility.exclude("flapping", 1)

@@ -25,7 +25,7 @@ from flip.wire.eligibility import (
     unhindered,
 )
 from tests.configuration import config, system
-from tests.reconciler.bed import StandIn
+from tests.reconciler.fakes import FakeMembership
 
 EVENTS_PAGE = Path(__file__).parents[2] / "docs" / "reference" / "events.md"
 EXPECTED = {
@@ -53,10 +53,10 @@ class CauseTests(SynchronousTestCase):
 
     def exclude(self, *causes, penalty=0):
         """Exclude a new node for these causes; return the last change of its record."""
-        clock, changes, membership = Clock(), [], StandIn(config(system("ip")))
+        clock, changes, membership = Clock(), [], FakeMembership(config(system("ip")))
         membership.roster.subscribe(changes.append)
-        turn = PassScheduler(clock, lambda: None)
-        self.eligibility = Eligibility(clock, turn, membership.as_membership(), ("ip",))
+        scheduler = PassScheduler(clock, lambda: None)
+        self.eligibility = Eligibility(clock, scheduler, membership.as_membership(), ("ip",))
         self.eligibility.penalize("ip", "check", penalty)
         for cause in causes:
             self.eligibility.add(cause)

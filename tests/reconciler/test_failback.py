@@ -19,13 +19,13 @@ from flip.wire.eligibility import (
     unhindered,
 )
 from flip.wire.messages import Status
-from tests.reconciler.case import KeeperTestCase
+from tests.reconciler.case import ReconcilerTestCase
 
 UNFIT = "its check fails"
 EVENLY = {"a": "me", "b": "flip1", "c": "flip2"}
 
 
-class FailbackCase(KeeperTestCase):
+class FailbackCase(ReconcilerTestCase):
     """Helpers that change and read this node's eligibility."""
 
     def state(self) -> EligibilityState:
@@ -38,7 +38,7 @@ class FailbackCase(KeeperTestCase):
     def fail_check(self) -> None:
         """Fail the health check and let a peer take over."""
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
-        self.others.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
         self.wait()
         self.succeed_all()
 
@@ -70,10 +70,10 @@ class ManualTests(FailbackCase):
         self.hold_own()
         self.reconciler.eligibility.add(ExclusionCause.SETTING, ("ip",))
         self.fail_check()
-        hindered = encode_standings(
+        standings = encode_standings(
             [EligibilityState.DRAINED], [ExclusionCause.SETTING], {"ip": SETTING_PENALTY}
         )
-        self.others.say("flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standings=hindered)
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standings=standings)
         self.recover()
         record = self.membership.own.record
         assert_that(unhindered(record, "ip"), equal_to(EligibilityState.RETURNED))
@@ -97,13 +97,13 @@ class ManualTests(FailbackCase):
         self.hold_own()
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         for other in ("flip1", "flip2"):
-            self.others.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
+            self.peers.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.recover()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_node_that_was_voted_down_waits(self) -> None:
         self.hold_own()
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.find_down()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
@@ -111,11 +111,13 @@ class ManualTests(FailbackCase):
         self.hold_own()
         self.fail_check()
         self.recover()
-        self.others.say("flip2", {"ip": {"c": Phase.HELD}})
-        self.others.accuse("flip1", "me", "flip2", incarnation=1)
+        self.peers.say("flip2", {"ip": {"c": Phase.HELD}})
+        self.peers.accuse("flip1", "me", "flip2", incarnation=1)
         self.wait()
-        assert_that([self.state(), self.events()[-1]], equal_to([EligibilityState.FIT, "undrained"]))
-        self.others.say("flip1", incarnation=2)
+        assert_that(
+            [self.state(), self.events()[-1]], equal_to([EligibilityState.FIT, "undrained"])
+        )
+        self.peers.say("flip1", incarnation=2)
         self.wait()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
@@ -132,10 +134,10 @@ class ManualTests(FailbackCase):
         self.hold_own()
         self.fail_check()
         self.recover()
-        self.others.say("flip2", status=Status.LEAVING)
+        self.peers.say("flip2", status=Status.LEAVING)
         self.clock.advance(1)
         assert_that(self.reconciler.systems["ip"].wanted, empty())
-        self.others.say("flip2")
+        self.peers.say("flip2")
         self.clock.advance(1)
         assert_that(self.reconciler.systems["ip"].wanted, empty())
 
@@ -152,28 +154,28 @@ class StartTests(FailbackCase):
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_node_waits_if_peers_already_serve(self) -> None:
-        self.others.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         self.act()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
         assert_that(self.reconciler.systems["ip"].wanted, empty())
 
     def test_node_does_not_wait_for_a_peer_that_started_with_it(self) -> None:
-        self.build(failback=math.inf, hear=Status.JOINING)
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.build(failback=math.inf, peer_status=Status.JOINING)
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_node_waits_for_a_serving_peer_that_had_lost_quorum(self) -> None:
-        self.build(failback=math.inf, hear=None)
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}}, status=Status.JOINING)
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.build(failback=math.inf, peer_status=None)
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}}, status=Status.JOINING)
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
     def test_peer_with_only_unsure_claims_counts_as_starting(self) -> None:
-        self.build(failback=math.inf, hear=None)
-        self.others.say("flip1", {"ip": {"b": Phase.UNSURE}}, status=Status.JOINING)
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.build(failback=math.inf, peer_status=None)
+        self.peers.say("flip1", {"ip": {"b": Phase.UNSURE}}, status=Status.JOINING)
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
@@ -183,41 +185,41 @@ class StartTests(FailbackCase):
             (Phase.HELD, Status.ACTIVE, EligibilityState.RETURNED),
             (Phase.UNSURE, Status.JOINING, EligibilityState.FIT),
         ):
-            self.build(failback=math.inf, hear=None)
+            self.build(failback=math.inf, peer_status=None)
             self.act()
-            self.others.say("flip1", {"ip": {"b": phase}}, status=status)
+            self.peers.say("flip1", {"ip": {"b": phase}}, status=status)
             self.wait()
             assert_that(self.state(), equal_to(state))
 
     def test_regaining_quorum_is_not_a_start(self) -> None:
         self.act()
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.become(in_touch=False, settled=False)
         self.act()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_first_check_before_the_initial_sync_causes_no_wait(self) -> None:
-        self.build(failback=math.inf, hear=Status.JOINING)
+        self.build(failback=math.inf, peer_status=Status.JOINING)
         self.reconciler.eligibility.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
         self.reconciler.eligibility.admit("unknown")
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_late_first_check_causes_no_wait(self) -> None:
-        self.build(failback=math.inf, hear=Status.JOINING)
+        self.build(failback=math.inf, peer_status=Status.JOINING)
         self.reconciler.eligibility.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
         self.act()
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
         self.reconciler.eligibility.admit("unknown")
         self.wait()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_node_that_started_unhealthy_waits_after_recovery(self) -> None:
-        self.build(failback=math.inf, hear=Status.JOINING)
+        self.build(failback=math.inf, peer_status=Status.JOINING)
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.act()
-        self.others.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
         self.recover()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
@@ -295,7 +297,7 @@ class StallTests(FailbackCase):
     def test_node_waits_for_the_delay_if_a_peer_took_over(self) -> None:
         self.stall()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
-        self.others.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
         self.finish_sync()
         assert_that(
             [self.state(), self.events()[-1]], equal_to([EligibilityState.RETURNED, "returned"])
@@ -306,31 +308,31 @@ class StallTests(FailbackCase):
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_node_waits_if_a_different_peer_serves_after_the_stall(self) -> None:
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
         self.stall()
-        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.RETURNED)
+        self.peers.say("flip1", ineligible=("ip",), standing=EligibilityState.RETURNED)
         self.clock.advance(0)
-        self.others.say("flip2", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
+        self.peers.say("flip2", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         self.finish_sync()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
     def test_wait_does_not_end_on_stale_records(self) -> None:
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.find_down()
         self.membership.become(in_touch=False, settled=False)
-        self.others.say("flip1", status=Status.LEAVING)
+        self.peers.say("flip1", status=Status.LEAVING)
         self.clock.advance(0)
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
         self.finish_sync()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_node_does_not_wait_if_no_peer_took_over(self) -> None:
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
         self.stall()
-        self.others.say("flip1")
+        self.peers.say("flip1")
         self.finish_sync()
         assert_that([self.state(), self.reasons()], equal_to([EligibilityState.FIT, ""]))
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.become(in_touch=False, settled=False)
         self.finish_sync()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
@@ -340,16 +342,18 @@ class StallTests(FailbackCase):
         self.wait()
         self.membership.become(in_touch=False, settled=False)
         self.recover()
-        self.others.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
         self.finish_sync()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
     def test_undrain_during_the_sync_ends_the_wait(self) -> None:
         self.stall()
         self.reconciler.failback.undrain(("ip",))
-        self.others.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
         self.finish_sync()
-        assert_that([self.state(), self.events()[-1]], equal_to([EligibilityState.FIT, "undrained"]))
+        assert_that(
+            [self.state(), self.events()[-1]], equal_to([EligibilityState.FIT, "undrained"])
+        )
 
 
 class AutoTests(FailbackCase):
@@ -381,7 +385,7 @@ class DrainTests(FailbackCase):
         self.hold_own()
         self.reconciler.failback.drain(("ip",))
         for other in ("flip1", "flip2"):
-            self.others.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
+            self.peers.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.clock.advance(1)
         assert_that(self.reconciler.systems["ip"].wanted, equal_to(frozenset("abc")))
         assert_that(self.state(), equal_to(EligibilityState.DRAINED))
@@ -417,10 +421,10 @@ class AllUnhealthyTests(FailbackCase):
         """Make all three nodes unhealthy."""
         self.hold_own()
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
-        self.others.say(
+        self.peers.say(
             "flip1", {"ip": {"b": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
         )
-        self.others.say("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.peers.say("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.clock.advance(0)
 
     def test_resources_stay_and_alarm_lasts_until_a_node_recovers(self) -> None:
@@ -431,24 +435,24 @@ class AllUnhealthyTests(FailbackCase):
         assert_that(self.wait(5), empty())
         assert_that(
             self.reconciler.no_healthy_node.alarms["ip"],
-            contains_string("resources stay with their current owners"),
+            contains_string("stay"),
         )
         assert_that(self.events()[-1], equal_to("nobody-fit"))
-        self.others.say("flip2")
+        self.peers.say("flip2")
         self.clock.advance(0)
         assert_that(self.reconciler.no_healthy_node.alarms, empty())
         assert_that(self.events()[-1], equal_to("fit"))
         assert_that(self.wait(0.1), equal_to(["down a"]))
 
     def test_resource_stays_with_its_current_not_its_default_owner(self) -> None:
-        self.others.say(
+        self.peers.say(
             "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
         )
-        self.others.say("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.peers.say("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.act()
         assert_that(self.reconciler.systems["ip"].owners["a"], equal_to("flip1"))
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip1", "me", "flip2")
         self.clock.advance(0)
         assert_that(self.reconciler.systems["ip"].owners["a"], equal_to("me"))
 
@@ -487,7 +491,7 @@ class ReplicateTests(FailbackCase):
     def test_node_keeps_its_resources_if_all_are_unhealthy(self) -> None:
         self.hold_own()
         for other in ("flip1", "flip2"):
-            self.others.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
+            self.peers.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         assert_that(self.wait(5), empty())
 

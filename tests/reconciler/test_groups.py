@@ -11,8 +11,8 @@ from flip.journal.journal import Held
 from flip.programs.runner import HookCall
 from flip.wire.claims import Phase
 from tests.configuration import config, system
-from tests.reconciler.bed import HOOKS, phases
-from tests.reconciler.case import KeeperTestCase
+from tests.reconciler.case import ReconcilerTestCase
+from tests.reconciler.fakes import HOOKS, phases
 
 LO0 = '{"interface": "lo0"}'
 ETH1 = '{"interface": "eth1"}'
@@ -24,7 +24,7 @@ def held(datum: str, *members: str, config: str = LO0) -> Held:
     return Held("ip", datum, Phase.HELD, OLD, config, members or (datum,))
 
 
-class GroupTestCase(KeeperTestCase):
+class GroupTestCase(ReconcilerTestCase):
     """The system has the group a of a and x, and the data points b and c."""
 
     def build(self, *args: Any, group: Point | None = None, **settings: Any) -> None:
@@ -162,8 +162,8 @@ class OtherConfigurationTests(GroupTestCase):
 
     def test_peer_claim_on_a_member_blocks_the_whole_group(self) -> None:
         older = b"00000000"
-        self.others.say("flip1", {"ip": {"x": Phase.HELD, "b": Phase.HELD}}, digest=older)
+        self.peers.say("flip1", {"ip": {"x": Phase.HELD, "b": Phase.HELD}}, digest=older)
         self.act()
         assert_that(self.hooks.news(), empty())
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}}, digest=older)
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}}, digest=older)
         assert_that(self.wait(), equal_to(["alive a"]))

@@ -15,10 +15,10 @@ class HandoverTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.clock = Clock()
-        self.turns: list[float] = []
-        turn = PassScheduler(self.clock, lambda: self.turns.append(self.clock.seconds()))
+        self.passes: list[float] = []
+        scheduler = PassScheduler(self.clock, lambda: self.passes.append(self.clock.seconds()))
         self.taken: set[str] = set()
-        self.handover = Handover(self.clock, turn, self.taken.__contains__)
+        self.handover = Handover(self.clock, scheduler, self.taken.__contains__)
 
     def test_handover_is_pending_until_the_next_owner_acquires(self) -> None:
         self.handover.begin("a")
@@ -37,7 +37,7 @@ class HandoverTests(SynchronousTestCase):
         self.handover.begin("b")
         self.clock.advance(PATIENCE / 2)
         self.clock.advance(0)
-        assert_that([len(self.handover), self.turns], equal_to([1, [PATIENCE]]))
+        assert_that([len(self.handover), self.passes], equal_to([1, [PATIENCE]]))
         self.clock.advance(PATIENCE / 2)
         assert_that(self.handover, has_length(0))
         self.clock.advance(1)

@@ -28,11 +28,11 @@ class HookQueueTests(SynchronousTestCase):
 
     def queue(self, limit: int, patience: float | None = None) -> HookQueue:
         """Return a queue whose hooks the test ends."""
-        self.turn = PassScheduler(self.clock, self.take_turn)
-        self.hook_queue = HookQueue(self.clock, self.turn, limit, patience)
+        self.scheduler = PassScheduler(self.clock, self.run_pass)
+        self.hook_queue = HookQueue(self.clock, self.scheduler, limit, patience)
         return self.hook_queue
 
-    def take_turn(self) -> None:
+    def run_pass(self) -> None:
         for datum in self.hook_queue.ready():
             self.begun.append(datum)
             self.clock.rightNow += self.slowness
@@ -57,7 +57,7 @@ class HookQueueTests(SynchronousTestCase):
         hook_queue = self.queue(2)
         for datum in "abc":
             hook_queue.add(datum, HookPriority.ALIVE)
-        self.take_turn()
+        self.run_pass()
         assert_that([self.begun, hook_queue.outstanding], equal_to([["a", "b"], 3]))
         self.end("b")
         assert_that(self.begun, equal_to(["a", "b", "c"]))
@@ -69,11 +69,11 @@ class HookQueueTests(SynchronousTestCase):
         hook_queue = self.queue(1)
         hook_queue.add("serves", HookPriority.ALIVE)
         hook_queue.add("waits", HookPriority.DOWN)
-        self.take_turn()
+        self.run_pass()
         for datum in ("waits", "late"):
             hook_queue.add(datum, HookPriority.LAPSED)
         hook_queue.add("last", HookPriority.ALIVE)
-        self.take_turn()
+        self.run_pass()
         assert_that(self.begun, equal_to(["serves", "waits", "late"]))
         for datum in ("waits", "late", "serves"):
             self.end(datum)
@@ -89,7 +89,7 @@ class HookQueueTests(SynchronousTestCase):
             ("alive 2", HookPriority.ALIVE),
         ):
             hook_queue.add(datum, urgency)
-        self.take_turn()
+        self.run_pass()
         self.end_all()
         assert_that(self.begun, equal_to(["alive 1", "alive 2", "down 1", "down 2", "tidy"]))
 
@@ -99,7 +99,7 @@ class HookQueueTests(SynchronousTestCase):
         hook_queue.add("late", HookPriority.CLEANING)
         hook_queue.add("late", HookPriority.ALIVE)
         hook_queue.add("late", HookPriority.DOWN)
-        self.take_turn()
+        self.run_pass()
         self.end_all()
         assert_that(self.begun, equal_to(["late", "tidy"]))
 
@@ -108,7 +108,7 @@ class HookQueueTests(SynchronousTestCase):
         self.idle.add("a")
         hook_queue.add("a", HookPriority.ALIVE)
         hook_queue.add("b", HookPriority.DOWN)
-        self.take_turn()
+        self.run_pass()
         assert_that([self.begun, hook_queue.outstanding], equal_to([["a", "b"], 1]))
 
     def test_synchronous_hooks_do_not_exhaust_the_stack(self) -> None:
@@ -116,7 +116,7 @@ class HookQueueTests(SynchronousTestCase):
         hook_queue = self.queue(4)
         for number in range(10_000):
             hook_queue.add(str(number), HookPriority.ALIVE)
-        self.take_turn()
+        self.run_pass()
         assert_that([len(self.begun), hook_queue.outstanding], equal_to([10_000, 0]))
 
     def test_slow_starts_yield_to_the_reactor(self) -> None:
@@ -124,7 +124,7 @@ class HookQueueTests(SynchronousTestCase):
         hook_queue = self.queue(9)
         for number in range(7):
             hook_queue.add(str(number), HookPriority.ALIVE)
-        self.take_turn()
+        self.run_pass()
         assert_that(len(self.begun), equal_to(3))
         self.clock.advance(0)
         assert_that(len(self.begun), equal_to(7))
@@ -133,7 +133,7 @@ class HookQueueTests(SynchronousTestCase):
         hook_queue = self.queue(1, patience=25)
         for datum in "abc":
             hook_queue.add(datum, HookPriority.ALIVE)
-        self.take_turn()
+        self.run_pass()
         self.clock.advance(24)
         assert_that(self.begun, equal_to(["a"]))
         self.clock.advance(1)
@@ -151,7 +151,7 @@ class HookQueueTests(SynchronousTestCase):
         hook_queue = self.queue(1)
         hook_queue.add("a", HookPriority.ALIVE)
         hook_queue.add("b", HookPriority.ALIVE)
-        self.take_turn()
+        self.run_pass()
         hook_queue.clear()
         self.end("a")
         assert_that([self.begun, hook_queue.outstanding], equal_to([["a"], 0]))
@@ -162,7 +162,9 @@ class HookQueueTests(SynchronousTestCase):
             st.tuples(st.sampled_from("abcdef"), st.sampled_from(HookPriority), st.booleans())
         ),
     )
-    def test_limit_always_holds_and_every_hook_runs(self, limit: int, steps: list[tuple[str, HookPriority, bool]]) -> None:
+    def test_limit_always_holds_and_every_hook_runs(
+        self, limit: int, steps: list[tuple[str, HookPriority, bool]]
+    ) -> None:
         """Lapsed hooks are exempt from the limit and run at once."""
         self.setUp()
         added: set[str] = set()
@@ -173,7 +175,7 @@ class HookQueueTests(SynchronousTestCase):
                 added.add(datum)
                 hook_queue.add(datum, urgency)
                 (lapsed.add if urgency is HookPriority.LAPSED else lapsed.discard)(datum)
-            self.take_turn()
+            self.run_pass()
             added.difference_update(self.begun)
             self.begun.clear()
             assert not lapsed & added
@@ -192,24 +194,24 @@ class PauseTests(SynchronousTestCase):
 
     def setUp(self):
         self.clock, self.calls = Clock(), []
-        self.turn = PassScheduler(
+        self.scheduler = PassScheduler(
             self.clock,
             lambda: self.calls.append("pass"),
             lambda: 1.0,
             lambda: self.calls.append("hooks"),
         )
-        self.turn.ask()
+        self.scheduler.ask()
         self.clock.advance(0)
 
     def test_queued_hooks_do_not_wait(self):
-        self.turn.hurry()
-        self.turn.hurry()
+        self.scheduler.hurry()
+        self.scheduler.hurry()
         self.clock.advance(0.9)
         assert_that(self.calls, equal_to(["pass", "hooks"]))
         self.clock.advance(0.1)
         assert_that(self.calls, equal_to(["pass", "hooks", "pass"]))
 
     def test_stop_cancels_all_timers(self):
-        self.turn.hurry()
-        self.turn.stop()
+        self.scheduler.hurry()
+        self.scheduler.stop()
         assert_that(self.clock.getDelayedCalls(), empty())

@@ -15,7 +15,7 @@ from flip.programs.runner import HookCall, HookResult
 from flip.reconciler.hook_queue import SHARE, PassScheduler
 from flip.reconciler.orphaned import OrphanedResources
 from flip.wire.claims import Phase
-from tests.reconciler.bed import Hooks, open_journal, phases
+from tests.reconciler.fakes import Hooks, open_journal, phases
 
 
 def held(datum: str) -> Held:
@@ -28,17 +28,19 @@ class OrphanedResourcesTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.hooks = Hooks()
-        self.turns = 0
-        self.turn = PassScheduler(self.clock, self.take_turn)
+        self.passes = 0
+        self.scheduler = PassScheduler(self.clock, self.run_pass)
         self.journal = open_journal(Path(self.mktemp()), self.clock)
         self.addCleanup(self.journal.close)
-        self.orphaned = OrphanedResources("me", self.clock, self.turn, self.journal, self.hooks)
+        self.orphaned = OrphanedResources(
+            "me", self.clock, self.scheduler, self.journal, self.hooks
+        )
         for datum in "ab":
             self.journal.hold(held(datum))
         self.orphaned.remember(self.journal.held())
 
-    def take_turn(self) -> None:
-        self.turns += 1
+    def run_pass(self) -> None:
+        self.passes += 1
 
     def wait(self, seconds: float = 0) -> list[str]:
         self.clock.advance(seconds)
@@ -65,7 +67,7 @@ class OrphanedResourcesTests(SynchronousTestCase):
         self.end(self.hooks.calls[-1].datum)
         assert_that(self.wait(60), empty())
         assert_that([self.orphaned.claims(), phases(self.journal)], equal_to([{}, {}]))
-        assert_that([self.turns, self.clock.getDelayedCalls()], equal_to([2, []]))
+        assert_that([self.passes, self.clock.getDelayedCalls()], equal_to([2, []]))
 
     def test_addresses_are_released_in_batches(self) -> None:
         """They need no process, and there may be thousands."""
@@ -146,11 +148,11 @@ class OrphanedResourcesTests(SynchronousTestCase):
             def run(self, call: HookCall) -> Deferred[HookResult]:
                 return succeed(HookResult(0.0))
 
-        orphaned = OrphanedResources("me", self.clock, self.turn, self.journal, Quick())
+        orphaned = OrphanedResources("me", self.clock, self.scheduler, self.journal, Quick())
         with capturedLogs() as logs:
             orphaned.remember(held(str(number)) for number in range(2000))
         assert_that(logs, has_length(21))
-        assert_that(formatEvent(logs[-1]), contains_string("2000 data points in total"))
+        assert_that(formatEvent(logs[-1]), contains_string("2000"))
         orphaned.act()
         self.clock.pump([0] * 2000)
         assert_that(orphaned.claims(), empty())

@@ -11,7 +11,7 @@ from flip.reconciler.resource_table import Holding
 from flip.wire.claims import Phase
 from tests.addresses.case import ADDRESS
 from tests.configuration import system
-from tests.reconciler.bed import HOOKS
+from tests.reconciler.fakes import HOOKS
 
 HOOK = HOOKS["down"]
 

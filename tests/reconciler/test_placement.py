@@ -19,7 +19,7 @@ from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status
 from tests.configuration import config, system
-from tests.reconciler.bed import HOOKS, Others, open_journal, roster_of
+from tests.reconciler.fakes import HOOKS, FakePeers, open_journal, roster_of
 
 DELAY = 0.05
 
@@ -36,26 +36,26 @@ class PlacementTestCase(SynchronousTestCase):
         described: dict[str, Any] = {"data": "abc", "delay": DELAY} | settings
         self.config = config(system(**described))
         roster = roster_of(self.config)
-        self.others = Others(self.config, roster)
+        self.peers = FakePeers(self.config, roster)
         cluster_view = ClusterView(self.config, roster, dict.fromkeys(roster.others, True))
         journal = open_journal(Path(self.mktemp()), self.clock)
         self.addCleanup(journal.close)
         self.resource_table = ResourceTable("me", self.config.systems["ip"], HOOKS, journal)
-        turn = PassScheduler(self.clock, self.take_turn)
+        scheduler = PassScheduler(self.clock, self.run_pass)
         self.placement = SystemPlacement(
-            self.config, self.resource_table, self.clock, turn, cluster_view
+            self.config, self.resource_table, self.clock, scheduler, cluster_view
         )
 
         def learn(change: Change) -> None:
             cluster_view.learn(change)
-            self.take_turn()
+            self.run_pass()
 
         roster.subscribe(learn)
-        self.others.say("flip1")
-        self.others.say("flip2")
+        self.peers.say("flip1")
+        self.peers.say("flip2")
         self.placements.clear()
 
-    def take_turn(self) -> None:
+    def run_pass(self) -> None:
         """Update the placement and record it if it is new."""
         before = self.placement.owners
         changed = self.placement.update()
@@ -78,63 +78,63 @@ class TimingTests(PlacementTestCase):
         assert_that(self.placements, empty())
 
     def test_down_peer_loses_its_data_points_at_once(self) -> None:
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip1", "me", "flip2")
         assert_that(self.placements, has_length(1))
         assert_that(sorted(self.latest().values()), equal_to(["flip2", "me", "me"]))
         assert_that(self.placement.wanted, equal_to(frozenset("ab")))
 
     def test_unhealthy_peer_loses_its_data_points_at_once(self) -> None:
-        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.peers.say("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
         assert_that(self.latest(), has_entries(b="me"))
 
     def test_drained_peer_loses_its_data_points_after_the_delay(self) -> None:
-        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.DRAINED)
+        self.peers.say("flip1", ineligible=("ip",), standing=EligibilityState.DRAINED)
         assert_that(self.placements, empty())
         self.clock.advance(DELAY)
         assert_that(self.latest(), has_entries(b="me"))
 
     def test_leaving_peer_loses_its_data_points_at_once(self) -> None:
-        self.others.say("flip1", status=Status.LEAVING)
+        self.peers.say("flip1", status=Status.LEAVING)
         assert_that(self.latest(), has_entries(b="me"))
 
     def test_returns_within_the_delay_cause_one_placement(self) -> None:
-        self.others.accuse("flip1", "me", "flip2")
-        self.others.accuse("flip2", "me", "flip1")
+        self.peers.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip2", "me", "flip1")
         self.placements.clear()
-        self.others.say("flip1", incarnation=2)
+        self.peers.say("flip1", incarnation=2)
         self.clock.advance(DELAY - 0.01)
-        self.others.say("flip2", incarnation=2)
+        self.peers.say("flip2", incarnation=2)
         assert_that(self.placements, empty())
         self.clock.advance(0.01)
         assert_that(self.latest(), equal_to({"a": "me", "b": "flip1", "c": "flip2"}))
         assert_that([len(self.placements), self.clock.getDelayedCalls()], equal_to([1, []]))
 
     def test_return_and_failure_within_the_delay_change_nothing(self) -> None:
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip1", "me", "flip2")
         self.placements.clear()
-        self.others.say("flip1", incarnation=2)
-        self.others.accuse("flip1", "me", "flip2", incarnation=2)
+        self.peers.say("flip1", incarnation=2)
+        self.peers.accuse("flip1", "me", "flip2", incarnation=2)
         self.clock.advance(1)
         assert_that([self.placements, self.clock.getDelayedCalls()], equal_to([[], []]))
 
     def test_failover_neither_waits_for_nor_uses_a_returning_peer(self) -> None:
-        self.others.accuse("flip1", "me", "flip2")
-        self.others.say("flip1", incarnation=2)
-        self.others.accuse("flip2", "me", "flip1")
+        self.peers.accuse("flip1", "me", "flip2")
+        self.peers.say("flip1", incarnation=2)
+        self.peers.accuse("flip2", "me", "flip1")
         assert_that(self.latest(), equal_to({"a": "me", "b": "me", "c": "me"}))
         self.clock.advance(DELAY)
         assert_that(self.latest(), equal_to({"a": "me", "b": "flip1", "c": "me"}))
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_stop_cancels_a_pending_placement(self) -> None:
-        self.others.accuse("flip1", "me", "flip2")
-        self.others.say("flip1", incarnation=2)
+        self.peers.accuse("flip1", "me", "flip2")
+        self.peers.say("flip1", incarnation=2)
         self.placement.stop()
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_replicated_system_wants_every_data_point(self) -> None:
         self.build(type="replicate")
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip1", "me", "flip2")
         self.clock.advance(DELAY)
         assert_that(self.placement.owners, empty())
         assert_that(self.placement.wanted, equal_to(frozenset("abc")))
@@ -147,7 +147,7 @@ class StayTests(PlacementTestCase):
         self.placement.update()
         for id, claims in (("flip1", {"a": Phase.HELD}), ("flip2", {}), ("me", {})):
             unfit = {"ineligible": ("ip",), "standing": EligibilityState.UNFIT}
-            self.others.say(id, {"ip": claims}, **unfit)  # type: ignore[arg-type]
+            self.peers.say(id, {"ip": claims}, **unfit)  # type: ignore[arg-type]
 
     def test_held_resources_stay_and_the_rest_get_default_owners(self) -> None:
         self.all_unfit()
@@ -162,11 +162,11 @@ class StayTests(PlacementTestCase):
     def test_simultaneous_recovery_restores_the_default_placement(self) -> None:
         """The set of candidates is the same before and after."""
         self.all_unfit()
-        stalled = self.patch(self, "take_turn", lambda: None)  # simulates a stall
+        stalled = self.patch(self, "run_pass", lambda: None)  # simulates a stall
         for id in ("flip1", "flip2", "me"):
-            self.others.say(id, hidden=True)
+            self.peers.say(id, hidden=True)
         stalled.restore()
-        self.take_turn()
+        self.run_pass()
         self.clock.advance(DELAY)
         assert_that(self.placement.owners, equal_to({"a": "me", "b": "flip1", "c": "flip2"}))
 
@@ -177,7 +177,7 @@ class ReportTests(PlacementTestCase):
     def moves(self, data: int) -> list[str]:
         self.build(data=[str(number) for number in range(data)])
         with capturedLogs() as logs:
-            self.others.accuse("flip1", "me", "flip2")
+            self.peers.accuse("flip1", "me", "flip2")
         return [formatEvent(event) for event in logs]
 
     def test_each_move_is_logged_with_both_owners(self) -> None:
@@ -200,10 +200,10 @@ class ReportTests(PlacementTestCase):
         assert_that(line, equal_to(f"ip: 21 of 63 data points move: {ways}"))
 
     def test_data_point_without_an_owner_is_logged(self) -> None:
-        self.others.accuse("flip1", "me", "flip2")
-        self.others.accuse("flip2", "me", "flip1")
+        self.peers.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip2", "me", "flip1")
         with capturedLogs() as logs:
-            self.others.accuse("me", "flip1", "flip2", incarnation=0)
+            self.peers.accuse("me", "flip1", "flip2", incarnation=0)
         lines = [formatEvent(event) for event in logs]
         assert_that(lines[0], equal_to("ip: a is assigned to no node (previously me)"))
         assert_that([len(lines), self.latest()], equal_to([3, {}]))

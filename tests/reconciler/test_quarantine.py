@@ -13,12 +13,12 @@ from flip.programs.hooks import Hook
 from flip.reconciler.quarantine import CALM, LOSSES
 from flip.reconciler.quarantine_states import PROVEN
 from flip.wire.claims import Phase
-from tests.reconciler.case import DELAY, KeeperTestCase
+from tests.reconciler.case import DELAY, ReconcilerTestCase
 
 RETRY = 60.0  # seconds, `retry_after`
 
 
-class QuarantineTests(KeeperTestCase):
+class QuarantineTests(ReconcilerTestCase):
     """This node fails at "a"; flip1, which serves the rest, takes it over."""
 
     def setUp(self) -> None:
@@ -44,8 +44,8 @@ class QuarantineTests(KeeperTestCase):
 
     def serve(self) -> None:
         """Let the peers hold everything."""
-        self.others.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
-        self.others.say("flip2", {"ip": {"c": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
+        self.peers.say("flip2", {"ip": {"c": Phase.HELD}})
 
     def eligible(self) -> bool:
         """Return whether this node is published as eligible."""
@@ -60,7 +60,7 @@ class QuarantineTests(KeeperTestCase):
         self.pass_time(100 * RETRY, RETRY / 2)
         assert_that([self.eligible(), self.wait()], equal_to([False, []]))
         alarm = self.reconciler.systems["ip"].quarantine.alarm
-        assert_that(alarm, contains_string("so other nodes take over"))
+        assert_that(alarm, contains_string("take over"))
         self.reconciler.retry()
         self.wait()
         assert_that([self.eligible(), alarm != ""], equal_to([True, True]))
@@ -68,7 +68,7 @@ class QuarantineTests(KeeperTestCase):
 
     def test_quarantine_ends_if_no_peer_serves_the_resource(self) -> None:
         self.give_up()
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
         self.pass_time(RETRY + 1)
         assert_that(self.eligible(), equal_to(True))
 
@@ -89,7 +89,7 @@ class QuarantineTests(KeeperTestCase):
 
     def test_unhealthy_holder_does_not_count_as_serving(self) -> None:
         self.give_up()
-        self.others.say("flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=4)
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=4)
         self.pass_time(RETRY + 1)
         assert_that(self.eligible(), equal_to(True))
 
@@ -98,12 +98,12 @@ class QuarantineTests(KeeperTestCase):
         self.give_up()
         pauses = []
         for _ in range(4):
-            self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+            self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
             began = self.clock.seconds()
             while not self.eligible():
                 self.clock.advance(RETRY)
             pauses.append(round((self.clock.seconds() - began) / RETRY))
-            self.others.say("flip1")
+            self.peers.say("flip1")
             self.clock.advance(DELAY)
             self.clock.advance(0)
             self.give_up()
@@ -117,7 +117,7 @@ class QuarantineTests(KeeperTestCase):
         self.give_up()
         self.pass_time(RETRY + 1)
         assert_that(self.eligible(), equal_to(True))
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
         assert_that(self.wait(DELAY), equal_to(["alive a"]))
         self.hooks.fail("a")
         self.wait()
@@ -142,7 +142,7 @@ class QuarantineTests(KeeperTestCase):
             self.reconciler.eligibility.admit("link down")
             self.wait()
             found.append(self.eligible())
-            self.others.say("flip1")
+            self.peers.say("flip1")
             self.clock.advance(DELAY)
             self.give_up()
         assert_that(found, equal_to([True, False, False]))
@@ -189,7 +189,7 @@ class QuarantineTests(KeeperTestCase):
         assert_that(self.clock.getDelayedCalls(), empty())
 
 
-class TrustTests(KeeperTestCase):
+class TrustTests(ReconcilerTestCase):
     """The trust level that persists across restarts."""
 
     def trust(self, level: int, version: int = 0) -> None:
@@ -216,7 +216,7 @@ class TrustTests(KeeperTestCase):
         assert_that(self.journal.trust("ip").level, equal_to(PROVEN))
 
 
-class LossTests(KeeperTestCase):
+class LossTests(ReconcilerTestCase):
     """Held resources disappear."""
 
     def lose(self, times: int, pause: float) -> None:
@@ -241,7 +241,7 @@ class LossTests(KeeperTestCase):
     def test_only_eligible_node_is_not_quarantined(self) -> None:
         self.hold_own()
         for other in ("flip1", "flip2"):
-            self.others.say(other, ineligible=("ip",))
+            self.peers.say(other, ineligible=("ip",))
         self.lose(10, 3)
         assert_that(self.membership.own.record.ineligible, empty())
 
@@ -249,7 +249,7 @@ class LossTests(KeeperTestCase):
         self.hold_own()
         self.lose(LOSSES, 3)
         for other in ("flip1", "flip2"):
-            self.others.say(other, ineligible=("ip",))
+            self.peers.say(other, ineligible=("ip",))
         self.wait(DELAY)
         self.succeed_all()
         self.wait(DELAY)

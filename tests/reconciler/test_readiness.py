@@ -12,7 +12,7 @@ from flip.reconciler.lifecycle import INDULGENCE
 from flip.reconciler.readiness import CANNOT_SETTLE, Readiness
 from flip.wire.messages import Status
 from tests.configuration import config
-from tests.reconciler.bed import Others, StandIn
+from tests.reconciler.fakes import FakeMembership, FakePeers
 
 DELAY, TIMEOUT, PATIENCE = 0.05, 1.5, 5.0
 
@@ -22,13 +22,13 @@ class ReadinessTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.clock = Clock()
-        self.membership = StandIn(config())
-        self.turn = PassScheduler(self.clock, self.take_turn)
+        self.membership = FakeMembership(config())
+        self.scheduler = PassScheduler(self.clock, self.run_pass)
         self.changes: list[tuple[bool, bool]] = []
         self.unsettled: list[bool] = []
         self.readiness = self.build()
 
-    def take_turn(self) -> None:
+    def run_pass(self) -> None:
         """Record the changes since the last pass."""
         now = self.readiness.open, self.readiness.isolated
         if now != [(False, False), *self.changes][-1]:
@@ -39,11 +39,11 @@ class ReadinessTests(SynchronousTestCase):
 
     def build(self, *, new: bool = False, large: bool = False) -> Readiness:
         membership = self.membership.as_membership()
-        self.eligibility = Eligibility(self.clock, self.turn, membership, ("ip",))
+        self.eligibility = Eligibility(self.clock, self.scheduler, membership, ("ip",))
         return Readiness(
             self.clock,
             membership,
-            self.turn,
+            self.scheduler,
             self.eligibility,
             delay=DELAY,
             timeout=TIMEOUT,
@@ -61,7 +61,7 @@ class ReadinessTests(SynchronousTestCase):
         return Status(self.membership.own.record.status)
 
     def test_node_becomes_active_a_delay_after_the_initial_sync(self) -> None:
-        """It is joining until then, because peers release resources to an active node."""
+        """The node is joining until then, because peers release resources to an active node."""
         self.become(in_touch=True, settled=False)
         assert_that([self.readiness.open, self.status()], equal_to([False, Status.JOINING]))
         self.become(in_touch=True, settled=True)
@@ -121,7 +121,7 @@ class ReadinessTests(SynchronousTestCase):
         assert_that(self.unsettled, empty())
 
     def assert_extended(self) -> None:
-        Others(config(), self.membership.roster).say("flip1")
+        FakePeers(config(), self.membership.roster).say("flip1")
         self.become(in_touch=True, settled=False)
         for _ in range(INDULGENCE - 1):
             self.clock.advance(PATIENCE)

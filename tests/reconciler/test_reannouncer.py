@@ -8,11 +8,11 @@ from flip.wire.claims import Phase
 from flip.wire.messages import Status
 from tests.configuration import config
 from tests.matchers import not_
-from tests.reconciler.bed import HOOKS
-from tests.reconciler.case import DELAY, KeeperTestCase
+from tests.reconciler.case import DELAY, ReconcilerTestCase
+from tests.reconciler.fakes import HOOKS
 
 
-class ReannouncerTests(KeeperTestCase):
+class ReannouncerTests(ReconcilerTestCase):
     """R6: after a conflict, the remaining owner re-announces the resource."""
 
     def setUp(self) -> None:
@@ -20,17 +20,17 @@ class ReannouncerTests(KeeperTestCase):
         self.hold_own()
 
     def test_winner_announces_at_once_and_after_the_rival_releases(self) -> None:
-        self.others.say("flip2", {"ip": {"a": Phase.HELD}})
+        self.peers.say("flip2", {"ip": {"a": Phase.HELD}})
         assert_that(self.wait(), equal_to(["alive a"]))
         self.succeed_all()
-        self.others.say("flip2", {"ip": {"a": Phase.RELEASING}})
+        self.peers.say("flip2", {"ip": {"a": Phase.RELEASING}})
         assert_that(self.wait(), empty())
-        self.others.say("flip2")
+        self.peers.say("flip2")
         assert_that(self.wait(), equal_to(["alive a"]))
 
     def test_removal_of_a_rival_server_triggers_an_announcement(self) -> None:
         """A removed server can no longer report its release."""
-        self.others.say("flip2", {"ip": {"a": Phase.HELD}})
+        self.peers.say("flip2", {"ip": {"a": Phase.HELD}})
         self.wait()
         self.succeed_all()
         self.hooks.news()
@@ -40,30 +40,30 @@ class ReannouncerTests(KeeperTestCase):
         assert_that(self.wait(), has_item("alive a"))
 
     def test_release_during_an_announcement_triggers_another(self) -> None:
-        self.others.say("flip2", {"ip": {"a": Phase.HELD}})
+        self.peers.say("flip2", {"ip": {"a": Phase.HELD}})
         self.wait()
-        self.others.say("flip2")
+        self.peers.say("flip2")
         self.wait()
         self.hooks.succeed("a")
         assert_that(self.wait(), equal_to(["alive a"]))
 
     def test_loser_releases_and_notifies_the_winner(self) -> None:
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip1", "me", "flip2")
         self.wait()
         self.succeed_all()
         self.hooks.news()
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}}, incarnation=2)
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}}, incarnation=2)
         assert_that(self.wait(DELAY), equal_to(["down b"]))
         self.membership.concerned.clear()
         self.succeed_all()
         assert_that(self.membership.concerned, equal_to(["flip1"]))
 
     def test_returning_peer_with_its_old_claims_triggers_an_announcement(self) -> None:
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.accuse("flip1", "me", "flip2")
         assert_that(self.wait(), equal_to(["alive b"]))
         self.succeed_all()
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}}, incarnation=2, ineligible=("ip",))
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}}, incarnation=2, ineligible=("ip",))
         assert_that(self.wait(), equal_to(["alive b"]))
 
     def test_node_announces_after_regaining_quorum(self) -> None:
@@ -77,17 +77,17 @@ class ReannouncerTests(KeeperTestCase):
         assert_that(self.wait(), equal_to(["alive a"]))
 
     def test_planned_handover_runs_alive_only_once(self) -> None:
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
-        self.others.say("flip1", {"ip": {"b": Phase.RELEASING}}, status=Status.LEAVING)
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"b": Phase.RELEASING}}, status=Status.LEAVING)
         assert_that(self.wait(), empty())
-        self.others.say("flip1", status=Status.LEAVING)
+        self.peers.say("flip1", status=Status.LEAVING)
         assert_that(self.wait(), equal_to(["alive b"]))
-        self.others.say("flip1", status=Status.LEFT)
+        self.peers.say("flip1", status=Status.LEFT)
         self.succeed_all()
         assert_that(self.wait(), empty())
 
 
-class MissedRecordTests(KeeperTestCase):
+class MissedRecordTests(ReconcilerTestCase):
     """A peer may have acquired and released this node's resource in records that were missed."""
 
     def setUp(self) -> None:
@@ -98,7 +98,7 @@ class MissedRecordTests(KeeperTestCase):
         self.hold_own()
 
     def vote_down_peer(self) -> None:
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip1", "me", "flip2")
         self.wait()
         self.succeed_all()
         self.hooks.news()
@@ -106,38 +106,38 @@ class MissedRecordTests(KeeperTestCase):
     def test_missed_records_of_a_silent_peer_trigger_an_announcement(self) -> None:
         """Neighbours may still send to that peer, although it no longer claims anything."""
         self.clock.advance(5)
-        self.others.say("flip1", unheard=2)
+        self.peers.say("flip1", unheard=2)
         assert_that(self.wait(), equal_to(["alive a"]))
 
     def test_missed_records_of_a_down_peer_trigger_an_announcement(self) -> None:
         self.vote_down_peer()
-        self.others.say("flip1", incarnation=2, unheard=2)
+        self.peers.say("flip1", incarnation=2, unheard=2)
         assert_that(self.wait(DELAY), has_item("alive a"))
 
     def test_resource_that_fails_back_is_not_announced(self) -> None:
         self.vote_down_peer()
-        self.others.say("flip1", incarnation=2, unheard=2)
+        self.peers.say("flip1", incarnation=2, unheard=2)
         assert_that([step for step in self.wait(DELAY) if "b" in step], equal_to(["down b"]))
 
     def test_one_missed_record_triggers_nothing(self) -> None:
         """An acquisition and a release take three records."""
         self.clock.advance(5)
-        self.others.say("flip1", unheard=1)
+        self.peers.say("flip1", unheard=1)
         assert_that(self.wait(), empty())
 
     def test_reordered_records_of_a_responsive_peer_trigger_nothing(self) -> None:
-        self.others.say("flip1", unheard=2)
+        self.peers.say("flip1", unheard=2)
         assert_that(self.wait(), empty())
 
     def test_peer_that_knew_of_the_claim_triggers_nothing(self) -> None:
         self.clock.advance(1)
         self.membership.quorum_tracker.acked("flip1", self.clock.seconds())
         self.clock.advance(5)
-        self.others.say("flip1", unheard=2)
+        self.peers.say("flip1", unheard=2)
         assert_that(self.wait(), empty())
 
     def test_restarted_peer_triggers_nothing(self) -> None:
-        """It claims everything that it may have held, so its releases are visible."""
+        """The peer claims everything that it may have held, so its releases are visible."""
         self.vote_down_peer()
-        self.others.say("flip1", incarnation=2, boot=2, unheard=2)
+        self.peers.say("flip1", incarnation=2, boot=2, unheard=2)
         assert_that(self.wait(DELAY), not_(has_item("alive a")))

@@ -26,14 +26,14 @@ from flip.wire.claims import Phase
 from flip.wire.messages import Status
 from tests.configuration import config, system
 from tests.matchers import not_
-from tests.reconciler.case import DELAY, KeeperTestCase
+from tests.reconciler.case import DELAY, ReconcilerTestCase
 
 LO0 = '{"interface": "lo0"}'
 OTHER = b"zzzzzzzz"
 PATIENCE = 5.0
 
 
-class StartTests(KeeperTestCase):
+class StartTests(ReconcilerTestCase):
     """From the start to the first hook."""
 
     def test_recorded_resources_are_claimed_at_once_and_handled_when_ready(self) -> None:
@@ -67,7 +67,7 @@ class StartTests(KeeperTestCase):
     def test_arbiter_runs_no_hooks_and_claims_nothing(self) -> None:
         self.build(config(servers={"me": (), "flip1": ("ip",), "flip2": ("ip",)}))
         self.act()
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip1", "me", "flip2")
         self.membership.find_down()
         assert_that([self.wait(1), self.reconciler.claims()], equal_to([[], {}]))
 
@@ -92,23 +92,23 @@ class StartTests(KeeperTestCase):
         assert_that([self.claims("gone"), self.claims()], equal_to([{}, {"a": "TAKING"}]))
 
 
-class FailoverTests(KeeperTestCase):
+class FailoverTests(ReconcilerTestCase):
     """Peers fail and return."""
 
     def test_resources_of_a_down_peer_are_acquired_at_once(self) -> None:
         self.hold_own()
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.accuse("flip1", "me", "flip2")
         assert_that(self.wait(), equal_to(["alive b"]))
 
     def test_failback_waits_for_an_active_peer_and_notifies_it(self) -> None:
         self.hold_own()
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip1", "me", "flip2")
         self.wait()
         self.succeed_all()
-        self.others.say("flip1", incarnation=2, status=Status.JOINING)
+        self.peers.say("flip1", incarnation=2, status=Status.JOINING)
         assert_that(self.wait(1), empty())
-        self.others.say("flip1", incarnation=2)
+        self.peers.say("flip1", incarnation=2)
         assert_that(self.wait(DELAY), equal_to(["down b"]))
         self.membership.concerned.clear()
         self.succeed_all()
@@ -117,7 +117,7 @@ class FailoverTests(KeeperTestCase):
     def test_nothing_is_acquired_or_released_without_quorum(self) -> None:
         self.hold_own()
         self.membership.become(in_touch=False, settled=False)
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip1", "me", "flip2")
         assert_that([self.wait(60), self.claims()], equal_to([[], {"a": "HELD"}]))
 
     def test_release_on_isolation_releases_then_reacquires_with_quorum(self) -> None:
@@ -143,7 +143,7 @@ class FailoverTests(KeeperTestCase):
         assert_that(self.wait(), equal_to(["alive a"]))
 
 
-class FailingTests(KeeperTestCase):
+class FailingTests(ReconcilerTestCase):
     """R3: a node on which `alive` does not work."""
 
     def fail_alive(self, datum: str, times: int) -> None:
@@ -187,7 +187,7 @@ class FailingTests(KeeperTestCase):
 
     def test_only_eligible_node_keeps_trying(self) -> None:
         for other in ("flip1", "flip2"):
-            self.others.say(other, ineligible=("ip",))
+            self.peers.say(other, ineligible=("ip",))
         self.clock.advance(0)
         self.fail_alive("a", 4)
         assert_that(self.membership.own.record.ineligible, empty())
@@ -195,10 +195,10 @@ class FailingTests(KeeperTestCase):
 
     def test_node_gives_up_once_a_peer_is_eligible(self) -> None:
         for other in ("flip1", "flip2"):
-            self.others.say(other, ineligible=("ip",))
+            self.peers.say(other, ineligible=("ip",))
         self.clock.advance(0)
         self.fail_alive("a", 4)
-        self.others.say("flip1")
+        self.peers.say("flip1")
         self.clock.advance(DELAY)
         self.fail_alive("a", 1)
         assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
@@ -208,7 +208,7 @@ class FailingTests(KeeperTestCase):
         self.succeed_all()
         self.hooks.news()
         for other in ("flip1", "flip2"):
-            self.others.say(other, ineligible=("ip",))
+            self.peers.say(other, ineligible=("ip",))
         assert_that(self.wait(DELAY), equal_to(["alive a"]))
 
     def test_giving_up_is_logged_once_for_many_data_points(self) -> None:
@@ -230,15 +230,15 @@ class FailingTests(KeeperTestCase):
         assert_that(self.membership.own.record.ineligible, empty())
 
 
-class ConfigurationTests(KeeperTestCase):
+class ConfigurationTests(ReconcilerTestCase):
     """R7: different configurations do not fight."""
 
     def test_mismatch_raises_one_alarm_and_its_end_is_logged(self) -> None:
         self.hold_own()
         with capturedLogs() as logs:
-            self.others.say("flip1", digest=OTHER)
+            self.peers.say("flip1", digest=OTHER)
             self.wait()
-            self.others.say("flip1", digest=OTHER)
+            self.peers.say("flip1", digest=OTHER)
             self.wait()
         (line,) = [formatEvent(event) for event in logs]
         alarm = (
@@ -248,58 +248,58 @@ class ConfigurationTests(KeeperTestCase):
         assert_that(line, contains_string(alarm))
         assert_that(self.reconciler.difference.alarm, equal_to(line))
         with capturedLogs() as logs:
-            self.others.say("flip1")
+            self.peers.say("flip1")
             self.wait()
         assert_that(formatEvent(logs[0]), contains_string("same configuration again"))
         assert_that(self.reconciler.difference.alarm, equal_to(""))
 
     def test_outranked_node_keeps_its_resources_and_acquires_none(self) -> None:
         self.hold_own()
-        self.others.say("flip2", config_version=1, digest=OTHER)
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.say("flip2", config_version=1, digest=OTHER)
+        self.peers.accuse("flip1", "me", "flip2")
         assert_that([self.wait(1), self.claims()], equal_to([[], {"a": "HELD"}]))
 
     def test_outranked_node_yields_to_a_claim(self) -> None:
         self.hold_own()
-        self.others.say("flip2", {"ip": {"a": Phase.TAKING}}, config_version=1, digest=OTHER)
+        self.peers.say("flip2", {"ip": {"a": Phase.TAKING}}, config_version=1, digest=OTHER)
         assert_that(self.wait(), equal_to(["down a"]))
 
     def test_planning_node_claims_first_and_acquires_after_the_release(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
-        self.others.say("flip2", {"ip": {"a": Phase.HELD}}, digest=OTHER)
+        self.peers.say("flip2", {"ip": {"a": Phase.HELD}}, digest=OTHER)
         self.act()
         assert_that(self.claims()["a"], equal_to("TAKING"))
         assert_that(self.hooks.news(), not_(has_item("alive a")))
-        self.others.say("flip2", digest=OTHER)
+        self.peers.say("flip2", digest=OTHER)
         assert_that(self.wait(), equal_to(["alive a"]))
 
     def test_release_by_an_outdated_peer_is_relayed_to_the_next_owner(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
-        self.others.say("flip2", {"ip": {"b": Phase.HELD}}, digest=OTHER)
+        self.peers.say("flip2", {"ip": {"b": Phase.HELD}}, digest=OTHER)
         self.act()
         self.membership.concerned.clear()
-        self.others.say("flip2", digest=OTHER)
+        self.peers.say("flip2", digest=OTHER)
         assert_that(self.membership.concerned, equal_to(["flip1"]))
 
     def test_node_serves_for_an_outdated_peer_until_it_catches_up(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
-        self.others.say("flip2", digest=OTHER)
+        self.peers.say("flip2", digest=OTHER)
         self.act()
         assert_that(self.hooks.news(), contains_inanyorder("alive a", "alive c"))
         self.succeed_all()
-        self.others.say("flip2", status=Status.JOINING, incarnation=2, config_version=1)
+        self.peers.say("flip2", status=Status.JOINING, incarnation=2, config_version=1)
         assert_that(self.wait(1), empty())
-        self.others.say("flip2", incarnation=2, config_version=1)
+        self.peers.say("flip2", incarnation=2, config_version=1)
         assert_that(self.wait(1), equal_to(["down c"]))
 
     def test_outdated_peer_keeps_its_assigned_resource(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
-        self.others.say("flip2", {"ip": {"c": Phase.HELD}}, digest=OTHER)
+        self.peers.say("flip2", {"ip": {"c": Phase.HELD}}, digest=OTHER)
         self.act()
         assert_that(self.hooks.news(), equal_to(["alive a"]))
 
 
-class FlappingTests(KeeperTestCase):
+class FlappingTests(ReconcilerTestCase):
     """R8: a node that is voted down repeatedly is excluded for a while."""
 
     def find_down(self) -> tuple[str, ...]:
@@ -365,7 +365,7 @@ class FlappingTests(KeeperTestCase):
         assert_that(self.find_down(), empty())
 
 
-class OverdueSyncTests(KeeperTestCase):
+class OverdueSyncTests(ReconcilerTestCase):
     """Peers must not wait for a node that has quorum but cannot finish its sync."""
 
     def test_node_is_ineligible_until_it_is_ready(self) -> None:
@@ -376,7 +376,7 @@ class OverdueSyncTests(KeeperTestCase):
         assert_that(self.membership.own.record.ineligible, empty())
 
 
-class ForcedReleaseTests(KeeperTestCase):
+class ForcedReleaseTests(ReconcilerTestCase):
     """An operator's last resort."""
 
     def test_forced_release_drops_the_claim_and_records_an_event(self) -> None:
@@ -406,7 +406,7 @@ class ForcedReleaseTests(KeeperTestCase):
             assert_that(calling(self.reconciler.forsake).with_args(name, datum), refused)
 
 
-class SizeTests(KeeperTestCase):
+class SizeTests(ReconcilerTestCase):
     """A system of ten thousand data points."""
 
     def test_failover_of_thousands_of_data_points_is_fast(self) -> None:
@@ -415,27 +415,26 @@ class SizeTests(KeeperTestCase):
         self.act()
         phases = dict.fromkeys(self.config.systems["ip"].data[1::3], Phase.HELD)
         began = time.process_time()
-        self.others.say("flip1", {"ip": phases})
+        self.peers.say("flip1", {"ip": phases})
         self.clock.advance(0)
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip1", "me", "flip2")
         self.clock.advance(0)
         assert_that(time.process_time() - began, less_than(2.0))
         assert_that(len(self.claims()), equal_to(5000))
 
 
-class StopTests(KeeperTestCase):
-
+class StopTests(ReconcilerTestCase):
     def test_no_timer_is_left_or_started_after_stop(self) -> None:
         self.hold_own()
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip1", "me", "flip2")
         self.wait()
         self.hooks.fail("b")
-        self.others.say("flip1", incarnation=2)
+        self.peers.say("flip1", incarnation=2)
         self.membership.find_down()
         self.membership.find_down()
         self.membership.become(in_touch=False, settled=False)
         self.clock.advance(0)
         self.reconciler.stop()
-        self.others.accuse("flip2", "me", "flip1")
+        self.peers.accuse("flip2", "me", "flip1")
         self.membership.become(in_touch=True, settled=True)
         assert_that(self.clock.getDelayedCalls(), empty())

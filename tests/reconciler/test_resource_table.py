@@ -19,11 +19,11 @@ from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.wire.claims import Phase
 from tests.addresses.case import ADDRESS, addresses
 from tests.configuration import system
-from tests.reconciler.bed import HOOKS, open_journal
+from tests.reconciler.fakes import HOOKS, open_journal
 
 PROVIDED = {"alive": ADDRESS, "down": ADDRESS}
 PLACE = {"interface": "eth0", "label": "web"}
-STAYS, AGAIN, MOVES = "stays", "alive runs again", "is let go of first"
+STAYS, AGAIN, MOVES = "stays", "alive runs again", "is released first"
 
 
 class ResourceTableTests(SynchronousTestCase):

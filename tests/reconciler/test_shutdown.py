@@ -12,12 +12,12 @@ from flip.journal.journal import Held
 from flip.reconciler.shutdown import GOOD_BYES, leave
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
-from tests.reconciler.case import KeeperTestCase
+from tests.reconciler.case import ReconcilerTestCase
 
 LIMIT = 17.0  # seconds that a stop may take with a `down` that survives its timeout and SIGKILL
 
 
-class DepartureTests(KeeperTestCase):
+class DepartureTests(ReconcilerTestCase):
     """R5: a graceful shutdown releases everything."""
 
     def leave(self) -> Deferred[bool]:
@@ -53,7 +53,7 @@ class DepartureTests(KeeperTestCase):
         self.hooks.succeed("a")
         self.clock.advance(0.05)
         assert_that([self.status(), self.claims()], equal_to([Status.LEAVING, {}]))
-        self.others.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         assert_that(self.seconds_until(left), less_than(0.2))
         assert_that(self.successResultOf(left), equal_to(True))
         assert_that(self.status(), equal_to(Status.LEFT))
@@ -69,7 +69,7 @@ class DepartureTests(KeeperTestCase):
     def test_last_node_does_not_wait(self) -> None:
         self.hold_own()
         for other in ("flip1", "flip2"):
-            self.others.say(other, status=Status.LEFT)
+            self.peers.say(other, status=Status.LEFT)
         left = self.leave()
         self.clock.advance(0)
         self.hooks.succeed("a")
@@ -143,7 +143,7 @@ class DepartureTests(KeeperTestCase):
         self.hold_own()
         self.leave()
         self.clock.advance(0)
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip1", "me", "flip2")
         self.clock.advance(0.1)
         assert_that(self.hooks.news(), equal_to(["down a"]))
 
@@ -164,5 +164,5 @@ class DepartureTests(KeeperTestCase):
         self.hooks.succeed("a")
         self.membership.become(in_touch=False, settled=False)
         self.membership.find_down()
-        self.others.accuse("flip1", "me", "flip2")
+        self.peers.accuse("flip1", "me", "flip2")
         assert_that(self.clock.getDelayedCalls(), empty())

@@ -38,7 +38,7 @@ from flip.wire.messages import Status
 from tests.addresses.case import addresses
 from tests.configuration import config, system
 from tests.matchers import has_entries
-from tests.reconciler.bed import HOOKS, Hooks, Others, open_journal, phases, roster_of
+from tests.reconciler.fakes import HOOKS, FakePeers, Hooks, open_journal, phases, roster_of
 
 LO0 = '{"interface": "lo0"}'
 BRIEF = 0.5  # seconds until a hook that failed once is tried again
@@ -105,35 +105,35 @@ class SystemTestCase(SynchronousTestCase):
         reachable = dict.fromkeys(self.roster.others, True)
         self.cluster_view = ClusterView(self.config, self.roster, reachable)
         self.roster.subscribe(self.learn)
-        self.others = Others(self.config, self.roster)
+        self.peers = FakePeers(self.config, self.roster)
         self.journal = open_journal(Path(self.mktemp()), self.clock)
         self.addCleanup(self.journal.close)
         self.conflict_check = ClaimConflictCheck(self.cluster_view, self.clock, 2.0)
-        self.turn = PassScheduler(self.clock, self.take_turn)
-        self.placement, self.doctor = FakePlacement(), FakeQuarantine()
+        self.scheduler = PassScheduler(self.clock, self.run_pass)
+        self.placement, self.quarantine = FakePlacement(), FakeQuarantine()
         self.reconciler = SystemReconciler(
             ResourceTable("me", self.config.systems["ip"], self.found, self.journal),
             self.clock,
-            self.turn,
+            self.scheduler,
             self.cluster_view,
             self.journal,
             cast(SystemPlacement, self.placement),
-            cast(Quarantine, self.doctor),
+            cast(Quarantine, self.quarantine),
             self.conflict_check,
             self.permit,
             self.hooks,
             self.hooks,
         )
         for other in ("flip1", "flip2"):
-            self.others.say(other)
+            self.peers.say(other)
 
     def learn(self, change: Any) -> None:
         self.reconciler.heed([datum for _, datum in self.cluster_view.learn(change)])
 
-    def take_turn(self) -> None:
+    def run_pass(self) -> None:
         """Run a pass as `Reconciler` does, and check that claims precede `alive`."""
-        self.turns += 1
-        assert self.turns < 50, "the keeper never comes to rest"
+        self.passes += 1
+        assert self.passes < 50, "the reconciler never converges"
         self.reconciler.acting = self.reconciler.in_touch = self.acting
         self.reconciler.consider()
         before, claims = len(self.hooks.started), self.reconciler.claims()
@@ -171,12 +171,12 @@ class SystemTestCase(SynchronousTestCase):
         return {datum: phase.name for datum, phase in self.reconciler.claims().items()}
 
     def wait(self, seconds: float) -> list[str]:
-        self.turns = 0
+        self.passes = 0
         self.clock.advance(seconds)
         return self.hooks.news()
 
     def stop(self) -> None:
-        self.turn.stop()
+        self.scheduler.stop()
         self.reconciler.stop()
 
 
@@ -204,20 +204,20 @@ class AcquisitionTests(SystemTestCase):
     def test_hook_call_carries_all_arguments(self) -> None:
         self.want("a")
         (call,) = self.hooks.calls
-        reported = (call.hook, call.event, call.system, call.datum, call.config, call.node)
-        assert_that(reported, equal_to((HOOKS["alive"], "alive", "ip", "a", LO0, "me")))
+        arguments = (call.hook, call.event, call.system, call.datum, call.config, call.node)
+        assert_that(arguments, equal_to((HOOKS["alive"], "alive", "ip", "a", LO0, "me")))
         assert_that(call.timeout, equal_to(10.0))
 
     def test_acquisition_waits_until_a_peer_drops_its_claim(self) -> None:
-        self.others.say("flip1", {"ip": {"a": Phase.RELEASING}})
+        self.peers.say("flip1", {"ip": {"a": Phase.RELEASING}})
         assert_that([self.want("a"), self.claims()], equal_to([[], {}]))
-        self.others.say("flip1")
+        self.peers.say("flip1")
         assert_that(self.settle(), equal_to(["alive a"]))
 
     def test_peer_with_unknown_claims_blocks_until_it_is_down(self) -> None:
-        self.others.say("flip2", {"ip": {"b": Phase.HELD}}, hidden=True)
+        self.peers.say("flip2", {"ip": {"b": Phase.HELD}}, hidden=True)
         assert_that(self.want("a"), empty())
-        self.others.accuse("flip2", "me", "flip1")
+        self.peers.accuse("flip2", "me", "flip1")
         self.reconciler.mark_all()
         assert_that(self.settle(), equal_to(["alive a"]))
 
@@ -287,9 +287,9 @@ class ManyAddressesTests(SystemTestCase):
         for datum in first:
             self.hooks.succeed(datum)
         assert_that(self.settle(), empty())
-        self.others.say("flip1", {"ip": dict.fromkeys(first[:9], Phase.HELD)})
+        self.peers.say("flip1", {"ip": dict.fromkeys(first[:9], Phase.HELD)})
         assert_that(self.settle(), has_length(9))
-        assert_that(self.wait(PATIENCE), has_length(FEWEST - 9), "an heir that does not come")
+        assert_that(self.wait(PATIENCE), has_length(FEWEST - 9), "the next owner never acquires")
 
     def test_shutdown_stops_waiting_for_next_owners(self) -> None:
         self.reconciler._handover.hurry()
@@ -325,9 +325,9 @@ class SimultaneousClaimTests(SystemTestCase):
 
     def test_first_server_keeps_its_claim_until_the_rival_withdraws(self) -> None:
         self.want("a")
-        self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
+        self.peers.say("flip1", {"ip": {"a": Phase.TAKING}})
         assert_that((self.complete_check(), self.claims()), equal_to(([], {"a": "TAKING"})))
-        self.others.say("flip1")
+        self.peers.say("flip1")
         assert_that(self.settle(), equal_to(["alive a"]))
 
     def test_later_server_withdraws_until_the_rival_does(self) -> None:
@@ -335,16 +335,16 @@ class SimultaneousClaimTests(SystemTestCase):
         self.build(config(system(), servers=servers))
         self.patch(self.conflict_check, "over", lambda system, datum: self.checked)
         self.want("a")
-        self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
+        self.peers.say("flip1", {"ip": {"a": Phase.TAKING}})
         assert_that((self.complete_check(), self.claims()), equal_to(([], {})))
-        self.others.say("flip1")
+        self.peers.say("flip1")
         assert_that(self.settle(), equal_to(["alive a"]))
 
     def test_started_alive_continues_despite_a_rival_claim(self) -> None:
         """The rival has not started, so it sees this claim and waits."""
         self.checked = True
         assert_that(self.want("a"), equal_to(["alive a"]))
-        self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
+        self.peers.say("flip1", {"ip": {"a": Phase.TAKING}})
         self.hooks.succeed("a")
         assert_that((self.settle(), self.claims()), equal_to(([], {"a": "HELD"})))
 
@@ -377,9 +377,9 @@ class ReleasingTests(SystemTestCase):
     def test_resource_is_kept_until_the_next_owner_is_ready(self) -> None:
         self.hold("a")
         self.roster.subscribe(lambda change: self.reconciler.mark_all())
-        self.others.say("flip1", status=Status.JOINING)
+        self.peers.say("flip1", status=Status.JOINING)
         assert_that(self.want(), empty())
-        self.others.say("flip1", status=Status.ACTIVE)
+        self.peers.say("flip1", status=Status.ACTIVE)
         assert_that(self.settle(), equal_to(["down a"]))
 
     def test_stopping_node_releases_without_quorum_and_acquires_nothing(self) -> None:
@@ -454,16 +454,18 @@ class FailureTests(SystemTestCase):
 
     def test_node_gives_up_after_three_failures_and_releases(self) -> None:
         self.fail_often(3)
-        assert_that(self.doctor.reported, equal_to(["a"]))
+        assert_that(self.quarantine.reported, equal_to(["a"]))
         assert_that(self.want(), equal_to(["down a"]))
         self.hooks.succeed("a")
         assert_that(self.claims(), empty())
         assert_that(self.reconciler.failures(), has_entries(a=contains_string("alive: ")))
 
     def test_alive_is_retried_if_no_peer_can_take_over(self) -> None:
-        self.doctor.yields = False
+        self.quarantine.yields = False
         self.fail_often(5)
-        assert_that([self.doctor.reported, self.claims()], equal_to([["a"] * 3, {"a": "TAKING"}]))
+        assert_that(
+            [self.quarantine.reported, self.claims()], equal_to([["a"] * 3, {"a": "TAKING"}])
+        )
         assert_that(self.wait(30), equal_to(["alive a"]))
 
     def test_failure_is_reported_until_alive_succeeds(self) -> None:
@@ -488,7 +490,7 @@ class FailureTests(SystemTestCase):
         self.reconciler.retry()
         assert_that(self.settle(), equal_to(["alive a"]))
         self.hooks.fail("a")
-        assert_that(self.doctor.reported, equal_to(["a"]))
+        assert_that(self.quarantine.reported, equal_to(["a"]))
         assert_that(self.wait(BRIEF), equal_to(["alive a"]))
 
     def test_failed_alive_is_retried_without_quorum(self) -> None:
@@ -605,7 +607,7 @@ class RecoveryTests(SystemTestCase):
 
     def test_assigned_resource_is_released_if_a_peer_holds_it(self) -> None:
         self.reconciler.remember([self.record("a")], complete=True)
-        self.others.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
         assert_that(self.want("a"), contains_inanyorder("down a", "down b"))
         self.hooks.succeed("a")
         assert_that([self.settle(), self.claims()], equal_to([[], {}]))
@@ -616,7 +618,7 @@ class RecoveryTests(SystemTestCase):
             self.acting = False
             self.reconciler.remember([self.record("a")] if recorded else [], complete=recorded)
             assert_that(self.settle(), empty())
-            self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
+            self.peers.say("flip1", {"ip": {"a": Phase.TAKING}})
             assert_that(self.settle(), equal_to([] if recorded else ["down a"]))
 
     def test_unrecorded_claim_still_yields_after_a_second_restart(self) -> None:
@@ -625,7 +627,7 @@ class RecoveryTests(SystemTestCase):
         self.build()
         self.acting = False
         self.reconciler.remember(named, complete=True)
-        self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
+        self.peers.say("flip1", {"ip": {"a": Phase.TAKING}})
         assert_that(self.settle(), equal_to(["down a"]))
 
     def test_resource_unassigned_before_alive_still_needs_down(self) -> None:
@@ -715,13 +717,13 @@ class ReplicateTests(SystemTestCase):
         return self.place({}, "ab")
 
     def test_peer_claims_do_not_block_acquisition(self) -> None:
-        self.others.say("flip1", {"ip": {"a": Phase.HELD}})
-        self.others.say("flip2", {"ip": {"a": Phase.HELD}}, hidden=True)
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.say("flip2", {"ip": {"a": Phase.HELD}}, hidden=True)
         assert_that(self.want_all(), equal_to(["alive a", "alive b"]))
 
     def test_recorded_resource_is_reacquired_although_a_peer_holds_it(self) -> None:
         self.reconciler.remember([Held("ip", "a", Phase.HELD, ("x",), LO0, ("a",))], complete=True)
-        self.others.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
         assert_that(self.want_all(), contains_inanyorder("alive a", "alive b"))
 
 
@@ -754,7 +756,6 @@ class ForcedReleaseTests(SystemTestCase):
 
 
 class StopTests(SystemTestCase):
-
     def test_no_hook_or_timer_follows_a_stop(self) -> None:
         self.build(data="abc", hook_concurrency=2)
         self.want("a", "b", "c")

@@ -9,7 +9,7 @@ from hamcrest import assert_that, contains_inanyorder, empty, equal_to, has_leng
 from flip.errors import HookFailed
 from flip.programs.call import Hook, HookCall
 from flip.wire.claims import Phase
-from tests.reconciler.bed import HOOKS
+from tests.reconciler.fakes import HOOKS
 from tests.reconciler.test_system import SystemTestCase
 
 
@@ -96,10 +96,10 @@ class AcquisitionTests(PermitTestCase):
         assert_that(down.hook.name, equal_to("down"))
 
     def test_no_lease_is_requested_while_a_peer_holds_the_resource(self) -> None:
-        self.others.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
         self.want("a")
         assert_that(self.given.news(), empty())
-        self.others.say("flip1")
+        self.peers.say("flip1")
         self.settle()
         assert_that(self.given.news(), equal_to(["pursue a"]))
 
@@ -152,22 +152,22 @@ class LapseTests(PermitTestCase):
 
     def test_alive_killed_by_a_lapse_does_not_count_as_a_failure(self) -> None:
         self.build(exclusive=True)
-        self.doctor.attempts = 1
+        self.quarantine.attempts = 1
         self.want("a")
         self.grant("a")
         self.revoke("a")
         self.hooks.fail("a")
         self.settle()
-        assert_that(self.doctor.calls, empty())
+        assert_that(self.quarantine.reported, empty())
 
     def test_alive_that_fails_by_itself_counts_as_a_failure(self) -> None:
         self.build(exclusive=True)
-        self.doctor.attempts = 1
+        self.quarantine.attempts = 1
         self.want("a")
         self.grant("a")
         self.hooks.fail("a")
         self.settle()
-        assert_that(self.doctor.calls, equal_to(["a"]))
+        assert_that(self.quarantine.reported, equal_to(["a"]))
 
     def test_announcement_needs_a_lease(self) -> None:
         self.hold("a")

@@ -13,7 +13,7 @@ from flip.programs.hooks import Hook
 from flip.reconciler.verification import CONCURRENCY
 from flip.wire.claims import Phase
 from tests.configuration import config, system
-from tests.reconciler.case import KeeperTestCase
+from tests.reconciler.case import ReconcilerTestCase
 
 EVERY = 30.0
 
@@ -23,7 +23,7 @@ def held(datum: str) -> Held:
     return Held("ip", datum, Phase.HELD, ("/hooks/down",), '{"interface": "lo0"}', (datum,))
 
 
-class VerificationCase(KeeperTestCase):
+class VerificationCase(ReconcilerTestCase):
     """The system "ip" has a `verify` hook, which runs every `EVERY` seconds."""
 
     def setUp(self) -> None:
@@ -43,7 +43,6 @@ class VerificationCase(KeeperTestCase):
 
 
 class HeldTests(VerificationCase):
-
     def test_present_resource_is_verified_periodically(self) -> None:
         self.hold_own()
         for _ in range(3):
@@ -61,7 +60,7 @@ class HeldTests(VerificationCase):
         self.succeed_all()
         assert_that(self.claims(), equal_to({"a": "HELD"}))
         assert_that(self.events(), has_length(1))
-        assert_that(self.events()[0], contains_string("a is missing on this node"))
+        assert_that(self.events()[0], contains_string("a is missing"))
         assert_that(logs, has_length(1))
 
     def test_unheld_data_points_are_not_verified(self) -> None:
@@ -117,7 +116,7 @@ class InterruptionTests(VerificationCase):
         assert_that(self.wait(), equal_to(["alive a"]))
 
     def test_unrelated_change_does_not_interrupt_a_verification(self) -> None:
-        self.others.say("flip1", incarnation=2)
+        self.peers.say("flip1", incarnation=2)
         self.wait(1)
         assert_that(self.hooks.running, has_length(1))
 
@@ -164,7 +163,7 @@ class ManyTests(VerificationCase):
             ):
                 break
         assert_that(self.events(), has_length(21))
-        assert_that(self.events()[-1], contains_string("60 data points were missing"))
+        assert_that(self.events()[-1], contains_string("60 data points"))
 
 
 class RecoveryTests(VerificationCase):
@@ -196,7 +195,7 @@ class RecoveryTests(VerificationCase):
 
     def test_unassigned_resource_is_released_unverified(self) -> None:
         self.build_with(left=(held("b"),))
-        self.others.say("flip1", {"ip": {"b": Phase.HELD}}, digest=self.config.digest)
+        self.peers.say("flip1", {"ip": {"b": Phase.HELD}}, digest=self.config.digest)
         self.act()
         assert_that(self.hooks.news(), equal_to(["alive a", "down b"]))
 

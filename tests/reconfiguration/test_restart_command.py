@@ -30,7 +30,7 @@ from flip.reconfiguration import rehearsal, restart_command
 from flip.reconfiguration.restart_command import ProcessRestart, decode_ticket, encode_ticket
 from flip.wire.claims import Phase
 from tests.cluster.case import system
-from tests.reconciler.bed import open_journal
+from tests.reconciler.fakes import open_journal
 
 
 class TicketTests(SynchronousTestCase):

@@ -52,11 +52,23 @@ DIRECTED = {
     ),
     "D5": "tests.cluster.test_lives.StallTests.test_thaw",
     "R7": "tests.cluster.test_changes.DisagreementTests.test_newer_one_plans",
-    "R7-heir": "tests.reconciler.test_cluster_view.EligibilityTests.test_heir_that_is_behind",
-    "R7-deputies": "tests.reconciler.test_reconciler.ConfigurationTests.test_stands_in",
-    "R4-newcomer": "tests.reconciler.test_system.LeftBehindTests.test_nobody_listens",
+    "R7-heir": (
+        "tests.reconciler.test_cluster_view.EligibilityTests"
+        ".test_outdated_peer_is_ready_only_for_what_it_holds"
+    ),
+    "R7-deputies": (
+        "tests.reconciler.test_reconciler.ConfigurationTests"
+        ".test_node_serves_for_an_outdated_peer_until_it_catches_up"
+    ),
+    "R4-newcomer": (
+        "tests.reconciler.test_system.RecoveryTests"
+        ".test_unrecorded_claim_yields_to_a_peer_even_without_quorum"
+    ),
     "K7": "tests.cluster.test_story.StartTests.test_restart_while_another_is_dead",
-    "K8": "tests.reconciler.test_reconciler.ForsakingTests.test_releasing",
+    "K8": (
+        "tests.reconciler.test_reconciler.ForcedReleaseTests"
+        ".test_forced_release_drops_the_claim_and_records_an_event"
+    ),
     "K5": "tests.cluster.test_changes.RollingChangeTests.test_less_data",
     "M5": "tests.cluster.test_lives.DoubleTests.test_double",
     "E9-list": (
@@ -79,13 +91,22 @@ DIRECTED = {
         "tests.membership.test_datagram.PingTests"
         ".test_sender_with_a_lower_incarnation_gets_its_record_once_a_second"
     ),
-    "M6": "tests.reconciler.test_cluster_view.EligibilityTests.test_unreachable_heir",
+    "M6": (
+        "tests.reconciler.test_cluster_view.EligibilityTests"
+        ".test_unreachable_next_owner_is_not_ready"
+    ),
     "R1+": (
         "tests.membership.test_quorum.ReadyTests"
         ".test_miss_begun_before_gaining_quorum_does_not_count"
     ),
-    "R2-first": "tests.reconciler.test_system.CrossingTests.test_goes_second",
-    "R2-unheard": "tests.reconciler.test_cluster_view.ClaimTests.test_never_heard_of",
+    "R2-first": (
+        "tests.reconciler.test_system.SimultaneousClaimTests"
+        ".test_later_server_withdraws_until_the_rival_does"
+    ),
+    "R2-unheard": (
+        "tests.reconciler.test_cluster_view.ClaimTests"
+        ".test_peer_without_a_record_may_claim_anything"
+    ),
     "anti-entropy": (
         "tests.membership.test_anti_entropy.AntiEntropyTests"
         ".test_isolated_node_tries_one_peer_per_interval"
@@ -120,10 +141,16 @@ DIRECTED = {
     "H-stay": "tests.cluster.test_checks.NobodyFitTests.test_one_after_the_other",
     "AE-late": "tests.simulation.test_address_invariants.ExclusiveTests.test_margin",
     "AE-by": "tests.addresses.test_maintainer.ExclusiveTests.test_slow_kernel",
-    "G-undo": "tests.programs.test_group_call.AliveTests.test_undo_hook",
-    "G-all": "tests.programs.test_group_call.AliveTests.test_failure",
+    "G-undo": (
+        "tests.programs.test_group_call.AliveTests"
+        ".test_undo_uses_the_undo_hook_with_a_fresh_timeout"
+    ),
+    "G-all": (
+        "tests.programs.test_group_call.AliveTests"
+        ".test_failure_undoes_the_failed_member_and_its_predecessors"
+    ),
     "E11-turn": "tests.simulation.test_guard.GuardTests.test_deadline_of_a_slow_guard",
-    "E11-left": "tests.guard.test_core.TurnTests.test_left_running",
+    "E11-left": "tests.guard.test_core.LockTests.test_orphaned_hook_delays_only_its_own_data_point",
     "E7": (
         "tests.exclusive.test_lease_server.AnswerTests"
         ".test_conflicting_request_is_refused_and_the_owner_queried"

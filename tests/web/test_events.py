@@ -16,7 +16,7 @@ from flip.monitoring.events import LARGEST, PAGE, EventLog
 from flip.web.connection import MOST_STREAMS, PATIENCE
 from flip.web.events import BEAT
 from flip.web.site import Site
-from tests.reconciler.bed import open_journal
+from tests.reconciler.fakes import open_journal
 from tests.web.asking import Answered, Client, get
 
 

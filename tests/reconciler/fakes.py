@@ -42,7 +42,7 @@ def roster_of(config: Config) -> Roster:
     return Roster(config.id, config.servers, config.quorum, lists)
 
 
-class Others:
+class FakePeers:
     """Writes the other members' records into a roster, as gossip would."""
 
     def __init__(self, config: Config, roster: Roster) -> None:
@@ -159,7 +159,9 @@ class Wire:
         return LeaseTransport(me, cast(GossipProtocol, self), room)
 
 
-def asking(config: Config, clock: Clock, wire: Wire, guard: Guard | None = None) -> LeaseClient:
+def make_lease_client(
+    config: Config, clock: Clock, wire: Wire, guard: Guard | None = None
+) -> LeaseClient:
     """Return this node's lease client, with a wall clock that follows `clock`."""
     rng = random.Random(1)
     return LeaseClient(
@@ -186,7 +188,7 @@ def phases(journal: Journal) -> dict[str, str]:
     return {held.datum: held.phase.name for held in journal.held()}
 
 
-class StandIn:
+class FakeMembership:
     """A fake membership layer: a real roster and own record, without a network.
 
     :ivar pushes: the number of pushes to all peers.

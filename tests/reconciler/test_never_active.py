@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_item
+from hamcrest import assert_that, empty, equal_to, has_entries, has_item
 
 from flip.errors import HookFailed
 from flip.journal.journal import Held
 from flip.programs.hooks import Hook, find_hook
 from flip.reconciler.attempts import VAIN
 from flip.wire.claims import Phase
-from tests.reconciler.bed import HOOKS, phases
-from tests.reconciler.test_system import SystemTestCase as Bed
+from tests.reconciler.fakes import HOOKS, phases
+from tests.reconciler.test_system import SystemTestCase
 
 LO0, NOWHERE = '{"interface": "lo0"}', "{}"
 DOWN = HOOKS["down"].argv
 
 
-class FailingCase(Bed):
+class FailingCase(SystemTestCase):
     """The hooks of "a" fail."""
 
     def fail(self, *, killed: bool = False, clean: bool = False) -> None:
@@ -61,7 +61,7 @@ class NeverLiveTests(FailingCase):
         self.fail()
         assert_that([self.claims(), phases(self.journal)], equal_to([{}, {}]))
         *_, event = self.journal.events(10)
-        assert_that(event.text, contains_string("a was never active on this node"))
+        assert_that([event.kind, event.text[:6]], equal_to(["never-live", "ip: a "]))
 
     def test_claim_without_a_record_is_dropped_after_repeated_failures(self) -> None:
         """A new server with broken hooks must not block its peers for long."""
@@ -73,7 +73,7 @@ class NeverLiveTests(FailingCase):
         assert_that("a" in self.claims(), equal_to(False))
 
     def test_failing_built_in_hook_keeps_the_claim(self) -> None:
-        """It succeeds for an absent address, so a failure means that the address is present."""
+        """The hook succeeds for an absent address, so a failure means that it is present."""
         own = find_hook("ip_down", base=Path("/nowhere"), hook_dir=None, path="")
         self.patch(type(self), "found", HOOKS | {"down": own})
         self.build()
@@ -133,7 +133,7 @@ class VerifiedTests(FailingCase):
         assert_that(self.claims(), empty())
 
 
-class CorrectedTests(Bed):
+class CorrectedTests(SystemTestCase):
     """The recorded configuration was wrong, and has since been corrected."""
 
     def start(self, phase: Phase) -> list[str]:

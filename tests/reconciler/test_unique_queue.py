@@ -18,8 +18,8 @@ class UniqueQueueTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.batches: list[list[str]] = []
-        self.turn = PassScheduler(self.clock, lambda: self.batches.append(self.due.take()))
-        self.due = UniqueQueue(self.turn)
+        self.scheduler = PassScheduler(self.clock, lambda: self.batches.append(self.due.take()))
+        self.due = UniqueQueue(self.scheduler)
 
     def taken(self) -> list[str]:
         """Run all pending passes and return the items taken."""
@@ -52,7 +52,7 @@ class UniqueQueueTests(SynchronousTestCase):
 
     def test_stopped_scheduler_runs_no_pass(self) -> None:
         self.due.mark("a")
-        self.turn.stop()
+        self.scheduler.stop()
         self.due.mark("b")
         assert_that([self.taken(), self.clock.getDelayedCalls()], equal_to([[], []]))
 

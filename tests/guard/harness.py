@@ -23,7 +23,7 @@ def call(event: str, datum: str = "a", *, timeout: float = TIMEOUT, system: str 
     return HookCall(hook, event, system, datum, "{}", "me", timeout, (datum,))
 
 
-class RecordedHooks:
+class FakeHooks:
     """Hooks that end when the test says so.
 
     :ivar running: the number and the call of each, by data point.
@@ -51,7 +51,7 @@ class RecordedHooks:
         self.signals.append(f"{signal.name[3:]} {datum}")
 
 
-class GivenTurn:
+class FakeLock:
     """A lock that the test can mark as held by a different guard."""
 
     def __init__(self) -> None:
@@ -79,7 +79,7 @@ class GivenTurn:
         self.evictions += 1
 
 
-class Bed:
+class GuardHarness:
     """A `GuardCore` with its fake collaborators.
 
     :ivar reports: every report, in order.
@@ -88,11 +88,11 @@ class Bed:
     def __init__(self) -> None:
         self.clock = Clock()
         self.clock.advance(100)
-        self.hooks = RecordedHooks()
-        self.turn = GivenTurn()
-        self.told: list[Report] = []
+        self.hooks = FakeHooks()
+        self.lock = FakeLock()
+        self.reports: list[Report] = []
         self.core = GuardCore(
-            self.clock.seconds, self.hooks, LockWaiter(self.turn), self.told.append
+            self.clock.seconds, self.hooks, LockWaiter(self.lock), self.reports.append
         )
         self.core.receive(Begin(TIMEOUT))
         self._orders = 0
@@ -116,7 +116,7 @@ class Bed:
         for _, datum in points:
             self.order("alive", datum)
             self.end(datum)
-        self.news()
+        self.take_started()
 
     def end(self, datum: str = "a", failure: str | None = None, said: str = "") -> None:
         """End a hook."""
@@ -124,7 +124,7 @@ class Bed:
         self.core.ended(number, failure, said)
         self.core.act()
 
-    def lose(self) -> None:
+    def lose_daemon(self) -> None:
         """Lose the connection to the daemon."""
         self.core.lost()
         self.core.act()
@@ -139,21 +139,21 @@ class Bed:
             self.clock.rightNow = max(self.clock.seconds(), due)
             self.core.act()
         else:
-            raise AssertionError("it is always due")
+            raise AssertionError("the guard never becomes idle")
         self.clock.rightNow = end
 
-    def news(self) -> list[str]:
+    def take_started(self) -> list[str]:
         """Return the hooks started since the last call."""
         started, self.hooks.started = self.hooks.started, []
         return started
 
     def ended(self, number: int) -> list[str | None]:
         """Return the results reported for an order: a failure reason, or None for success."""
-        return [r.failure for r in self.told if isinstance(r, Ended) and r.number == number]
+        return [r.failure for r in self.reports if isinstance(r, Ended) and r.number == number]
 
-    def let_go(self) -> list[tuple[str, ReleaseStage]]:
+    def forced_releases(self) -> list[tuple[str, ReleaseStage]]:
         """Return the reported stages of forced releases."""
-        return [(r.point[1], r.stage) for r in self.told if isinstance(r, ForcedRelease)]
+        return [(r.point[1], r.stage) for r in self.reports if isinstance(r, ForcedRelease)]
 
     def notes(self) -> list[str]:
-        return [r.text for r in self.told if isinstance(r, Note)]
+        return [r.text for r in self.reports if isinstance(r, Note)]
