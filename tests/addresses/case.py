@@ -1,4 +1,4 @@
-"""A bed for the provider: a fake kernel, a clock, calls by name."""
+"""Fixtures for the address provider: a fake kernel, a clock and hook calls."""
 
 from __future__ import annotations
 
@@ -32,23 +32,23 @@ WELL = ""
 
 
 def addressing(**settings: Any) -> Addressing:
-    """Everyday settings, but for those given."""
-    everyday: dict[str, Any] = {
+    """Return default address settings, with the given overrides."""
+    defaults: dict[str, Any] = {
         "kernel_lease": 0,
         "wait_for_lease": False,
         "on_conflict": "take",
         "announcements": (0.0, 1.0, 5.0),
         "repeat": 0.0,
     }
-    return Addressing(**everyday | settings)
+    return Addressing(**defaults | settings)
 
 
 def addresses(data: Sequence[str] = ("10.0.0.1", "10.0.0.2"), **settings: Any) -> System:
-    """A system with the provider; settings of `Addressing`, and those of a system."""
+    """Return a system that uses the provider; `settings` belong to `Addressing` or `System`."""
     own = {key: settings.pop(key) for key in list(settings) if key in Addressing.__slots__}
-    everyday: dict[str, Any] = {"config": {"interface": "eth0"}, "alive": "", "down": ""}
+    defaults: dict[str, Any] = {"config": {"interface": "eth0"}, "alive": "", "down": ""}
     return system(
-        data=data, provider="address", addressing=addressing(**own), **everyday | settings
+        data=data, provider="address", addressing=addressing(**own), **defaults | settings
     )
 
 
@@ -61,7 +61,7 @@ def call(
     undo: bool = False,
     **config: Any,
 ) -> HookCall:
-    """A call of the keeper's."""
+    """Return a hook call as the reconciler makes it."""
     text = json.dumps({"interface": "eth0"} | config)
     undone = ADDRESS if undo else None
     return HookCall(
@@ -70,10 +70,11 @@ def call(
 
 
 class ProviderCase(SynchronousTestCase):
-    """One provider and its parts, over a fake kernel.
+    """A provider and its components, over a fake kernel.
 
-    :ivar notes: what operators were told, and `troubles` what is wrong.
-    :ivar lost: the data points that ran out.
+    :ivar notes: the reported events.
+    :ivar problems: the reported alarm messages.
+    :ivar lost: the data points whose kernel lease expired.
     """
 
     systems: Sequence[System] = (addresses(),)
@@ -136,29 +137,29 @@ class ProviderCase(SynchronousTestCase):
         yield
 
     def run_call(self, event: str, datum: str, *members: str, **config: Any) -> str:
-        """Run a call to its end; why it failed, `WELL` when it did not."""
+        """Run a call to completion, and return the failure's reason or `SUCCESS`."""
         outcome = self.start(event, datum, *members, **config)
         self.clock.advance(0)
         return outcome_of(outcome)
 
     def start(self, event: str, datum: str, *members: str, **config: Any) -> Deferred[HookResult]:
-        """Begin a call."""
+        """Start a call."""
         return self.provider.run(call(event, datum, members, **config))
 
     def pass_time(self, seconds: float, step: float = 0.25) -> None:
-        """Let time pass in steps, as a reactor does."""
+        """Advance the clock in steps, as a reactor does."""
         self.clock.pump([step] * round(seconds / step))
 
 
 def outcome_of(done: Deferred[HookResult]) -> str:
-    """Why a call that has ended failed; `WELL` when it did not."""
+    """Return the reason why a finished call failed, or `SUCCESS`."""
     failures: list[str] = []
     results: list[HookResult] = []
-    done.addCallbacks(results.append, lambda failure: failures.append(_why(failure)))
+    done.addCallbacks(results.append, lambda failure: failures.append(_reason(failure)))
     assert results or failures, "it has not ended"
     return failures[0] if failures else WELL
 
 
-def _why(failure: Any) -> str:
+def _reason(failure: Any) -> str:
     failure.trap(HookFailed)
     return str(failure.value.details)

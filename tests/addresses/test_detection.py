@@ -40,11 +40,11 @@ class DetectionTests(AddressesCase):
         assert_that(self.reconciler.eligibility.reasons("ip"), contains_string(reason))
         assert_that(self.troubles, has_item(contains_string(reason)))
 
-    def test_per_vip(self):
+    def test_interface_is_detected_per_vip(self):
         self.start(HOST, on("fd00:1::200", 64, "eth1"), data=(ONE, FAR))
         assert_that(self.vips(), equal_to({on(ONE), on(FAR, interface="eth1")}))
 
-    def test_late_network(self):
+    def test_node_is_ineligible_until_the_subnet_appears(self):
         self.start()
         self.assert_refused(f"no interface has a subnet that contains {ONE}")
         assert_that(self.reconciler.eligibility.ailment("ip"), equal_to(ExclusionCause.UNDETECTED))
@@ -53,26 +53,25 @@ class DetectionTests(AddressesCase):
         assert_that(self.vips(), equal_to({on(ONE, interface="eth1")}))
         assert_that(self.reconciler.eligibility.reasons("ip"), none())
 
-    def test_several(self):
+    def test_several_matching_interfaces_are_refused(self):
         """The more specific subnet has no precedence."""
         self.start(HOST, on("10.1.0.200", 8, "eth1"))
         self.assert_refused(f"eth0 and eth1 each have a subnet that contains {ONE}")
 
-    def test_vips_are_no_evidence(self):
+    def test_vips_do_not_count_as_subnets(self):
         """Neither the VIP itself nor an address that flip has added shows the subnet."""
         self.kernel.add(on("10.0.0.9", 24), Assigned(label="other", marked=True))
         self.start(on(ONE, 24, "eth1"))
         self.kernel.take(on("10.0.0.9", 24))
         self.assert_refused("no interface has")
 
-    def test_macvlan_of_keepalived(self):
+    def test_keepalived_macvlan_is_ignored(self):
         mac = bytes.fromhex("00005e000133")
         self.kernel.link("vrrp.51", ETH0._replace(number=4, name="vrrp.51", mac=mac))
         self.start(HOST, on("10.0.0.9", 24, "vrrp.51"))
         assert_that(self.vips(), equal_to({on(ONE)}))
 
-    def test_subnet_gone(self):
-        """A brief absence changes nothing; a lasting one ends in a release."""
+    def test_vip_is_released_only_if_the_subnet_stays_absent(self):
         self.start(HOST)
         self.kernel.take(HOST)
         self.settle(GRACE / 2)
@@ -83,7 +82,7 @@ class DetectionTests(AddressesCase):
         self.settle(GRACE + 1)
         self.assert_refused("no interface has")
 
-    def test_subnet_moves(self):
+    def test_vip_and_routes_follow_the_subnet(self):
         self.start(HOST, routes=["default via 10.0.0.254"])
         assert_that([one.dev for one in self.kernel.routes.there], equal_to(["eth0"]))
         self.kernel.take(HOST)
@@ -92,19 +91,18 @@ class DetectionTests(AddressesCase):
         assert_that(self.vips(), equal_to({on(ONE, interface="eth1")}))
         assert_that([one.dev for one in self.kernel.routes.there], equal_to(["eth1"]))
 
-    def test_link_down(self):
+    def test_detected_link_going_down_makes_the_node_ineligible(self):
         self.start(HOST)
         self.kernel.link("eth0", ETH0._replace(up=False))
         assert_that(self.reconciler.eligibility.reasons("ip"), equal_to("link down: eth0"))
 
-    def test_leftover_without_subnet(self):
-        """After a crash, an address is released although its interface cannot be detected."""
+    def test_leftover_is_released_without_a_detected_interface(self):
         self.kernel.add(on(ONE, interface="eth1"), Assigned(marked=True))
         self.start(left=(Held("ip", ONE, Phase.HELD, ADDRESS.recorded, json.dumps({}), (ONE,)),))
         assert_that(self.vips(), empty())
         assert_that(self.claims(), empty())
 
-    def test_unclear_route(self):
+    def test_route_needs_dev_if_vips_span_interfaces(self):
         present = HOST, on("fd00:1::200", 64, "eth1")
         self.start(*present, data=(ONE, FAR), routes=["default via 10.0.0.254"])
         self.assert_refused("the route to 0.0.0.0/0 needs dev")
@@ -119,7 +117,7 @@ class DetectionTests(AddressesCase):
         assert_that(self.vips(), equal_to({on(ONE, interface=name)}))
         assert_that(self.reconciler.eligibility.reasons("ip"), none())
 
-    def test_spare(self):
+    def test_unusable_spare_interface_is_ignored(self):
         """A spare that is down, lacks carrier or is a port does not count."""
         self.set_link("eth1", up=False, enabled=False)
         self.start(HOST, ELSEWHERE._replace(prefix=16))
@@ -131,7 +129,7 @@ class DetectionTests(AddressesCase):
         self.settle(GRACE + 1)
         self.assert_refused("eth0 and eth1 each have")
 
-    def test_spare_flaps(self):
+    def test_flapping_spare_does_not_disturb_the_owner(self):
         """A spare in the same subnet does not disturb the owner, but it cannot acquire again."""
         self.set_link("eth1", up=False)
         self.start(HOST, ELSEWHERE)
@@ -143,23 +141,21 @@ class DetectionTests(AddressesCase):
         self.settle(GRACE + 1)
         self.assert_refused("eth0 and eth1 each have")
 
-    def test_different_subnet_while_held(self):
-        """A held VIP decides between interfaces in one subnet only."""
+    def test_held_vip_does_not_decide_between_different_subnets(self):
         self.start(HOST)
         self.kernel.add(ELSEWHERE)
         self.kernel.add(ELSEWHERE._replace(prefix=16))
         self.settle(GRACE + 1)
         self.assert_refused("eth0 and eth1 each have")
 
-    def test_only_match_down(self):
-        """It is reported as down, and has no precedence over an interface that comes up later."""
+    def test_only_match_is_reported_down_until_another_comes_up(self):
         self.set_link("eth1", up=False)
         self.start(ELSEWHERE)
         assert_that(self.reconciler.eligibility.reasons("ip"), equal_to("link down: eth1"))
         self.kernel.add(HOST)
         self.assert_serves_on("eth0")
 
-    def test_all_down(self):
+    def test_node_is_ineligible_while_all_matches_are_down(self):
         for name in ("eth0", "eth1"):
             self.set_link(name, up=False)
         self.start(HOST, ELSEWHERE)
@@ -167,7 +163,7 @@ class DetectionTests(AddressesCase):
         self.set_link("eth1")
         self.assert_serves_on("eth1")
 
-    def test_carrier_lost(self):
+    def test_spare_is_used_only_after_the_dead_link_is_disabled(self):
         """Linux would send the replies to the dead link, until that is set down."""
         self.set_link("eth1", up=False)
         self.start(HOST, ELSEWHERE)
@@ -178,8 +174,7 @@ class DetectionTests(AddressesCase):
         self.set_link("eth0", up=False, enabled=False)
         self.assert_serves_on("eth1")
 
-    def test_routed_through_dead_spare(self):
-        """The node is ineligible for as long as Linux prefers a spare without carrier."""
+    def test_node_is_ineligible_while_linux_prefers_a_dead_spare(self):
         self.kernel.outgoing = lambda ip: 3
         self.set_link("eth1", up=False)
         self.start(HOST, ELSEWHERE)
@@ -187,7 +182,7 @@ class DetectionTests(AddressesCase):
         self.kernel.outgoing = lambda ip: ETH0.number
         self.assert_serves_on("eth0")
 
-    def test_dead_spare_in_wider_subnet(self):
+    def test_dead_spare_in_a_wider_subnet_is_ignored(self):
         """The route to the rest of its subnet does not matter."""
         self.kernel.outgoing = lambda ip: ETH0.number if ip.startswith("10.0.0.") else 3
         self.set_link("eth1", up=False)

@@ -62,16 +62,14 @@ class DuplicateTests(RosterCase):
         self.clock.pump([0.1] * round(seconds * 10))
         return self.alarms.get("ip") or ""
 
-    def test_peer_probe(self):
-        """A request that this node has asked a peer for causes no conflict probe."""
+    def test_expected_peer_request_triggers_no_conflict_probe(self):
         self.hold(*IPS[:2])
         for ip in IPS[:2]:
             self.kernel.heard("eth0", ip, False)
         self.alarm_after(4)
         assert_that(self.kernel.probed, equal_to([on(IPS[0])]))
 
-    def test_announced(self):
-        """A host that announces one of many addresses is named; its end is announced."""
+    def test_announcing_duplicate_is_named_and_vip_reclaimed_afterwards(self):
         self.hold(*IPS)
         server = self.config.servers["flip1"].ip
         self.kernel.neighbours[LAST], self.kernel.cached[MAC] = MAC, [LAST, "10.9.9.9", server]
@@ -82,22 +80,20 @@ class DuplicateTests(RosterCase):
         self.kernel.neighbours.clear()
         assert_that([self.alarm_after(4), self.reclaimed], equal_to(["", [LAST]]))
 
-    def test_silent(self):
-        """The sweep finds a host that announces nothing."""
+    def test_sweep_finds_a_silent_duplicate(self):
         self.hold(LAST)
         assert_that(self.alarm_after(60), empty())
         self.kernel.neighbours[LAST], self.kernel.cached[MAC] = MAC, [LAST, "10.9.9.9"]
         assert_that(self.alarm_after(6), contains_string(f"10.9.9.9 ({MAC}) also answers"))
 
-    def test_brief_claim(self):
+    def test_vip_is_reclaimed_after_a_brief_foreign_announcement(self):
         """A host that is gone before the probe has still redirected the neighbours."""
         self.hold(*IPS)
         self.kernel.heard("eth0", LAST, True)
         self.kernel.heard("eth0", IPS[-2], False)
         assert_that([self.alarm_after(10), self.reclaimed], equal_to(["", [LAST]]))
 
-    def test_idle_cost(self):
-        """The probe rate does not depend on the number of addresses, and ends with the last."""
+    def test_probe_rate_is_bounded_and_ends_with_the_last_address(self):
         self.hold(*IPS)
         self.alarm_after(60)
         assert_that(self.kernel.probed, has_length(less_than(121)))
@@ -106,16 +102,14 @@ class DuplicateTests(RosterCase):
         self.alarm_after(300)
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_handover_during_probe(self):
-        """The next owner's reply is no conflict."""
+    def test_reply_of_the_next_owner_is_no_conflict(self):
         self.hold(LAST)
         self.kernel.neighbours[LAST] = MAC
         self.conflicts.verify([("ip", LAST)])
         self.managed.forget(("ip", LAST))
         assert_that([self.alarm_after(10), self.notes], equal_to(["", []]))
 
-    def test_failover_before_expiry(self):
-        """A reply of the previous owner from before the failover raises no alarm."""
+    def test_reply_from_before_the_failover_raises_no_alarm(self):
         self.kernel.neighbours[LAST] = MAC
         self.others.accuse("flip1", "me", "flip2")
         self.alarm_after(0.5)
@@ -125,16 +119,14 @@ class DuplicateTests(RosterCase):
         self.alarm_after(20)
         assert_that(self.alarms, empty())
 
-    def test_released(self):
-        """The alarm ends when this node no longer holds the address."""
+    def test_alarm_clears_when_the_address_is_released(self):
         self.hold(LAST)
         self.kernel.neighbours[LAST] = MAC
         assert_that(self.alarm_after(6), contains_string(MAC))
         self.managed.forget(("ip", LAST))
         assert_that([self.alarm_after(4), self.reclaimed], equal_to(["", []]))
 
-    def test_filter_ranges(self):
-        """The socket filter covers every IPv4 address with few ranges."""
+    def test_socket_filter_covers_all_ipv4_addresses_with_few_ranges(self):
         assert_that(covering(["0.0.0.9", "::1", "0.0.0.2", "0.0.0.1"]), equal_to([(1, 2), (9, 9)]))
         ranges = covering([f"0.0.{high}.{low}" for high in range(RANGES) for low in (1, 7)])
         assert_that(ranges, equal_to([(256 * n + 1, 256 * n + 7) for n in range(RANGES)]))

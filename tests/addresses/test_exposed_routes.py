@@ -1,4 +1,4 @@
-"""Which interfaces lose their last IPv4 address when a kernel lease expires."""
+"""Interfaces that lose their last IPv4 address when a kernel lease expires."""
 
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
@@ -13,7 +13,7 @@ LEASE = {"kernel_lease": 5000}
 
 
 class LeasedOnlyTests(SynchronousTestCase):
-    def test_cases(self):
+    def test_interface_with_only_leased_ipv4_addresses_is_reported(self):
         link = LinkMessage(2, "eth0", bytes(6), 0, 1, None)
         for vip, config, present, expected in (
             ("10.0.0.1", LEASE, (), True),

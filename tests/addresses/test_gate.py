@@ -1,4 +1,4 @@
-"""The gate (R10), judged by what is really on a link when a frame leaves."""
+"""The announcement gate (R10), checked against the state of the link when a frame is sent."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.kernel.fake import ETH0, FakeKernel, on
 FOUR, SIX = "192.0.2.10", "2001:db8::10"
 GATEWAY, OTHER_MAC = "192.0.2.254", "02:00:00:00:00:99"
 MACVLAN = Macvlan("eth0", bytes.fromhex("00005e000133"))
-SETTLED = 6.0  # seconds in which the gate reacts to any change
+REACTION_TIME = 6.0  # seconds in which the gate reacts to any change
 
 
 class Host(FakeKernel):
@@ -70,7 +70,7 @@ class Host(FakeKernel):
         return succeed(None)
 
     def drawn(self):
-        """Return what has drawn traffic since the last call."""
+        """Return the IPs and macvlans that have drawn traffic since the last call."""
         sent, self.sent = self.sent, []
         return {what for _, what in sent}
 
@@ -83,7 +83,7 @@ class GateCase(SynchronousTestCase):
     def setUp(self):
         self.clock = Clock()
 
-    def run_for(self, seconds=SETTLED):
+    def run_for(self, seconds=REACTION_TIME):
         end = self.clock.seconds() + seconds
         while (due := min((one.getTime() for one in self.clock.calls), default=end)) < end:
             self.clock.advance(max(0, due - self.clock.seconds()))
@@ -93,8 +93,7 @@ class GateCase(SynchronousTestCase):
 class RuleTests(GateCase):
     """Random histories of quorum, other owners, reception and requests."""
 
-    def test_histories(self):
-        """Nothing is sent against the rule, and whatever it allows is sent."""
+    def test_gate_sends_exactly_what_the_rule_allows(self):
         for seed in range(150):
             self.clock = Clock()
             self.play(Random(seed), seed)
@@ -110,7 +109,7 @@ class RuleTests(GateCase):
             host.set_quorum(rng.random() < 0.25)
             self.run_for(0.45)  # a check that began earlier has ended
             host.drawn()
-            for _ in range(int(SETTLED)):
+            for _ in range(int(REACTION_TIME)):
                 host.gate.announce(host.vips)
                 if macvlan:
                     host.gate.refresh(macvlan)
@@ -124,8 +123,7 @@ class RuleTests(GateCase):
             found = host.drawn(), *({a.ip for a in s} for s in (host.muted, host.muted_requests))
             assert_that(found, equal_to((allowed, muted, deaf)), f"seed {seed}")
 
-    def test_two_owners_without_quorum(self):
-        """Of two owners that have both muted a VIP, exactly one resumes."""
+    def test_exactly_one_of_two_muted_owners_resumes(self):
         for seed in range(30):
             self.clock = Clock()
             one, two = (Host(self.clock, (FOUR,), seed=2 * seed + n) for n in range(2))
@@ -154,8 +152,8 @@ class RestartTests(GateCase):
         assert_that(ended, has_length(1))
         return left, before, ended[0]
 
-    def test_same_addresses(self):
-        """Exactly the same is muted before the old muting ends, and only while it has a reason."""
+    def test_restart_takes_over_the_muting_without_a_gap(self):
+        """The muting still ends when its reason does."""
         for others, receives in (({FOUR}, True), ({FOUR, SIX}, True), (set(), False)):
             host = Host(self.clock)
             host.others, host.receives = others, receives
@@ -166,8 +164,8 @@ class RestartTests(GateCase):
             self.run_for()
             assert_that(host.muted | host.muted_requests, empty())
 
-    def test_many(self):
-        """The ticket stays small, because a large environment would make the restart fail."""
+    def test_restart_ticket_stays_small_with_many_muted_vips(self):
+        """A large environment would make the restart fail."""
         host = Host(self.clock, [f"2001:db8::{n:x}" for n in range(1, LISTED + 2)])
         for one in host.vips:
             host.gate.heard("eth0", one.ip, True)
@@ -176,7 +174,7 @@ class RestartTests(GateCase):
 
 
 class CheckTests(GateCase):
-    """What counts as evidence."""
+    """Evidence for and against another owner."""
 
     def contested(self, **settings):
         host = Host(self.clock, **settings)
@@ -185,8 +183,7 @@ class CheckTests(GateCase):
         assert_that(host.muted, equal_to(set(host.vips)))
         return host
 
-    def test_quorum(self):
-        """With quorum, frames pass at once, and nothing is probed."""
+    def test_frames_pass_without_probing_with_quorum(self):
         host = Host(self.clock)
         host.set_quorum(True)
         host.gate.announce(host.vips)
@@ -194,8 +191,8 @@ class CheckTests(GateCase):
         self.run_for()
         assert_that(host.probed + self.clock.getDelayedCalls(), empty())
 
-    def test_quorum_during_check(self):
-        """A check that outlasts the loss of quorum sends nothing, because R6 picks the owner."""
+    def test_pending_check_sends_nothing_once_quorum_returns(self):
+        """With quorum, R6 picks the owner."""
         host = Host(self.clock)
         host.gate.announce(host.vips)
         self.run_for(0.3)
@@ -203,8 +200,7 @@ class CheckTests(GateCase):
         self.run_for()
         assert_that(host.drawn(), empty())
 
-    def test_other_owner_leaves(self):
-        """The remaining owner announces without being asked, but only once."""
+    def test_remaining_owner_announces_once_after_the_other_leaves(self):
         host = self.contested()
         host.others = set()
         self.run_for()
@@ -212,7 +208,7 @@ class CheckTests(GateCase):
         self.run_for()
         assert_that(host.drawn(), empty())
 
-    def test_lost_reply(self):
+    def test_lost_replies_do_not_hide_another_owner(self):
         """One lost reply does not hide a new owner, and five do not hide a known one."""
         host = Host(self.clock, (FOUR,))
         for lost in (1, 5):
@@ -221,8 +217,8 @@ class CheckTests(GateCase):
             self.run_for()
             assert_that((host.drawn(), host.lost), equal_to((set(), 0)))
 
-    def test_announcement_overheard(self):
-        """Another host's announcement mutes the VIP at once, and overrules a running check."""
+    def test_foreign_announcement_mutes_the_vip_at_once(self):
+        """The announcement also overrules a running check."""
         host = Host(self.clock, (FOUR,))
         host.gate.announce(host.vips)
         self.run_for(0.3)
@@ -230,8 +226,7 @@ class CheckTests(GateCase):
         self.run_for(0.2)
         assert_that((host.drawn(), host.muted), equal_to((set(), set(host.vips))))
 
-    def test_stall(self):
-        """Probes that timed out while the process was stalled prove nothing."""
+    def test_probes_that_time_out_during_a_stall_are_ignored(self):
         host = Host(self.clock)
         host.gate.announce(host.vips)
         self.run_for(0.3)
@@ -240,8 +235,7 @@ class CheckTests(GateCase):
         self.run_for()
         assert_that(host.drawn(), empty())
 
-    def test_released(self):
-        """An address that was removed during its check is not announced."""
+    def test_address_removed_during_its_check_is_not_announced(self):
         host = Host(self.clock)
         host.gate.announce(host.vips)
         self.run_for(0.3)
@@ -249,16 +243,14 @@ class CheckTests(GateCase):
         self.run_for()
         assert_that(host.drawn(), equal_to({SIX}))
 
-    def test_link_down(self):
-        """Another owner is remembered while the link is down."""
+    def test_vip_stays_muted_while_the_link_is_down(self):
         host = self.contested()
         host.others = set()
         host.link("eth0", ETH0._replace(up=False))
         self.run_for()
         assert_that(host.muted, equal_to(set(host.vips)))
 
-    def test_cannot_probe(self):
-        """A probe that cannot be sent is no permission."""
+    def test_vip_is_not_announced_if_the_probe_cannot_be_sent(self):
         host = Host(self.clock)
         probe = host.probe
         host.probe = lambda one, source=None: (
@@ -268,8 +260,7 @@ class CheckTests(GateCase):
         self.run_for()
         assert_that(host.drawn(), empty())
 
-    def test_cannot_mute(self):
-        """Without nftables, announcements are still held back."""
+    def test_announcements_are_withheld_even_if_muting_fails(self):
         host = Host(self.clock)
         host.others, host.mute = {FOUR}, Mock(side_effect=AddressError("no"))
         host.gate.announce(host.vips)
@@ -280,16 +271,14 @@ class CheckTests(GateCase):
         self.run_for()
         assert_that((host.gate.trouble, self.clock.getDelayedCalls()), equal_to((None, [])))
 
-    def test_replicated(self):
-        """A VIP that is meant to have several owners is not muted."""
+    def test_replicated_vip_is_not_muted(self):
         host = Host(self.clock, type="replicate")
         host.others = {FOUR, SIX}
         host.gate.announce(host.vips)
         self.run_for()
         assert_that((host.drawn(), host.muted), equal_to((set(), set())))
 
-    def test_reply_from_virtual_mac(self):
-        """After a second owner's reply, only a node with quorum corrects the switches."""
+    def test_only_a_node_with_quorum_refreshes_a_contested_virtual_mac(self):
         host = Host(self.clock, macvlan=MACVLAN)
         host.probe = lambda address, source=None: succeed(MACVLAN.mac.hex(":"))
         for quorum, expected in ((False, set()), (True, {MACVLAN})):
@@ -298,8 +287,7 @@ class CheckTests(GateCase):
             self.run_for()
             assert_that(host.drawn(), equal_to(expected))
 
-    def test_neighbours(self):
-        """One live neighbour among many is found, and is never asked from a VIP."""
+    def test_live_neighbour_is_found_without_using_a_vip_as_source(self):
         host = Host(self.clock)
         host.cached = {OTHER_MAC: [*(f"192.0.2.{n}" for n in range(100, 130)), "fe80::9", GATEWAY]}
         host.add(on("192.0.2.1", 24))
@@ -309,8 +297,7 @@ class CheckTests(GateCase):
         asked = {(":" in ip, source) for ip, source in host.sources if ip not in (FOUR, SIX)}
         assert_that(asked, equal_to({(False, "192.0.2.1")}))
 
-    def test_thousand(self):
-        """A thousand VIPs are muted and resumed within seconds, at a bounded rate."""
+    def test_thousand_vips_are_muted_and_resumed_at_a_bounded_rate(self):
         host = self.contested(ips=[f"10.1.{n // 250}.{n % 250 + 1}" for n in range(1000)])
         host.others, host.probed = set(), []
         self.run_for(35)

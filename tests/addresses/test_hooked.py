@@ -62,8 +62,7 @@ class HookedTests(SynchronousTestCase):
         protocol.dataReceived(line + b"\n")
         self.wait()
 
-    def test_other_owner(self):
-        """A VIP that another host has is muted and not announced, until quorum returns."""
+    def test_contested_vip_is_muted_until_quorum_returns(self):
         self.start()
         self.kernel.neighbours[VIP] = MAC
         self.wait()
@@ -84,31 +83,27 @@ class HookedTests(SynchronousTestCase):
         self.reactor.advance(0.01)
         assert_that(self.kernel.prolonged, empty())
 
-    def test_restart(self):
-        """The previous run's muting is taken over at once."""
+    def test_restart_takes_over_the_muting_at_once(self):
         self.restart(in_touch=False)
         assert_that(self.kernel.muted, equal_to({on(VIP)}))
 
-    def test_restart_with_quorum(self):
+    def test_restart_with_quorum_ends_the_muting(self):
         self.restart(in_touch=True)
         assert_that(self.kernel.muted, empty())
 
-    def test_wrapped(self):
-        """If a script calls `ip_up`, its first request opens the gate, which announces."""
+    def test_first_request_of_a_wrapped_ip_up_starts_the_gate(self):
         self.start("/usr/local/bin/up")
         assert_that(self.kernel.started, equal_to(False))
         self.request()
         assert_that([sent for _, sent in self.kernel.announced], equal_to([(on(VIP),)]))
 
-    def test_bad_requests(self):
-        """Malformed lines, and addresses that this host does not have, are ignored."""
+    def test_malformed_requests_and_absent_addresses_are_ignored(self):
         self.start()
         for line in (b"", b"\xff \xff/1", b"eth0 x/32", b"eth0 192.0.2.11/32", b"eth0 1/-1"):
             self.request(line)
         assert_that(self.kernel.announced, empty())
 
-    def test_no_kernel(self):
-        """A daemon that cannot probe stops listening, and does not try again at once."""
+    def test_daemon_that_cannot_probe_does_not_listen_again_at_once(self):
         self.start(lacks="CAP_NET_RAW")
         self.wait()
         assert_that(len(self.reactor.unixServers), equal_to(1))
@@ -119,8 +114,7 @@ class HandoverTests(SynchronousTestCase):
 
     skip = NOT_LINUX
 
-    def test_listening(self):
-        """The announcement is handed over only while this user's daemon listens."""
+    def test_announcement_is_handed_only_to_a_daemon_of_the_same_user(self):
         name = f"flip-test-{os.getpid()}"
         self.patch(os, "environ", {"FLIP_GATE": name})
         assert_that(handover.handed_over(on(VIP)), equal_to(False))
@@ -130,6 +124,6 @@ class HandoverTests(SynchronousTestCase):
             assert_that(handover.handed_over(on(VIP)))
             with daemon.accept()[0] as connection:
                 assert_that(connection.recv(100), equal_to(b"eth0 192.0.2.10/32\n"))
-            stranger = 1, os.getuid() + 1, 1
-            self.patch(handover, "CREDENTIALS", Mock(size=12, unpack=lambda _: stranger))
+            other_user = 1, os.getuid() + 1, 1
+            self.patch(handover, "CREDENTIALS", Mock(size=12, unpack=lambda _: other_user))
             assert_that(handover.handed_over(on(VIP)), equal_to(False))

@@ -5,7 +5,7 @@ from hamcrest import assert_that, empty, equal_to, has_item, none
 from flip.addresses.links import LinksMemory
 from tests.addresses.test_service import AddressesCase
 
-WHY = "the sysctl is in the way"
+REASON = "the sysctl is in the way"
 
 
 class EligibilityTests(AddressesCase):
@@ -17,37 +17,35 @@ class EligibilityTests(AddressesCase):
         self.kernel.settings_changed()
         self.settle()
 
-    def test_from_the_start(self):
-        self.kernel.obstacle = lambda vips: WHY if len(vips.of(4)) == 3 else None
+    def test_blocking_setting_prevents_acquisition(self):
+        self.kernel.obstacle = lambda vips: REASON if len(vips.of(4)) == 3 else None
         self.build()
-        assert_that((self.reasons(), self.kernel.news()), equal_to((WHY, [])))
+        assert_that((self.reasons(), self.kernel.news()), equal_to((REASON, [])))
 
-    def test_later(self):
-        """The node hands its VIP over, and is eligible again once the setting is corrected."""
+    def test_vip_is_released_until_a_blocking_setting_is_corrected(self):
         self.build()
-        self.change(WHY)
-        assert_that((self.reasons(), self.kernel.ips()), equal_to((WHY, [])))
+        self.change(REASON)
+        assert_that((self.reasons(), self.kernel.ips()), equal_to((REASON, [])))
         assert_that(self.notes, has_item("link"))
         self.change(None)
         assert_that(self.reasons(), none())
 
-    def test_flaw(self):
-        """A setting under which VIPs answer raises an alarm, and moves nothing."""
+    def test_non_blocking_setting_raises_an_alarm_and_moves_nothing(self):
         self.build()
         alarms, held = [], self.kernel.ips()
         self.addresses.remembering()["links"]._alarm = lambda *alarm: alarms.append(alarm)
-        for self.kernel.flaw in (WHY, WHY, None):
+        for self.kernel.flaw in (REASON, REASON, None):
             self.change(None)
             assert_that((self.reasons(), self.kernel.ips()), equal_to((None, held)))
-        expected = [("host-setting", f"ip: {WHY}", "ip"), ("host-setting", None, "ip")]
+        expected = [("host-setting", f"ip: {REASON}", "ip"), ("host-setting", None, "ip")]
         assert_that(alarms, equal_to(expected))
 
-    def test_restart(self):
+    def test_ineligibility_survives_a_restart(self):
         """The next run is ineligible even before it has looked at the settings."""
         self.kernel.silent = True
         self.build()
-        links, memory = self.addresses.remembering()["links"], LinksMemory(obstacles=(("ip", WHY),))
+        links, memory = self.addresses.remembering()["links"], LinksMemory(obstacles=(("ip", REASON),))
         links.resume(memory)
-        assert_that((self.reasons(), links.memory()), equal_to((WHY, memory)))
+        assert_that((self.reasons(), links.memory()), equal_to((REASON, memory)))
         links.switch({})
         assert_that(self.reconciler.eligibility.exclusions, empty())

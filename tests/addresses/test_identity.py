@@ -29,7 +29,7 @@ def two_links(kernel):
 
 
 class CopyTests(ProviderCase):
-    def test_other_link(self):
+    def test_link_local_address_on_another_link_is_kept(self):
         two_links(self.kernel)
         for ip in ("fe80::1", "169.254.0.1"):
             self.kernel.add(other := on(ip, interface="eth1"), OURS)
@@ -41,15 +41,14 @@ class CopyTests(ProviderCase):
         links = {"eth0": ETH0, "eth1": ETH1._replace(lower=ETH0.number)}
         self.assertTrue(is_copy(THERE, "eth0", links))
 
-    def test_moved(self):
-        """A VIP leaves its former interface when a different one is detected."""
+    def test_vip_leaves_its_former_interface(self):
         two_links(self.kernel)
         self.run_call("alive", "fe80::1")
         self.keeping.forget(("ip", "fe80::1"))
         self.run_call("alive", "fe80::1", interface="eth1")
         assert_that(self.kernel.places("fe80::1"), contains_exactly(THERE))
 
-    def test_cohost_on_another_interface(self):
+    def test_address_of_a_cohost_on_another_interface_is_kept(self):
         two_links(self.kernel)
         self.provider.cohosts = lambda system, datum: {"peer": {"interface": "eth1"}}
         for address in (theirs := on("10.0.0.1", interface="eth1"), on("10.0.0.1", 24)):
@@ -59,7 +58,7 @@ class CopyTests(ProviderCase):
 
 
 class LinkTests(ProviderCase):
-    def test_route_is_restored(self):
+    def test_ipv6_vip_is_added_again_when_its_link_comes_up(self):
         """With keep_addr_on_down, an IPv6 VIP returns without the route to its subnet."""
         self.run_call("alive", "fd00::1/64")
         self.kernel.news()
@@ -90,12 +89,12 @@ class ObserverTests(SynchronousTestCase):
         self.clock.advance(2)
         return [system for system, _ in check.points]
 
-    def test_unmanaged(self):
+    def test_unmanaged_address_is_attributed_by_link(self):
         assert_that(self.unmanaged(self.one, self.two), contains_inanyorder("ip", "two"))
         self.kernel.take(HERE)
         assert_that(self.unmanaged(self.one), empty())
 
-    def test_unmarked_address_of_a_cohost(self):
+    def test_unmarked_address_of_a_cohost_is_not_reported(self):
         assert_that(self.unmanaged(self.one, cohost=True), empty())
 
     def muted(self, *systems, contested=("eth0", "eth1"), left=None):
@@ -113,15 +112,15 @@ class ObserverTests(SynchronousTestCase):
     def test_only_the_vip_is_muted(self):
         assert_that(self.muted(self.one)[1], contains_exactly(HERE))
 
-    def test_muted_through_a_restart(self):
+    def test_restart_keeps_the_muting_on_the_same_link(self):
         gate, _ = self.muted(self.one, self.two, contested=["eth1"])
         left = gate.leave_muted()
         gate.stop()
         _, muted = self.muted(self.one, self.two, contested=[], left=left)
         assert_that(muted, contains_exactly(THERE))
 
-    def test_cutover(self):
-        """It would remove the host's own address as a leftover of keepalived."""
+    def test_cutover_ignores_the_same_ip_on_another_link(self):
+        """Otherwise it would remove the host's own address as a leftover of keepalived."""
         table = Mock(addresses=[HERE, THERE], links=self.kernel.links())
         self.patch(preflight, "listed", lambda: table)
         cluster = Mock(systems={"ip": self.one}, servers={"me": None})

@@ -18,28 +18,27 @@ class UnlabelledTests(ProviderCase):
         super().setUp()
         self.patch(provider, "marks", lambda: False)
 
-    def test_added(self):
+    def test_address_is_added_without_a_label(self):
         self.run_call("alive", VIP, label=False)
         assert_that(self.kernel.news(), equal_to([AddAddress(on(VIP))]))
 
-    def test_label_taken_off(self):
+    def test_labelled_address_is_replaced_to_drop_the_label(self):
         """Linux keeps the label of an address that is adopted, for example from `ip_up`."""
         self.kernel.add(on(VIP), Assigned(label="flip"))
         self.run_call("alive", VIP, label=False)
         assert_that(self.kernel.news(), equal_to([RemoveAddress(on(VIP)), AddAddress(on(VIP))]))
 
-    def test_not_flips(self):
+    def test_unmanaged_address_is_not_removed(self):
         self.kernel.add(on(VIP))
         self.run_call("down", VIP, label=False)
         assert_that(self.kernel.ips(), equal_to([VIP]))
 
-    def test_left_with_the_default_label(self):
+    def test_leftover_with_the_default_label_is_removed(self):
         self.kernel.add(on(VIP), Assigned(label="flip"))
         self.run_call("down", VIP, label=False)
         assert_that(self.kernel.ips(), empty())
 
-    def test_moved(self):
-        """A VIP that follows its subnet does not stay on the former interface."""
+    def test_moved_vip_leaves_its_former_interface(self):
         self.kernel.link("eth1", self.kernel.links()["eth0"]._replace(name="eth1", number=3))
         self.run_call("alive", VIP, label=False)
         self.kernel.add(on(VIP), Assigned())
@@ -47,8 +46,7 @@ class UnlabelledTests(ProviderCase):
         self.run_call("alive", VIP, label=False, interface="eth1")
         assert_that(list(self.kernel.places(VIP)), equal_to([on(VIP, interface="eth1")]))
 
-    def test_recorded_without_interface(self):
-        """After a crash, a VIP is released although its interface cannot be detected."""
+    def test_recorded_vip_is_released_without_a_detected_interface(self):
         self.kernel.link("lo", self.kernel.links()["eth0"]._replace(name="lo", number=1))
         others = {on(RECORDED, interface="lo"), on(RECORDED, 24)}
         for address in (on(RECORDED), *others):
@@ -56,8 +54,7 @@ class UnlabelledTests(ProviderCase):
         self.run_call("down", RECORDED, label=False, interface=NOWHERE)
         assert_that(set(self.kernel.places(RECORDED)), equal_to(others))
 
-    def test_recorded_but_unmarked(self):
-        """On a kernel with marks, such an address is not flip's."""
+    def test_unmarked_address_is_kept_on_a_kernel_with_marks(self):
         self.patch(provider, "marks", lambda: True)
         self.kernel.add(on(RECORDED))
         self.run_call("down", RECORDED, label=False, interface=NOWHERE)

@@ -1,4 +1,4 @@
-"""Lifetimes are renewed in time, and what has run out is not put back by itself."""
+"""Lifetimes are renewed in time, and an expired address is not restored automatically."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ A = ("ip", "10.0.0.1")
 B = ("ip", "10.0.0.2")
 
 
-class OrdinaryTests(ProviderCase):
+class KernelLeaseTests(ProviderCase):
     """A system with a kernel lease of 3 seconds."""
 
     systems = (addresses(kernel_lease=3),)
@@ -36,8 +36,7 @@ class OrdinaryTests(ProviderCase):
         self.addCleanup(self.maintainer.stop)
         self.addCleanup(self.renewals.stop)
 
-    def test_renewed(self) -> None:
-        """All are renewed each third of it, in one batch."""
+    def test_addresses_are_renewed_in_one_batch_every_third_of_the_lease(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.run_call("alive", "10.0.0.2")
         self.kernel.batches.clear()
@@ -45,8 +44,7 @@ class OrdinaryTests(ProviderCase):
         renewal = [AddAddress(on(ip), 3, "flip") for ip in ("10.0.0.1", "10.0.0.2")]
         assert_that(self.kernel.batches, equal_to([renewal] * 3))
 
-    def test_packed_once(self) -> None:
-        """As long as nothing changes it is the same renewal; soon that of all that is kept."""
+    def test_renewal_is_reused_until_the_addresses_change(self) -> None:
         given: list[Sequence[AddAddress | RemoveAddress]] = []
         apply = self.kernel.apply
 
@@ -65,8 +63,8 @@ class OrdinaryTests(ProviderCase):
         assert_that([len(one) for one in renewals], equal_to([1, 1, 1, 1, 2, 2, 2]))
         assert_that(len({id(one) for one in renewals}), equal_to(3))
 
-    def test_slow_kernel(self) -> None:
-        """What is being renewed is not asked for again: a `down` would wait behind all of it."""
+    def test_renewals_do_not_pile_up_behind_a_slow_kernel(self) -> None:
+        """A `down` would have to wait for all of them."""
         self.run_call("alive", "10.0.0.1")
         self.kernel.batches.clear()
         self.kernel.slow = 1.7
@@ -74,16 +72,14 @@ class OrdinaryTests(ProviderCase):
         assert_that(self.kernel.batches, has_length(3))
         assert_that([self.lost, self.kernel.ips()], equal_to([[], ["10.0.0.1"]]))
 
-    def test_let_go(self) -> None:
-        """What was let go of is not renewed."""
+    def test_released_address_is_not_renewed(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.run_call("down", "10.0.0.1")
         self.kernel.news()
         self.pass_time(3)
         assert_that(self.kernel.news(), empty())
 
-    def test_stood_still(self) -> None:
-        """After standing still for longer than the lease nothing is put: it is told as lost."""
+    def test_stall_longer_than_the_lease_reports_the_address_lost(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.kernel.news()
         self.clock.advance(8)
@@ -92,8 +88,8 @@ class OrdinaryTests(ProviderCase):
         self.pass_time(5)
         assert_that(self.kernel.news(), empty())
 
-    def test_silent_after_standing_still(self) -> None:
-        """What may serve elsewhere by now is not announced, or neighbours would come here."""
+    def test_expired_address_is_not_announced_after_a_stall(self) -> None:
+        """A peer may own it by now, and an announcement would draw its traffic here."""
         self.clock.advance(0.7)
         self.run_call("alive", "10.0.0.1")
         self.pass_time(4.8)  # the third announcement is due before the next renewal
@@ -101,16 +97,14 @@ class OrdinaryTests(ProviderCase):
         self.clock.advance(8)
         assert_that(self.kernel.announced, empty())
 
-    def test_stood_still_for_less(self) -> None:
-        """After standing still for less it is renewed at once."""
+    def test_stall_shorter_than_the_lease_renews_at_once(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.kernel.news()
         self.clock.advance(2.5)
         assert_that(self.kernel.news(), has_length(1))
         assert_that(self.lost, empty())
 
-    def test_vanished_after_standing_still(self) -> None:
-        """The kernel's word that it removed an address may come before the timer."""
+    def test_expiry_notification_before_the_timer_reports_the_address_lost(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.renewals.stop()
         self.clock.advance(3.2)
@@ -121,8 +115,7 @@ class OrdinaryTests(ProviderCase):
         assert_that(self.lost, equal_to([A]))
         assert_that(self.notes, empty())
 
-    def test_back(self) -> None:
-        """What was lost and is taken again is renewed as before."""
+    def test_reacquired_address_is_renewed_again(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.clock.advance(8)
         self.run_call("alive", "10.0.0.1")
@@ -130,8 +123,7 @@ class OrdinaryTests(ProviderCase):
         self.pass_time(2)
         assert_that(len(self.kernel.news()) >= 2)
 
-    def test_refused(self) -> None:
-        """What the kernel refuses to renew is trouble, tried again soon, until it is well."""
+    def test_refused_renewal_is_reported_and_retried_until_it_succeeds(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.kernel.refused[on("10.0.0.1")] = EPERM
         self.pass_time(2)
@@ -142,8 +134,7 @@ class OrdinaryTests(ProviderCase):
         assert_that(self.kernel.news(), has_length(1))
         assert_that(self.troubles[-1], equal_to(None))
 
-    def test_let_go_while_it_is_refused(self) -> None:
-        """What the kernel refused is no trouble any more when this node has let go of it."""
+    def test_release_clears_the_report_of_a_refused_renewal(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.kernel.refused[on("10.0.0.1")] = EPERM
         self.pass_time(2)
@@ -152,8 +143,7 @@ class OrdinaryTests(ProviderCase):
         self.pass_time(1)
         assert_that(self.troubles[-1], equal_to(None))
 
-    def test_let_go_while_it_is_renewed(self) -> None:
-        """The end of a renewal that a `down` overtook changes nothing."""
+    def test_renewal_in_progress_does_not_undo_a_release(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.kernel.slow = 0.3
         self.pass_time(1)
@@ -164,7 +154,7 @@ class OrdinaryTests(ProviderCase):
 
 
 class ExclusiveTests(ProviderCase):
-    """An exclusive system: the kernel takes the guard's place."""
+    """An exclusive system, for which the kernel acts as the lease watchdog."""
 
     systems = (addresses(exclusive=True, lease=5.0, voters=("me", "flip1", "flip2")),)
 
@@ -176,34 +166,30 @@ class ExclusiveTests(ProviderCase):
         self.addCleanup(self.renewals.stop)
 
     def arm(self, seconds: float, *points: tuple[str, str]) -> None:
-        """A quorum has answered: the right ends in so many seconds."""
+        """Simulate a quorum of grants that expire in `seconds`."""
         at = self.clock.seconds() + seconds
         self.guard.arm({point: Deadline(at, call("down", point[1])) for point in points or (A,)})
 
     def alive(self) -> str:
-        """Run `alive` as the keeper does."""
+        """Run `alive` as the reconciler does."""
         done = self.guard.run(call("alive", "10.0.0.1"))
         self.clock.advance(0)
         return outcome_of(done)
 
-    def test_not_granted(self) -> None:
-        """Without grants nothing is put."""
+    def test_address_is_not_added_without_grants(self) -> None:
         assert_that(self.alive(), contains_string("no valid lease"))
         assert_that(self.kernel.news(), empty())
 
-    def test_whole_seconds(self) -> None:
-        """The kernel's lifetime is the right's, in whole seconds, rounded down."""
+    def test_lifetime_is_the_remaining_lease_rounded_down(self) -> None:
         self.arm(3.9)
         self.alive()
         assert_that(self.kernel.news(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip", 1003.9)]))
 
-    def test_too_short(self) -> None:
-        """With less than a second left there is nothing that the kernel could be told."""
+    def test_alive_fails_with_less_than_a_second_of_lease(self) -> None:
         self.arm(0.9)
         assert_that(self.alive(), contains_string("expires in less than 1 s"))
 
-    def test_renewed(self) -> None:
-        """While the voters answer it is renewed now and then, in one batch for all."""
+    def test_addresses_are_renewed_in_batches_while_voters_answer(self) -> None:
         for datum in ("10.0.0.1", "10.0.0.2"):
             self.arm(3.9, ("ip", datum))
             self.run_call("alive", datum)
@@ -215,8 +201,7 @@ class ExclusiveTests(ProviderCase):
         valid = [put.valid for put in self.kernel.news() if isinstance(put, AddAddress)]
         assert_that(valid, equal_to([3] * 8))
 
-    def test_answers_apart(self) -> None:
-        """Data points whose answers came apart are renewed one by one, each by its own right."""
+    def test_each_address_is_renewed_by_its_own_deadline(self) -> None:
         for seconds, datum in ((3.9, "10.0.0.1"), (2.9, "10.0.0.2")):
             self.arm(seconds, ("ip", datum))
             self.run_call("alive", datum)
@@ -226,26 +211,24 @@ class ExclusiveTests(ProviderCase):
         self.clock.advance(0.5)
         assert_that(self.kernel.news(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip", 1004.4)]))
 
-    def test_silent_voters(self) -> None:
-        """Without answers nothing of the last second is lost: it ends with the right itself."""
+    def test_lifetime_ends_with_the_lease_when_voters_are_silent(self) -> None:
+        """Rounding to whole seconds does not cost the last fraction of the lease."""
         self.arm(3.9)
         self.alive()
         self.kernel.news()
         self.pass_time(4, 0.05)
-        told = self.kernel.addresses()[on("10.0.0.1")].until
-        assert told is not None
-        assert_that(3.8 <= told - 1000 <= 3.9, equal_to(True))
+        recorded = self.kernel.addresses()[on("10.0.0.1")].until
+        assert recorded is not None
+        assert_that(3.8 <= recorded - 1000 <= 3.9, equal_to(True))
 
-    def test_stood_still_with_the_order(self) -> None:
-        """Had it stood still before the kernel was told, the address is taken back."""
+    def test_address_is_removed_after_a_stall_while_adding_it(self) -> None:
         self.arm(3.9)
         self.kernel.stalls = True
         assert_that(self.alive(), contains_string("it stood still"))
         assert_that(self.kernel.news()[-1], equal_to(RemoveAddress(on("10.0.0.1"))))
         assert_that([self.kernel.ips(), len(self.keeping)], equal_to([[], 0]))
 
-    def test_stood_still_with_a_renewal(self) -> None:
-        """The same for a renewal; the next answer of the voters puts it again."""
+    def test_stall_during_renewal_removes_the_address_until_the_next_grant(self) -> None:
         self.arm(3.9)
         self.alive()
         self.clock.advance(0.5)
@@ -258,15 +241,14 @@ class ExclusiveTests(ProviderCase):
         assert_that(self.kernel.ips(), equal_to(["10.0.0.1"]))
         assert_that([kept.point for kept in self.restored], equal_to([A]))
 
-    def test_slow_kernel(self) -> None:
-        """What the kernel is told late lasts for as much less."""
+    def test_deadline_is_passed_to_the_kernel_layer(self) -> None:
+        """A request that reaches the kernel late can then be given a shorter lifetime."""
         self.arm(3.9)
         self.alive()
-        told = self.kernel.news()[-1]
-        assert_that(isinstance(told, AddAddress) and told.by, equal_to(1003.9))
+        recorded = self.kernel.news()[-1]
+        assert_that(isinstance(recorded, AddAddress) and recorded.by, equal_to(1003.9))
 
-    def test_lapsed(self) -> None:
-        """What was disarmed is not renewed any more."""
+    def test_disarmed_address_is_not_renewed(self) -> None:
         self.arm(3.9)
         self.alive()
         self.run_call("down", "10.0.0.1")
@@ -275,8 +257,7 @@ class ExclusiveTests(ProviderCase):
         self.pass_time(6)
         assert_that([self.kernel.news(), self.guard.condition.armed], equal_to([[], 0]))
 
-    def test_put_back(self) -> None:
-        """What the kernel ended although the right goes on is there again with the next answer."""
+    def test_address_that_expired_early_is_restored_with_the_next_grant(self) -> None:
         self.arm(3.9)
         self.alive()
         self.clock.advance(3.5)
@@ -287,8 +268,7 @@ class ExclusiveTests(ProviderCase):
         assert_that(self.kernel.ips(), equal_to(["10.0.0.1"]))
         assert_that([kept.point for kept in self.restored], equal_to([A]))
 
-    def test_killed(self) -> None:
-        """An `alive` that waits fails when its right is gone."""
+    def test_pending_alive_fails_when_its_lease_is_lost(self) -> None:
         self.arm(3.9)
         done = self.start("alive", "10.0.0.1")
         self.guard.kill(A)
@@ -296,8 +276,7 @@ class ExclusiveTests(ProviderCase):
         self.clock.advance(0)
         assert_that(self.kernel.news(), empty())
 
-    def test_one_lifetime(self) -> None:
-        """What is shared is that of the first grants to end, until that address is gone."""
+    def test_shared_lifetime_follows_the_earliest_deadline(self) -> None:
         systems = {"ip": addresses(exclusive=True, lease=5.0, shared_lease=True)}
         lifetimes = Lifetimes(systems, random.Random(0))
         lifetimes.arm("ip", ["early"], 2.5)
@@ -307,15 +286,14 @@ class ExclusiveTests(ProviderCase):
         assert_that(lifetimes.valid(A, 0.0), equal_to(3))
         self.assertRaises(HookFailed, lifetimes.valid, ("ip", "early"), 0.0)
 
-    def test_thousands(self) -> None:
-        """They end so much earlier as the kernel takes to remove them."""
+    def test_deadline_allows_for_the_time_to_remove_thousands_of_addresses(self) -> None:
         self.lifetimes.arm("ip", [A[1], *map(str, range(9999))], 10.0)
         assert_that(self.lifetimes.by(A), equal_to(8.5))
 
     @settings(max_examples=examples(100))
     @given(st.floats(-5, 60), st.floats(0, 1.0), st.floats(0, 0.1))
-    def test_never_outlives(self, left: float, late: float, way: float) -> None:
-        """Whatever is told, with the kernel's delay and ours it ends before the grants do."""
+    def test_address_never_outlives_its_grants(self, left: float, late: float, transit: float) -> None:
+        """This holds with the delays of both the kernel and flip."""
         lifetimes = Lifetimes({one.name: one for one in self.systems}, random.Random(0))
         lifetimes.arm(A[0], A[1:], 500.0 + left)
         try:
@@ -325,7 +303,7 @@ class ExclusiveTests(ProviderCase):
             return
         assert valid is not None
         granted = 500.0 + left + LATENESS
-        assert_that(500.0 + way + valid + late <= granted + 1e-9, equal_to(True))
+        assert_that(500.0 + transit + valid + late <= granted + 1e-9, equal_to(True))
         assert_that(lifetimes.by(A), equal_to(500.0 + left))
 
     def test_lifetime_is_at_most_the_lease(self) -> None:
@@ -336,27 +314,25 @@ class ExclusiveTests(ProviderCase):
 
 
 class SharedTests(ProviderCase):
-    """One lifetime for all: the grants of B end within a second, those of A do not."""
+    """A shared lifetime: the grants of B expire within a second, those of A do not."""
 
     systems = (addresses(exclusive=True, lease=5.0, shared_lease=True),)
 
     def arm(self, point: tuple[str, str], seconds: float) -> None:
         self.lifetimes.arm(point[0], point[1:], self.clock.seconds() + seconds)
 
-    def told(self) -> list[tuple[str, float, bool]]:
-        """What was put, until when, and whether with the anchor."""
+    def recorded(self) -> list[tuple[str, float, bool]]:
+        """Return the IP, the deadline and the use of an anchor for each added address."""
         return [(put.address.ip, put.by, put.anchor is not None) for put in self.kernel.news()]
 
-    def test_granted_late(self) -> None:
-        """What is granted too late to be put keeps no other from it."""
+    def test_grant_that_is_too_short_does_not_block_other_addresses(self) -> None:
         self.arm(A, 3.5)
         self.arm(B, 0.5)
         assert_that(self.run_call("alive", A[1]), equal_to(WELL))
         assert_that(self.run_call("alive", B[1]), contains_string("expires in less than 1 s"))
-        assert_that(self.told(), equal_to([(A[1], 1003.5, False)]))
+        assert_that(self.recorded(), equal_to([(A[1], 1003.5, False)]))
 
-    def test_renewed_late(self) -> None:
-        """A goes on without the anchor, which B ends with; it shares again when B is gone."""
+    def test_address_leaves_the_anchor_while_another_is_about_to_expire(self) -> None:
         self.renewals.start()
         self.addCleanup(self.renewals.stop)
         for point in (A, B):
@@ -366,10 +342,10 @@ class SharedTests(ProviderCase):
         self.arm(B, 1.5)
         self.kernel.news()
         self.clock.advance(1)
-        assert_that(self.told(), equal_to([(A[1], 1003.5, False)]))
+        assert_that(self.recorded(), equal_to([(A[1], 1003.5, False)]))
         self.run_call("down", B[1])
         self.lifetimes.disarm(B)
         self.kernel.news()
         self.arm(A, 3.5)
         self.clock.advance(1)
-        assert_that(self.told(), equal_to([(A[1], 1004.5, True)]))
+        assert_that(self.recorded(), equal_to([(A[1], 1004.5, True)]))

@@ -1,4 +1,4 @@
-"""What goes by more than the kernel: links, dead owners' leases, conflicts; and announcements."""
+"""Link monitoring, lease waits, address conflicts, announcements and assignments."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ from tests.reconciler.fakes import FakeMembership, FakePeers, roster_of
 LATENESS = 1.2
 
 
-class LinksTests(SynchronousTestCase):
-    """A system whose interface cannot serve is none of this node's."""
+class LinkMonitorTests(SynchronousTestCase):
+    """A node is ineligible for a system whose interface is unusable."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -62,21 +62,18 @@ class LinksTests(SynchronousTestCase):
         self.kernel.observe(self.links)
         self.links.look()
 
-    def test_start(self) -> None:
-        """An interface that does not exist is a reason from the start."""
+    def test_missing_interface_makes_the_node_ineligible_at_start(self) -> None:
         assert_that(self.eligibility.ineligible, equal_to(("other",)))
         assert_that(self.eligibility.reasons("other"), equal_to("there is no interface eth1"))
 
-    def test_down_and_up(self) -> None:
-        """Down is a reason, up takes it back; other systems are not concerned."""
+    def test_node_is_ineligible_while_the_link_is_down(self) -> None:
         self.kernel.link("eth0", ETH0._replace(up=False))
         assert_that(self.eligibility.reasons("ip"), equal_to("link down: eth0"))
         assert_that(self.recovered, empty())
         self.kernel.link("eth0", ETH0)
         assert_that([self.eligibility.reasons("ip"), self.recovered], equal_to([None, ["ip"]]))
 
-    def test_told(self) -> None:
-        """A link that was away for a second is told of, once, and for how long."""
+    def test_link_outage_is_reported_once_with_its_duration(self) -> None:
         self.notes.clear()
         self.kernel.link("eth0", ETH0._replace(up=False))
         self.links.look()
@@ -86,28 +83,24 @@ class LinksTests(SynchronousTestCase):
         expected = ["link down: eth0", "link up again: eth0, after 1.0 s"]
         assert_that([text for text in self.notes if "eth1" not in text], equal_to(expected))
 
-    def test_vanishes(self) -> None:
-        """From down to gone and back there is always one reason."""
+    def test_reason_follows_a_link_from_down_to_missing_to_up(self) -> None:
         self.kernel.link("eth0", ETH0._replace(up=False))
         self.kernel.link("eth0", None)
         assert_that(self.eligibility.reasons("ip"), equal_to("there is no interface eth0"))
         self.kernel.link("eth0", ETH0)
         assert_that(self.eligibility.reasons("ip"), none())
 
-    def test_interfaces(self) -> None:
-        """Those of data points with an interface of their own count, too."""
+    def test_interfaces_include_those_of_data_points(self) -> None:
         own = Point("10.0.0.1", ("10.0.0.1",), None, {"interface": "eth7"})
         system = addresses(special={"10.0.0.1": own})
         assert_that(interfaces(system), equal_to(frozenset(("eth0", "eth7"))))
 
-    def test_unused_interface(self) -> None:
-        """The system's own does not where every data point has another."""
+    def test_system_interface_is_ignored_if_no_data_point_uses_it(self) -> None:
         own = Point("10.0.0.1", ("10.0.0.1",), None, {"interface": "eth7"})
         system = addresses(("10.0.0.1",), special={"10.0.0.1": own})
         assert_that(interfaces(system), equal_to({"eth7"}))
 
-    def test_never_told(self) -> None:
-        """A link that is back before observers hear that it was down is no news: so no reason."""
+    def test_link_flap_that_is_never_notified_leaves_the_node_eligible(self) -> None:
         with patch.object(self.kernel, "links", lambda: {"eth0": ETH0._replace(up=False)}):
             self.links.look()  # the configuration changes in that moment
         assert_that(self.eligibility.reasons("ip"), none())
@@ -127,29 +120,28 @@ class RosterCase(SynchronousTestCase):
         self.marked: list[Any] = []
 
     def claim(self, member: str, *data: str) -> None:
-        """A member holds these."""
+        """Make a member claim the data points."""
         self.others.say(member, {"ip": dict.fromkeys(data, Phase.HELD)})
 
 
-class OrphansTests(RosterCase):
+class LeaseWaitTests(RosterCase):
     """`wait_for_lease` with a kernel lease of 3 seconds."""
 
     system = addresses(kernel_lease=3, wait_for_lease=True)
 
     def setUp(self) -> None:
         super().setUp()
-        self.orphans = LeaseWait(
+        self.lease_wait = LeaseWait(
             self.config, self.clock, self.roster, {"ip": self.system}, self.marked.append
         )
-        self.roster.subscribe(self.orphans.learn)
-        self.addCleanup(self.orphans.stop)
+        self.roster.subscribe(self.lease_wait.learn)
+        self.addCleanup(self.lease_wait.stop)
 
     def obstacle(self, datum: str = "10.0.0.1") -> str:
-        """Why it must not be taken; empty when it may be."""
-        return self.orphans.obstacle("ip", datum) or ""
+        """Return the reason why the address must not be acquired, or an empty string."""
+        return self.lease_wait.obstacle("ip", datum) or ""
 
-    def test_down(self) -> None:
-        """What a server claimed is left alone until its kernel must have removed it."""
+    def test_address_of_a_down_node_is_blocked_until_its_lease_expires(self) -> None:
         self.claim("flip1", "10.0.0.1")
         assert_that(self.obstacle(), empty())
         self.others.accuse("flip1", "me", "flip2")
@@ -160,26 +152,22 @@ class OrphansTests(RosterCase):
         self.clock.advance(0.01)
         assert_that([self.obstacle(), self.marked], equal_to(["", ["ip"]]))
 
-    def test_not_claimed(self) -> None:
-        """What it did not claim is free at once."""
+    def test_unclaimed_address_is_not_blocked(self) -> None:
         self.claim("flip1", "10.0.0.1")
         self.others.accuse("flip1", "me", "flip2")
         assert_that(self.obstacle("10.0.0.2"), empty())
 
-    def test_never_heard_of(self) -> None:
-        """A server that is down and of whom nothing is known may have anything."""
+    def test_down_node_with_unknown_claims_blocks_any_address(self) -> None:
         self.others.accuse("flip1", "me", "flip2", incarnation=0)
         assert_that(self.roster.state("flip1"), equal_to(State.DOWN))
         assert_that(self.obstacle(), contains_string("flip1"))
 
-    def test_left(self) -> None:
-        """Who leaves has let go of everything: nobody waits."""
+    def test_graceful_leave_blocks_nothing(self) -> None:
         self.claim("flip1", "10.0.0.1")
         self.others.say("flip1", {}, status=Status.LEFT)
         assert_that(self.obstacle(), empty())
 
-    def test_returns(self) -> None:
-        """One that is back speaks for itself; the next time is counted anew."""
+    def test_wait_starts_again_when_a_returned_node_fails_again(self) -> None:
         self.claim("flip1", "10.0.0.1")
         self.others.accuse("flip1", "me", "flip2")
         self.clock.advance(2)
@@ -191,15 +179,14 @@ class OrphansTests(RosterCase):
         self.clock.advance(0.2)
         assert_that([self.obstacle(), self.marked], equal_to(["", ["ip"]]))
 
-    def test_other_systems(self) -> None:
-        """A system that does not wait is not concerned."""
+    def test_system_without_wait_for_lease_is_not_blocked(self) -> None:
         self.claim("flip1", "10.0.0.1")
         self.others.accuse("flip1", "me", "flip2")
-        assert_that(self.orphans.obstacle("other", "10.0.0.1"), none())
+        assert_that(self.lease_wait.obstacle("other", "10.0.0.1"), none())
 
 
 class ConflictsCase(RosterCase):
-    """flip1 has 10.0.0.1 and 10.0.0.2, which this node would get."""
+    """flip1 holds 10.0.0.1 and 10.0.0.2, and this node is their next owner."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -216,11 +203,11 @@ class ConflictsCase(RosterCase):
             configured=lambda name, datum: ((datum,), '{"interface": "eth0"}'),
             mark=lambda name, datum: self.marked.append(datum),
             note=lambda kind, text: self.notes.append((kind, text)),
-            ended=lambda kind, text: self.over.append((kind, text)),
+            ended=lambda kind, text: self.cleared.append((kind, text)),
             held=lambda point: point[1] in self.held,
             remind=lambda point: self.reminded.append(point[1]),
         )
-        self.over: list[tuple[str, str]] = []
+        self.cleared: list[tuple[str, str]] = []
         self.held: set[str] = set()
         self.reminded: list[str] = []
         self.conflicts.ready = True
@@ -231,12 +218,12 @@ class ConflictsCase(RosterCase):
     def inherited(self, name: str, member: str) -> Iterable[str]:
         return ("10.0.0.1", "10.0.0.2") if member == "flip1" else ()
 
-    def doubt(self) -> None:
-        """The first vote against flip1."""
+    def suspect(self) -> None:
+        """Cast the first failure vote against flip1."""
         self.others.accuse("flip1", "flip2")
 
-    def bury(self) -> None:
-        """The quorum's last vote; from now on this node wants what it had."""
+    def declare_down(self) -> None:
+        """Complete the quorum against flip1, which assigns its addresses to this node."""
         self.others.accuse("flip1", "me", "flip2")
         self.wanted |= {"10.0.0.1", "10.0.0.2"}
 
@@ -246,59 +233,54 @@ class TakeTests(ConflictsCase):
 
     system = addresses()
 
-    def test_asked_at_the_first_vote(self) -> None:
-        """Each address that would be taken is asked for once; nothing is told of a doubt."""
+    def test_addresses_are_probed_once_at_the_first_vote(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
-        self.doubt()
+        self.suspect()
         assert_that(self.kernel.probed, equal_to([on("10.0.0.1"), on("10.0.0.2")]))
         self.clock.advance(0.2)
         self.others.accuse("flip1", "flip2", "me")
         assert_that(self.kernel.probed, has_length(2))
 
-    def test_told(self) -> None:
-        """Somebody who answers for what a dead server had is an event, with the MAC."""
+    def test_reply_for_a_down_node_is_reported_with_the_mac(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
-        self.doubt()
+        self.suspect()
         self.clock.advance(0.2)
         assert_that(self.notes, empty())
-        self.bury()
+        self.declare_down()
         self.clock.advance(TOGETHER)
         ((kind, text),) = self.notes
         assert_that(kind, equal_to("address-conflict"))
         assert_that(text, contains_string("02:00:00:00:00:99 answers for 10.0.0.1 although flip1"))
 
-    def test_late_answer(self) -> None:
-        """An answer that comes after the quorum is told as well, and stops nothing."""
+    def test_reply_after_the_quorum_is_reported_but_does_not_block(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
-        self.doubt()
-        self.bury()
+        self.suspect()
+        self.declare_down()
         assert_that(self.conflicts.obstacle("ip", "10.0.0.1"), none())
         self.clock.advance(0.1)
         self.clock.advance(TOGETHER)
         assert_that(self.notes, has_length(1))
 
-    def test_many(self) -> None:
-        """What one stranger answers for is one event."""
+    def test_replies_of_one_host_are_one_event(self) -> None:
         self.kernel.neighbours |= dict.fromkeys(("10.0.0.1", "10.0.0.2"), "02:00:00:00:00:99")
-        self.doubt()
+        self.suspect()
         self.clock.advance(0.2)
-        self.bury()
+        self.declare_down()
         self.clock.advance(TOGETHER)
         ((_, text),) = self.notes
         assert_that(text, contains_string("10.0.0.1, 10.0.0.2"))
 
-    def test_refuted(self) -> None:
-        """A server that lives answers for its own addresses: that is no conflict."""
+    def test_reply_of_a_node_that_refutes_suspicion_is_no_conflict(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:01"
-        self.doubt()
+        self.suspect()
         self.clock.advance(0.2)
         self.others.say("flip1", {"ip": {"10.0.0.1": Phase.HELD}}, incarnation=2)
         self.clock.advance(10)
         assert_that([self.notes, self.conflicts.answered], equal_to([[], {}]))
 
 
-class TakenTests(ConflictsCase):
-    """What was taken without any vote: somebody outside of the cluster may have it, too."""
+class AcquiredTests(ConflictsCase):
+    """A host outside the cluster may also have an address that was acquired without a vote."""
 
     system = addresses()
 
@@ -306,10 +288,9 @@ class TakenTests(ConflictsCase):
         self.held.update(ips)
         self.conflicts.taken([("ip", ip) for ip in ips])
 
-    def test_reply_of_the_former_owner(self) -> None:
-        """A reply from before the acquisition is no duplicate, and is verified at once."""
+    def test_reply_from_before_the_acquisition_is_no_duplicate(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
-        self.doubt()
+        self.suspect()
         self.clock.advance(0.2)
         self.kernel.neighbours.clear()
         self.take("10.0.0.1")
@@ -317,8 +298,7 @@ class TakenTests(ConflictsCase):
         self.clock.advance(2)
         assert_that(self.conflicts.answered, empty())
 
-    def test_told(self) -> None:
-        """It is told once, and the neighbours again and again, until nobody else answers."""
+    def test_conflict_is_reported_once_and_reannounced_until_it_ends(self) -> None:
         self.kernel.neighbours["10.0.0.3"] = "02:00:00:00:00:99"
         self.take("10.0.0.3", "10.0.0.4")
         assert_that(self.kernel.probed, empty(), "nobody waits for it")
@@ -327,36 +307,33 @@ class TakenTests(ConflictsCase):
         assert_that(kind, equal_to("address-conflict"))
         assert_that(text, contains_string("02:00:00:00:00:99 answers for 10.0.0.3; this node also"))
         assert_that(self.reminded, equal_to(["10.0.0.3"] * 2))
-        assert_that(self.over, empty())
+        assert_that(self.cleared, empty())
         self.kernel.neighbours.clear()
-        self.clock.pump([0.5] * 8)  # not for as long as the neighbours are left alone
+        self.clock.pump([0.5] * 8)  # shorter than the interval between re-announcements
         assert_that([len(self.reminded), self.conflicts.answered], equal_to([2, {}]))
         text = "ip: no other host answers for 10.0.0.3 any more"
-        assert_that(self.over, equal_to([("address-conflict", text)]))
+        assert_that(self.cleared, equal_to([("address-conflict", text)]))
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_dead_owner_answers(self) -> None:
-        """So are they when the kernel of a server whose flip has died goes on answering."""
+    def test_vip_is_reannounced_while_the_host_of_a_dead_node_answers(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
-        self.doubt()
-        self.bury()
+        self.suspect()
+        self.declare_down()
         self.clock.advance(0.2)
         self.take("10.0.0.1")
         self.clock.pump([0.5] * 140)
         assert_that([len(self.notes), len(self.reminded)], equal_to([1, 2]))
 
-    def test_asked_in_between(self) -> None:
-        """It may turn out before the next look that nobody else answers any more."""
+    def test_conflict_can_end_through_a_probe_between_checks(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
         self.take("10.0.0.1")
         self.clock.pump([0.5] * 8)
         self.kernel.neighbours.clear()
-        self.doubt()
+        self.suspect()
         self.clock.pump([0.5] * 20)
-        assert_that([len(self.over), self.conflicts.answered], equal_to([1, {}]))
+        assert_that([len(self.cleared), self.conflicts.answered], equal_to([1, {}]))
 
-    def test_many(self) -> None:
-        """A few at a time, and none that has gone by then."""
+    def test_probes_are_batched_and_skip_released_addresses(self) -> None:
         self.take(*(f"10.1.0.{n}" for n in range(100)))
         self.clock.advance(3)
         assert_that(self.kernel.probed, has_length(10))
@@ -373,22 +350,20 @@ class WaitTests(ConflictsCase):
     system = addresses(on_conflict="wait")
 
     def obstacle(self) -> str:
-        """Why it must not be taken; empty when it may be."""
+        """Return the reason why the address must not be acquired, or an empty string."""
         return self.conflicts.obstacle("ip", "10.0.0.1") or ""
 
-    def test_nobody_answers(self) -> None:
-        """The answer is in before the quorum: a takeover waits for nothing."""
-        self.doubt()
+    def test_failover_is_not_delayed_if_the_probe_ends_before_the_quorum(self) -> None:
+        self.suspect()
         self.clock.advance(0.2)
-        self.bury()
+        self.declare_down()
         assert_that(self.obstacle(), empty())
 
-    def test_removed(self):
-        """Probing ends when a change removes the system or the data point."""
+    def test_probing_ends_when_the_system_or_data_point_is_removed(self):
         for systems in ({}, {"ip": replace(self.system, data=("10.0.0.9",))}):
             self.setUp()
             self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:01"
-            self.bury()
+            self.declare_down()
             self.clock.advance(0.2)
             assert_that(self.obstacle(), contains_string("answers for"))
             self.conflicts.switch(systems)
@@ -396,21 +371,19 @@ class WaitTests(ConflictsCase):
             assert_that(self.conflicts.answered, empty())
             assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_quorum_at_once(self) -> None:
-        """When the quorum is faster it waits for the answer, and no longer."""
-        self.doubt()
-        self.bury()
+    def test_failover_waits_only_for_the_pending_probe(self) -> None:
+        self.suspect()
+        self.declare_down()
         assert_that(self.obstacle(), contains_string("probing"))
         self.clock.advance(0.2)
         assert_that(self.obstacle(), empty())
         assert_that("10.0.0.1" in self.marked, equal_to(True))
 
-    def test_somebody_answers(self) -> None:
-        """It waits while somebody does, asking each second, and is told when that ends."""
+    def test_address_is_blocked_and_probed_each_second_while_a_host_answers(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
-        self.doubt()
+        self.suspect()
         self.clock.advance(0.2)
-        self.bury()
+        self.declare_down()
         self.kernel.probed.clear()
         for _ in range(50):
             self.clock.advance(0.1)
@@ -421,8 +394,7 @@ class WaitTests(ConflictsCase):
         self.clock.pump([0.1] * 13)
         assert_that([self.obstacle(), self.marked], equal_to(["", ["10.0.0.1"]]))
 
-    def test_let_go_and_wanted_again(self) -> None:
-        """What was here before is asked for like any other, until nobody answers."""
+    def test_previously_held_address_is_probed_until_no_host_answers(self) -> None:
         self.held.add("10.0.0.1")
         self.conflicts.taken([("ip", "10.0.0.1")])
         self.clock.advance(2.5)
@@ -437,11 +409,10 @@ class WaitTests(ConflictsCase):
         assert_that(self.marked, equal_to(["10.0.0.1"]))
         assert_that(self.conflicts.obstacle("ip", "10.0.0.1"), none())
 
-    def test_two_owners_fail(self) -> None:
-        """One that would be taken from a second member as well is asked for in one rhythm."""
+    def test_two_failing_owners_do_not_double_the_probe_rate(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
         self.patch(self, "inherited", lambda name, member: ("10.0.0.1",))
-        self.doubt()
+        self.suspect()
         self.clock.advance(0.2)
         self.others.say("flip2", {})
         self.others.accuse("flip2", "me")
@@ -450,24 +421,21 @@ class WaitTests(ConflictsCase):
         self.clock.pump([0.1] * 50)
         assert_that(len(self.kernel.probed), is_in((4, 5)))
 
-    def test_doubted_for_long(self) -> None:
-        """While the owner is only doubted it keeps asking, to know at the quorum."""
+    def test_probe_result_stays_current_during_a_long_suspicion(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
-        self.doubt()
+        self.suspect()
         self.clock.pump([0.1] * 65)
-        self.bury()
+        self.declare_down()
         assert_that(self.obstacle(), contains_string("02:00:00:00:00:99"))
 
-    def test_without_a_vote(self) -> None:
-        """What is taken for the first time is asked for, too, but only if it is wanted here."""
+    def test_first_acquisition_is_probed_only_if_assigned_here(self) -> None:
         assert_that([self.obstacle(), self.kernel.probed], equal_to(["", []]))
         self.wanted.add("10.0.0.1")
         assert_that(self.obstacle(), contains_string("probing"))
         self.clock.advance(0.2)
         assert_that(self.obstacle(), empty())
 
-    def test_not_wanted_any_more(self) -> None:
-        """It stops asking for what is another node's by now."""
+    def test_probing_ends_when_the_address_is_assigned_elsewhere(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
         self.wanted.add("10.0.0.1")
         self.obstacle()
@@ -497,21 +465,19 @@ class AnnouncerTests(SynchronousTestCase):
         return [round(time, 3) for time, _ in self.kernel.announced]
 
     def keep(self, count: int) -> list[Address]:
-        """Many addresses are kept."""
+        """Mark `count` addresses as held, and return them."""
         many = [on(f"10.1.{n // 250}.{n % 250}") for n in range(count)]
         self.kept.update(many)
         return many
 
-    def test_series(self) -> None:
-        """At the times that were asked for."""
+    def test_announcements_follow_the_schedule(self) -> None:
         self.announcer.begin([on("10.0.0.1")], (0.0, 1.0, 5.0))
         self.clock.pump([0.5] * 20)
         assert_that(self.times(), equal_to([0.0, 1.0, 5.0]))
         assert_that(self.kernel.notices, equal_to([None, *AnnouncementKind, *AnnouncementKind]))
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_new_schedule(self) -> None:
-        """The remaining rounds count from the acquisition, earlier or later than before."""
+    def test_changed_schedule_counts_from_the_acquisition(self) -> None:
         for old, new in ((70, 90), (3600, 80)):
             self.setUp()
             schedules = (addresses(announcements=(0.0, second)) for second in (old, new))
@@ -524,8 +490,8 @@ class AnnouncerTests(SynchronousTestCase):
             assert_that(self.times(), equal_to([0.0, new]))
             assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_a_minute(self) -> None:
-        """Whatever begins to forward within a minute hears of it a few seconds later."""
+    def test_default_schedule_covers_a_minute(self) -> None:
+        """A switch port that starts to forward late gets an announcement within seconds."""
         assignment = Assignment((on("10.0.0.1"),), None)
         self.announcer.tell([ManagedPoint(("ip", "10.0.0.1"), assignment)])
         self.clock.pump([0.5] * 200)
@@ -534,8 +500,7 @@ class AnnouncerTests(SynchronousTestCase):
         assert_that(max(b - a for a, b in pairwise(times) if a < 35) <= 5.0)
         assert_that(times[-1], equal_to(60.0))
 
-    def test_large_batches(self) -> None:
-        """Every address gets its first packet before any gets the others."""
+    def test_every_address_gets_its_first_packet_before_any_second(self) -> None:
         many = self.keep(3 * LARGE)
         for at in range(0, len(many), LARGE):
             self.announcer.begin(many[at : at + LARGE], (0.0,))
@@ -545,8 +510,8 @@ class AnnouncerTests(SynchronousTestCase):
         expected = [notice for notice in AnnouncementKind for _ in many]
         assert_that(self.kernel.notices == expected)
 
-    def test_many(self) -> None:
-        """All at once first; then so few a second that a strict switch passes each of them."""
+    def test_repeats_of_many_addresses_are_shuffled_and_rate_limited(self) -> None:
+        """The first round is sent at once; later ones are slow enough for a strict switch."""
         many = self.keep(400)
         self.announcer.begin(many, (0.0, 1.0, 5.0, 30.0))
         self.clock.advance(NEXT_BATCH)
@@ -569,8 +534,7 @@ class AnnouncerTests(SynchronousTestCase):
         assert_that(len({tuple(order) for order in (many, *orders)}), equal_to(3))
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_one_beside_many(self) -> None:
-        """Whatever is taken later is told at once, and takes turns with what is said."""
+    def test_new_address_is_not_delayed_by_a_long_round(self) -> None:
         self.announcer.begin(self.keep(5000), (0.0, 1.0))
         self.clock.pump([0.1] * 50)
         self.kernel.announced.clear()
@@ -580,15 +544,13 @@ class AnnouncerTests(SynchronousTestCase):
         assert_that(times[0] < 5.1 and times[1] < 6.4, f"told at {times}")
         self.announcer.stop()
 
-    def test_let_go(self) -> None:
-        """What is not kept any more is left out."""
+    def test_released_address_is_not_announced(self) -> None:
         self.announcer.begin(sorted(self.kept), (0.0, 1.0))
         self.kept.discard(on("10.0.0.1"))
         self.clock.advance(1)
         assert_that(self.kernel.announced[-1], equal_to((1.0, (on("10.0.0.2"),))))
 
-    def test_let_go_in_a_round(self) -> None:
-        """Also while the others are being told."""
+    def test_release_during_a_round_ends_its_announcements(self) -> None:
         many = self.keep(100)
         self.announcer.begin(many, (1.0,))
         self.clock.advance(1)
@@ -598,16 +560,14 @@ class AnnouncerTests(SynchronousTestCase):
         assert_that(len(self.kernel.notices), equal_to(before))
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_new_series(self) -> None:
-        """A new series takes the place of the old one."""
+    def test_new_series_replaces_the_old_one(self) -> None:
         self.announcer.begin([on("10.0.0.1")], (0.0, 1.0, 5.0))
         self.clock.advance(0.5)
         self.announcer.begin([on("10.0.0.1")], (0.0, 1.0, 5.0))
         self.clock.pump([0.5] * 20)
         assert_that(self.times(), equal_to([0.0, 0.5, 1.5, 5.5]))
 
-    def test_reminded(self) -> None:
-        """Once more, unless it is to be said again anyway."""
+    def test_reminder_is_skipped_if_an_announcement_is_scheduled(self) -> None:
         self.announcer.begin([on("10.0.0.1")], (0.0, 1.0))
         self.announcer.remind(sorted(self.kept))
         self.clock.pump([0.5] * 8)
@@ -616,8 +576,7 @@ class AnnouncerTests(SynchronousTestCase):
         self.clock.pump([0.5] * 8)
         assert_that(self.times(), equal_to([0.0, 0.5, 1.0, 4.5]))
 
-    def test_stopped(self) -> None:
-        """Nothing is said after the end."""
+    def test_nothing_is_announced_after_stop(self) -> None:
         self.announcer.begin([on("10.0.0.1")], (0.0, 1.0))
         self.announcer.stop()
         self.clock.advance(5)
@@ -627,19 +586,16 @@ class AnnouncerTests(SynchronousTestCase):
 class AssignmentTests(SynchronousTestCase):
     """From members and a configuration to addresses."""
 
-    def test_normal(self) -> None:
-        """An address has one spelling."""
+    def test_address_spelling_is_normalized(self) -> None:
         found = assignment(("2001:DB8:0::1",), '{"interface": "eth0"}').addresses
         assert_that(found, equal_to((Address("eth0", "2001:db8::1", 128),)))
 
-    def test_long_interface(self) -> None:
-        """The default label gives way to a long name, as far as it must."""
+    def test_default_label_is_shortened_for_a_long_interface_name(self) -> None:
         for name, label in (("eth0", "flip"), ("enp129s0f1np1", "f"), ("enp129s0f1np1x", None)):
             found = assignment(("10.0.0.1",), f'{{"interface": "{name}"}}')
             assert_that(found.label, equal_to(label))
 
-    def test_foreign_records(self) -> None:
-        """What a journal may hold instead is a failure with a reason, no crash."""
+    def test_invalid_stored_record_raises_hook_failed(self) -> None:
         for text in ("", "[]", "null", "{}", '{"interface": 3}'):
             self.assertRaises(HookFailed, assignment, ("192.0.2.1",), text)
         self.assertRaises(HookFailed, assignment, ("a",), '{"interface": "eth0"}')

@@ -1,4 +1,4 @@
-"""Calls of the keeper's become batches for the kernel."""
+"""The provider turns the reconciler's calls into batches for the kernel."""
 
 from __future__ import annotations
 
@@ -12,28 +12,24 @@ from tests.kernel.fake import on
 
 
 class AliveTests(ProviderCase):
-    """Addresses are put and announced."""
+    """Adding and announcing addresses."""
 
-    def test_put(self) -> None:
-        """A data point's address is put for ever, with flip's label."""
+    def test_address_is_added_permanently_with_the_flip_label(self) -> None:
         assert_that(self.run_call("alive", "10.0.0.1"), equal_to(WELL))
         assert_that(self.kernel.news(), equal_to([AddAddress(on("10.0.0.1"), None, "flip")]))
 
-    def test_no_label_for_ipv6(self) -> None:
-        """IPv6 has no labels, and its own default prefix."""
+    def test_ipv6_address_has_no_label_and_prefix_128(self) -> None:
         self.run_call("alive", "fd00::1")
         assert_that(self.kernel.news(), equal_to([AddAddress(on("fd00::1", 128), None, None)]))
 
-    def test_announced(self) -> None:
-        """It is announced at once, and again after 1 and 5 seconds."""
+    def test_address_is_announced_after_0_1_and_5_seconds(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.pass_time(9)
         times = [time - 1000 for time, _ in self.kernel.announced]
         assert_that(times, equal_to([0.0, 1.0, 5.0]))
         assert_that({some for _, some in self.kernel.announced}, equal_to({(on("10.0.0.1"),)}))
 
-    def test_one_batch(self) -> None:
-        """All that is asked for in one turn is one batch, one announcement, one write."""
+    def test_calls_in_one_turn_share_a_batch_an_announcement_and_a_write(self) -> None:
         done = [self.start("alive", f"10.0.{n // 250}.{n % 250 + 1}") for n in range(1000)]
         self.clock.advance(0)
         assert_that([outcome_of(one) for one in done], equal_to([WELL] * 1000))
@@ -41,20 +37,18 @@ class AliveTests(ProviderCase):
         assert_that(self.kernel.announced, has_length(1))
         assert_that(self.together, equal_to(1))
 
-    def test_refused(self) -> None:
-        """What the kernel refuses fails with its reason, and is neither kept nor announced."""
+    def test_refused_address_fails_and_is_neither_held_nor_announced(self) -> None:
         self.kernel.refused[on("10.0.0.1")] = EPERM
         outcomes = [self.start("alive", "10.0.0.1"), self.start("alive", "10.0.0.2")]
         self.clock.advance(0)
-        reason, well = map(outcome_of, outcomes)
+        reason, other = map(outcome_of, outcomes)
         assert_that(reason, contains_string("address: 10.0.0.1/32 on eth0: refused"))
         assert_that(reason.count("10.0.0.1"), equal_to(1))
-        assert_that(well, equal_to(WELL))
+        assert_that(other, equal_to(WELL))
         assert_that(self.kernel.announced, equal_to([(1000, (on("10.0.0.2"),))]))
         assert_that(("ip", "10.0.0.1") in self.keeping, equal_to(False))
 
-    def test_a_hundred_of_a_thousand_refused(self) -> None:
-        """A hundred failures are theirs alone."""
+    def test_refused_addresses_do_not_fail_the_rest_of_the_batch(self) -> None:
         bad = [on(f"10.0.9.{n}") for n in range(100)]
         self.kernel.refused.update(dict.fromkeys(bad, EPERM))
         good = [f"10.0.{n // 250}.{n % 250 + 1}" for n in range(900)]
@@ -64,8 +58,8 @@ class AliveTests(ProviderCase):
         assert_that(failed, equal_to([False] * 900 + [True] * 100))
         assert_that(self.kernel.ips(), equal_to(sorted(good)))
 
-    def test_interface_is_gone(self) -> None:
-        """To run it again for what is kept is no failure: it is put back with the interface."""
+    def test_alive_for_a_held_address_succeeds_without_its_interface(self) -> None:
+        """The address is restored when the interface returns."""
         self.run_call("alive", "10.0.0.1")
         self.kernel.link("eth0", None)
         self.kernel.news()
@@ -73,20 +67,17 @@ class AliveTests(ProviderCase):
         assert_that(self.run_call("alive", "10.0.0.2"), contains_string("no such interface"))
         assert_that(self.kernel.news(), has_length(1))
 
-    def test_not_an_address(self) -> None:
-        """A datum that is no address fails by itself, without the kernel."""
+    def test_invalid_address_fails_without_a_kernel_request(self) -> None:
         assert_that(self.run_call("alive", "billing"), contains_string("billing"))
         assert_that(self.kernel.batches, empty())
 
-    def test_own_prefix(self) -> None:
-        """A prefix in the datum comes before the configured one, that before the default."""
+    def test_prefix_of_the_data_point_overrides_the_configured_one(self) -> None:
         self.run_call("alive", "10.0.0.1/24", prefix=16)
         self.run_call("alive", "10.0.0.2", prefix=16)
         puts = [on("10.0.0.1", 24), on("10.0.0.2", 16)]
         assert_that([change.address for change in self.kernel.news()], equal_to(puts))
 
-    def test_waits_for_the_kernel(self) -> None:
-        """Before the kernel has answered for the first time calls wait, and are then one batch."""
+    def test_calls_wait_until_the_kernel_is_ready(self) -> None:
         self.provider.ready = False
         done = self.start("alive", "10.0.0.1")
         self.clock.advance(5)
@@ -95,13 +86,11 @@ class AliveTests(ProviderCase):
         self.clock.advance(0)
         assert_that(outcome_of(done), equal_to(WELL))
 
-    def test_no_kernel(self) -> None:
-        """When the kernel cannot be asked calls fail with the reason."""
+    def test_calls_fail_with_the_reason_if_the_kernel_is_unavailable(self) -> None:
         self.provider.open("address: CAP_NET_ADMIN missing")
         assert_that(self.run_call("alive", "10.0.0.1"), contains_string("CAP_NET_ADMIN"))
 
-    def test_stopped(self) -> None:
-        """What still waits at the end fails, and nothing is put any more."""
+    def test_stop_fails_pending_calls(self) -> None:
         done = self.start("alive", "10.0.0.1")
         self.provider.stop()
         self.clock.advance(0)
@@ -110,23 +99,20 @@ class AliveTests(ProviderCase):
 
 
 class GroupTests(ProviderCase):
-    """All or nothing."""
+    """A group of addresses is added atomically."""
 
-    def test_all(self) -> None:
-        """All members are put, in order."""
+    def test_all_members_are_added_in_order(self) -> None:
         self.run_call("alive", "web", "10.0.0.1", "fd00::1", undo=True)
         puts = [on("10.0.0.1"), on("fd00::1")]
         assert_that([change.address for change in self.kernel.news()], equal_to(puts))
 
-    def test_undone(self) -> None:
-        """When one member fails the others are taken away again."""
+    def test_failed_member_rolls_back_the_others(self) -> None:
         self.kernel.refused[on("10.0.0.2")] = EPERM
         reason = self.run_call("alive", "web", "10.0.0.1", "10.0.0.2", undo=True)
         assert_that(reason, contains_string("10.0.0.2"))
         assert_that(self.kernel.ips(), empty())
 
-    def test_not_undone(self) -> None:
-        """What was there before the call stays, and so does all that is held already."""
+    def test_rollback_spares_existing_addresses_and_calls_without_undo(self) -> None:
         self.kernel.add(on("10.0.0.1"))
         self.kernel.refused[on("10.0.0.2")] = EPERM
         self.run_call("alive", "web", "10.0.0.1", "10.0.0.2", undo=True)
@@ -141,42 +127,37 @@ class DownTests(ProviderCase):
     systems = (addresses(), addresses(name="new"))
     recorded = (("ip", "10.0.0.9"),)
 
-    def test_removed(self) -> None:
-        """What was put is removed, and not announced any more."""
+    def test_released_address_is_removed_and_no_longer_announced(self) -> None:
         self.run_call("alive", "10.0.0.1")
         assert_that(self.run_call("down", "10.0.0.1"), equal_to(WELL))
         self.pass_time(10)
         assert_that(self.kernel.ips(), empty())
         assert_that(self.kernel.announced, has_length(1))
 
-    def test_connections(self) -> None:
-        """Those to an address that this node held are reset, unless the configuration says no."""
+    def test_connections_are_reset_unless_disabled(self) -> None:
         for settings, resets in (({}, True), ({"reset_connections": False}, False)):
             self.run_call("alive", "10.0.0.1", **settings)
             self.kernel.news()
             self.run_call("down", "10.0.0.1", **settings)
             assert_that(self.kernel.news(), equal_to([RemoveAddress(on("10.0.0.1"), resets)]))
 
-    def test_connections_of_an_earlier_life(self) -> None:
-        """What a crash left here has its clients elsewhere."""
+    def test_connections_to_a_leftover_are_not_reset(self) -> None:
+        """The clients of an address that was left by a crash have moved to the new owner."""
         self.kernel.add(on("10.0.0.9"))
         self.run_call("down", "10.0.0.9")
         assert_that(self.kernel.news(), equal_to([RemoveAddress(on("10.0.0.9"), False)]))
 
-    def test_recorded(self) -> None:
-        """What the journal names is removed, whatever it looks like."""
+    def test_recorded_address_is_removed_without_mark_or_label(self) -> None:
         self.kernel.add(on("10.0.0.9"))
         self.run_call("down", "10.0.0.9")
         assert_that(self.kernel.ips(), empty())
 
-    def test_foreign(self) -> None:
-        """What flip did not put is left alone, though the call ends well."""
+    def test_down_succeeds_and_keeps_an_unmanaged_address(self) -> None:
         self.kernel.add(on("10.0.0.1"))
         assert_that(self.run_call("down", "10.0.0.1"), equal_to(WELL))
         assert_that(self.kernel.ips(), equal_to(["10.0.0.1"]))
 
-    def test_marked_or_labelled(self) -> None:
-        """Without the journal flip knows its own by the mark and by the label."""
+    def test_unrecorded_address_is_recognized_by_mark_or_label(self) -> None:
         self.kernel.add(on("10.0.0.1"), Assigned(marked=True))
         self.kernel.add(on("10.0.0.2"), Assigned(label="flip"))
         self.kernel.add(on("10.0.0.3"), Assigned(label="other"))
@@ -184,15 +165,14 @@ class DownTests(ProviderCase):
             self.run_call("down", datum)
         assert_that(self.kernel.ips(), equal_to(["10.0.0.3"]))
 
-    def test_owned_by_another(self) -> None:
-        """What another data point has taken meanwhile stays (a system was renamed)."""
+    def test_address_held_by_another_data_point_is_kept(self) -> None:
+        """This happens when a system is renamed."""
         self.run_call("alive", "10.0.0.9", system="new")
         self.kernel.news()
         assert_that(self.run_call("down", "10.0.0.9"), equal_to(WELL))
         assert_that(self.kernel.news(), empty())
 
-    def test_taken_by_another(self) -> None:
-        """Of two data points that took the same address the later one goes on keeping it."""
+    def test_later_data_point_keeps_maintaining_a_shared_address(self) -> None:
         self.run_call("alive", "10.0.0.9")
         self.run_call("alive", "10.0.0.9", system="new")
         self.run_call("down", "10.0.0.9")
@@ -200,19 +180,17 @@ class DownTests(ProviderCase):
         self.pass_time(0.5)
         assert_that(self.kernel.ips(), equal_to(["10.0.0.9"]))
 
-    def test_no_interface(self) -> None:
-        """On an interface that is gone nothing is left."""
+    def test_down_succeeds_if_the_interface_is_gone(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.kernel.link("eth0", None)
         assert_that(self.run_call("down", "10.0.0.1"), equal_to(WELL))
 
     def rename_interface(self) -> None:
-        """It was eth0 when the journal was written, and no flip ran when it became lan."""
+        """Rename eth0 to lan, as if that had happened while flip was stopped."""
         self.kernel.link("lan", self.kernel.links()["eth0"]._replace(name="lan"))
         self.kernel.link("eth0", None)
 
-    def test_renamed_interface(self) -> None:
-        """What flip put is removed under the new name of its interface."""
+    def test_address_is_removed_from_a_renamed_interface(self) -> None:
         self.rename_interface()
         self.kernel.add(on("10.0.0.9", interface="lan"), Assigned(label="flip"))
         self.kernel.add(on("fd00::9", interface="lan"), Assigned(marked=True))
@@ -220,22 +198,19 @@ class DownTests(ProviderCase):
         assert_that(self.run_call("down", "10.0.0.9", "10.0.0.9", "fd00::9"), equal_to(WELL))
         assert_that(self.kernel.ips(), equal_to(["10.0.0.8"]))
 
-    def test_foreign_on_a_renamed_interface(self) -> None:
-        """What neither mark nor label tells to be flip's is left alone there."""
+    def test_unmanaged_address_on_a_renamed_interface_is_kept(self) -> None:
         self.rename_interface()
         self.kernel.add(on("10.0.0.9", interface="lan"))
         assert_that(self.run_call("down", "10.0.0.9"), equal_to(WELL))
         assert_that(self.kernel.ips(), equal_to(["10.0.0.9"]))
 
-    def test_taken_on_a_renamed_interface(self) -> None:
-        """So is what another data point has taken there."""
+    def test_address_of_another_data_point_on_a_renamed_interface_is_kept(self) -> None:
         self.rename_interface()
         self.run_call("alive", "10.0.0.9", system="new", interface="lan")
         self.run_call("down", "10.0.0.9")
         assert_that(self.kernel.ips(), equal_to(["10.0.0.9"]))
 
-    def test_refused(self) -> None:
-        """What cannot be removed is a failure, and is tried again with the next call."""
+    def test_refused_removal_fails_and_can_be_retried(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.kernel.refused[on("10.0.0.1")] = EPERM
         assert_that(self.run_call("down", "10.0.0.1"), contains_string("10.0.0.1"))
@@ -244,14 +219,12 @@ class DownTests(ProviderCase):
         assert_that(self.run_call("down", "10.0.0.1"), equal_to(WELL))
         assert_that(self.kernel.news(), equal_to([RemoveAddress(on("10.0.0.1"))]))
 
-    def test_never_put(self) -> None:
-        """What could not be put, by its datum or its config, is not here."""
+    def test_down_succeeds_for_an_invalid_address_or_config(self) -> None:
         for datum, settings in (("billing", {}), ("10.0.0.1", {"interface": None})):
             assert_that(self.run_call("down", datum, **settings), equal_to(WELL))
         assert_that(self.kernel.batches, empty())
 
-    def test_no_capability(self) -> None:
-        """Who may change nothing lets go of what is not here, and of nothing else of flip's."""
+    def test_down_without_capability_fails_only_for_a_present_managed_address(self) -> None:
         self.kernel.add(on("10.0.0.2"), Assigned(marked=True))
         self.kernel.add(on("10.0.0.3"))
         self.provider.open("address: CAP_NET_ADMIN missing")
@@ -261,15 +234,13 @@ class DownTests(ProviderCase):
         self.kernel.add(on("10.0.0.9"))
         assert_that(self.run_call("down", "10.0.0.9"), contains_string("CAP_NET_ADMIN"))
 
-    def test_nothing_known(self) -> None:
-        """Of a kernel that tells nothing, the journal says what may be here."""
+    def test_down_without_netlink_fails_only_for_a_recorded_address(self) -> None:
         self.kernel.link("eth0", None)
         self.provider.open("address: no netlink")
         assert_that(self.run_call("down", "10.0.0.1"), equal_to(WELL))
         assert_that(self.run_call("down", "10.0.0.9"), contains_string("no netlink"))
 
-    def test_old_interface(self) -> None:
-        """What was taken on another interface is removed there."""
+    def test_address_is_removed_from_its_recorded_interface(self) -> None:
         self.kernel.link("eth1", self.kernel.links()["eth0"]._replace(name="eth1"))
         self.kernel.add(on("10.0.0.9", interface="eth1"))
         self.run_call("down", "10.0.0.9", interface="eth1")
@@ -277,29 +248,26 @@ class DownTests(ProviderCase):
 
 
 class CheckTests(ProviderCase):
-    """Whether everything is really here."""
+    """Verifying that all addresses are present."""
 
-    def test_here(self) -> None:
-        """All is there."""
+    def test_check_succeeds_if_all_members_are_present(self) -> None:
         self.run_call("alive", "web", "10.0.0.1", "10.0.0.2")
         assert_that(self.run_call("check", "web", "10.0.0.1", "10.0.0.2"), equal_to(WELL))
 
-    def test_turn_of_its_own(self) -> None:
-        """A look is never answered at once: all that is held is looked after in one go."""
+    def test_check_completes_in_a_later_turn(self) -> None:
+        """This batches the checks of all held addresses."""
         self.run_call("alive", "10.0.0.1")
-        look = self.start("check", "10.0.0.1")
-        self.assertNoResult(look)
+        check = self.start("check", "10.0.0.1")
+        self.assertNoResult(check)
         self.clock.advance(0)
-        self.successResultOf(look)
+        self.successResultOf(check)
 
-    def test_missing(self) -> None:
-        """One member is not."""
+    def test_check_names_a_missing_member(self) -> None:
         self.run_call("alive", "web", "10.0.0.1")
         reason = self.run_call("check", "web", "10.0.0.1", "10.0.0.2")
         assert_that(reason, contains_string("10.0.0.2/32 on eth0 is missing"))
 
-    def test_duplicate(self) -> None:
-        """An address that the kernel does not answer for is as good as missing."""
+    def test_check_fails_for_an_address_that_the_kernel_found_duplicate(self) -> None:
         self.kernel.add(on("fd00::1"), Assigned(serving=False))
         assert_that(self.run_call("check", "fd00::1"), contains_string("duplicate"))
 
@@ -309,12 +277,10 @@ class LeaseTests(ProviderCase):
 
     systems = (addresses(kernel_lease=3),)
 
-    def test_valid(self) -> None:
-        """The kernel is told when to remove it by itself."""
+    def test_address_is_added_with_the_lease_as_its_lifetime(self) -> None:
         self.run_call("alive", "10.0.0.1")
         assert_that(self.kernel.news(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip")]))
 
-    def test_no_device(self) -> None:
-        """An interface that is missing is a failure of `alive`."""
+    def test_alive_fails_without_the_interface(self) -> None:
         self.kernel.link("eth0", None)
         assert_that(self.run_call("alive", "10.0.0.1"), contains_string("no such interface"))

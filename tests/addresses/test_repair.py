@@ -1,4 +1,4 @@
-"""What others do to the addresses that this node keeps is undone."""
+"""External changes to the addresses that this node holds are repaired."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.kernel.fake import ETH0, on
 
 
 class RemovedTests(ProviderCase):
-    """Somebody removes an address by hand."""
+    """Another process removes an address."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -18,8 +18,7 @@ class RemovedTests(ProviderCase):
             self.run_call("alive", datum)
         self.kernel.news()
 
-    def test_put_back(self) -> None:
-        """It is put back at once, announced, and an event."""
+    def test_removed_address_is_restored_at_once_and_reported(self) -> None:
         self.kernel.take(on("10.0.0.1"))
         self.clock.advance(0)
         self.clock.advance(0)
@@ -29,16 +28,14 @@ class RemovedTests(ProviderCase):
         assert_that(kind, equal_to("address-removed"))
         assert_that(text, contains_string("10.0.0.1/32 on eth0"))
 
-    def test_own_deletion(self) -> None:
-        """The replacement of a macvlan is not blamed on another process."""
+    def test_replacing_a_macvlan_is_not_blamed_on_another_process(self) -> None:
         self.patch(self.kernel, "replacement", lambda interface: "ARP is off")
         self.kernel.take(on("10.0.0.1"))
         self.clock.advance(0)
         ((_, text),) = self.notes
         assert_that(text, contains_string("flip replaced the macvlan of 10.0.0.1/32"))
 
-    def test_all_at_once(self) -> None:
-        """All addresses of an interface are one event and one batch."""
+    def test_simultaneous_removals_are_one_event_and_one_batch(self) -> None:
         for ip in ("10.0.0.1", "10.0.0.2"):
             self.kernel.take(on(ip))
         self.clock.advance(0)
@@ -46,8 +43,7 @@ class RemovedTests(ProviderCase):
         assert_that([len(self.kernel.batches), len(self.notes)], equal_to([1, 1]))
         assert_that(self.kernel.ips(), has_length(2))
 
-    def test_keeps_vanishing(self) -> None:
-        """When it keeps vanishing it is put back ever more slowly, and told once in a minute."""
+    def test_repeated_removals_back_off_and_are_reported_once_a_minute(self) -> None:
         puts = 0
         for _ in range(600):
             if on("10.0.0.1") in self.kernel.addresses():
@@ -57,8 +53,7 @@ class RemovedTests(ProviderCase):
         assert_that(5 < puts < 16, equal_to(True), f"{puts} times in a minute")
         assert_that(self.notes, has_length(1))
 
-    def test_calms_down(self) -> None:
-        """Much later it is put back at once again."""
+    def test_backoff_resets_after_a_quiet_period(self) -> None:
         for _ in range(4):
             self.kernel.take(on("10.0.0.1"))
             self.pass_time(3, 0.1)
@@ -69,16 +64,14 @@ class RemovedTests(ProviderCase):
         assert_that(self.kernel.ips(), has_length(2))
         assert_that(self.notes, has_length(2))
 
-    def test_own_doing(self) -> None:
-        """What was let go of is not put back, even if the kernel's word comes late."""
+    def test_late_notification_does_not_restore_a_released_address(self) -> None:
         self.run_call("down", "10.0.0.1")
         self.repair.vanished(on("10.0.0.1"))
         self.pass_time(1)
         assert_that(self.kernel.ips(), equal_to(["10.0.0.2"]))
         assert_that(self.notes, empty())
 
-    def test_foreign(self) -> None:
-        """Of other people's addresses it knows nothing."""
+    def test_removal_of_an_unmanaged_address_is_ignored(self) -> None:
         self.kernel.add(on("10.0.0.77"))
         self.kernel.take(on("10.0.0.77"))
         self.pass_time(1)
@@ -86,7 +79,7 @@ class RemovedTests(ProviderCase):
 
 
 class LinkTests(ProviderCase):
-    """The interface goes and comes."""
+    """The interface fails and recovers."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -94,16 +87,14 @@ class LinkTests(ProviderCase):
         self.run_call("alive", "10.0.0.1")
         self.kernel.news()
 
-    def test_comes_up(self) -> None:
-        """What is there when the link comes up is announced again."""
+    def test_address_is_announced_again_when_the_link_comes_up(self) -> None:
         self.kernel.link("eth0", ETH0._replace(up=False))
         self.clock.advance(1)
         assert_that(self.restored, empty())
         self.kernel.link("eth0", ETH0)
         assert_that([kept.point[1] for kept in self.restored], equal_to(["10.0.0.1"]))
 
-    def test_vanishes_and_returns(self) -> None:
-        """What vanished with the interface is put back with it, without any complaint."""
+    def test_address_is_silently_restored_when_its_interface_returns(self) -> None:
         self.kernel.link("eth0", None)
         self.pass_time(2)
         assert_that([self.kernel.news(), self.notes], equal_to([[], []]))
@@ -112,8 +103,8 @@ class LinkTests(ProviderCase):
         assert_that(self.kernel.ips(), equal_to(["10.0.0.1"]))
         assert_that([kept.point[1] for kept in self.restored], equal_to(["10.0.0.1"]))
 
-    def test_removed_while_it_is_down(self) -> None:
-        """IPv6 addresses go with a link that is set down; they come back with it."""
+    def test_address_removed_while_the_link_is_down_returns_with_it(self) -> None:
+        """Linux removes the IPv6 addresses of a link that is set down."""
         self.kernel.link("eth0", ETH0._replace(up=False))
         self.kernel.take(on("10.0.0.1"))
         self.pass_time(2)

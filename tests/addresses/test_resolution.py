@@ -38,7 +38,7 @@ def alarm_probability(loss):
 
 class EvidenceTests(SynchronousTestCase):
     @given(runs)
-    def test_dead(self, runs):
+    def test_vip_is_dead_after_enough_controlled_misses(self, runs):
         """A VIP is dead exactly if it has missed `MISSES` controlled rounds since any answer."""
         evidence, misses = Evidence(), 0
         for found in (found for found, count in runs for _ in range(count)):
@@ -47,7 +47,7 @@ class EvidenceTests(SynchronousTestCase):
             assert_that(evidence.dead, is_(misses >= MISSES))
 
     @given(runs)
-    def test_turn_ends(self, runs):
+    def test_turn_of_a_peer_that_cannot_judge_is_bounded(self, runs):
         """A peer that cannot judge is not asked forever, and the next turn is just as patient."""
         evidence = Evidence()
         for found in (found for found, count in runs for _ in range(count)):
@@ -64,14 +64,13 @@ class EvidenceTests(SynchronousTestCase):
         )
 
     @given(st.floats(0.0, 0.99))
-    def test_false_alarm_bound(self, loss):
+    def test_false_alarm_probability_is_below_one_in_a_million(self, loss):
         assert_that(alarm_probability(loss), less_than(1e-6))
 
-    def test_false_alarm_as_documented(self):
+    def test_false_alarm_probability_matches_the_documentation(self):
         assert_that(alarm_probability(0.2), close_to(3e-12, 0.5e-12))
 
-    def test_foreign(self):
-        """A different responder neither verifies a VIP nor shows that it is dead."""
+    def test_foreign_responder_neither_verifies_nor_refutes_a_vip(self):
         assert_that(outcome(b"other", {b"own"}, controlled=True), is_(FOREIGN))
         assert_that(outcome(b"other", {b"own"}, controlled=False), is_(UNKNOWN))
 
@@ -83,7 +82,7 @@ def own(*texts):
 class ChoiceTests(SynchronousTestCase):
     HOST = own("10.0.0.1/24", "10.1.0.1/24", "fd00::1/64", "fe80::1/64", "fe80::a:b:c:d/64")
 
-    def test_source(self):
+    def test_probe_source_is_in_the_vip_subnet_or_link_local(self):
         for vips, expected in (
             (["10.1.0.9"], "10.1.0.1"),
             (["10.2.0.9"], None),
@@ -93,7 +92,7 @@ class ChoiceTests(SynchronousTestCase):
             assert_that(source_for(vips, self.HOST), equal_to(expected))
         assert_that(source_for(["fd00::9"], own("10.0.0.1/0")), is_(None))
 
-    def test_control(self):
+    def test_control_address_is_the_closest_host_address(self):
         for vip, host, expected in (
             ("10.1.0.9", self.HOST, "10.1.0.1"),
             ("10.2.0.9", self.HOST, "10.0.0.1"),

@@ -1,4 +1,4 @@
-"""Routes and rules that go where their addresses go."""
+"""Routes and rules that move with their addresses."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ RULE = Rule(f"{ONE}/32", None, 100, 32765)
 
 
 def companion(entry: Route | Rule, *ips: str) -> RouteOrRule:
-    """One that belongs to these addresses, or to all."""
+    """Return a route or rule that belongs to the given addresses, by default to all."""
     spots = frozenset(("eth0", ip) for ip in ips) or EVERY
     if isinstance(entry, Route):
         return RouteOrRule("routes", entry._asdict(), spots)
@@ -34,7 +34,7 @@ ALL = (companion(OWN, ONE), companion(OWN6, SIX), companion(SHARED), companion(R
 
 
 class RoutesCase(SynchronousTestCase):
-    """Those of one system, over a fake kernel."""
+    """The routes and rules of one system, over a fake kernel."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -44,7 +44,7 @@ class RoutesCase(SynchronousTestCase):
         self.troubles: list[str | None] = []
 
     def build(self, *companions: RouteOrRule, configs: tuple[str, ...] = ()) -> None:
-        """Begin, with what is there."""
+        """Start with the kernel's current state."""
         self.routes = Routes(
             self.clock,
             self.kernel,
@@ -57,38 +57,36 @@ class RoutesCase(SynchronousTestCase):
         self.clock.advance(0)
 
     def switch(self, *companions: RouteOrRule) -> list[Reroute]:
-        """Go by another configuration; what that was told to the kernel."""
-        self.host.told.clear()
+        """Apply a different configuration, and return the resulting kernel requests."""
+        self.host.requests.clear()
         self.routes.switch({"ip": addresses(companions=companions)})
         self.routes.look()
         self.clock.advance(0)
-        return self.host.told
+        return self.host.requests
 
     def add(self, *ips: str) -> None:
-        """Addresses are here."""
+        """Add addresses to the kernel."""
         for ip in ips:
             self.kernel.add(on(ip))
         self.clock.advance(0)
 
     def take(self, *ips: str) -> None:
-        """Addresses are gone."""
+        """Remove addresses from the kernel."""
         for ip in ips:
             self.kernel.take(on(ip))
         self.clock.advance(0)
 
 
 class MovingTests(RoutesCase):
-    """With their addresses."""
+    """Routes and rules follow their addresses."""
 
-    def test_none(self) -> None:
-        """Who has none has nothing that would hear, ask or wait."""
+    def test_system_without_routes_has_no_observer_request_or_timer(self) -> None:
         self.build()
         self.add(ONE)
-        assert_that([*self.kernel._observers, *self.host.told], empty())
+        assert_that([*self.kernel._observers, *self.host.requests], empty())
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_moves(self) -> None:
-        """One that names an address is there with it, another one with any."""
+    def test_entries_are_installed_while_one_of_their_addresses_is_present(self) -> None:
         self.build(*ALL)
         assert_that(self.host.there, empty())
         self.add(TWO)
@@ -100,34 +98,31 @@ class MovingTests(RoutesCase):
         self.take(SIX)
         assert_that(self.host.there, empty())
 
-    def test_idle(self) -> None:
-        """Without any address there is nothing to wait for."""
+    def test_no_timer_runs_without_an_address(self) -> None:
         self.build(*ALL)
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_elsewhere(self) -> None:
-        """The same address on another interface is somebody else's: a server behind LVS has it."""
+    def test_same_ip_on_another_interface_installs_nothing(self) -> None:
+        """A real server behind LVS has the VIP on `lo`."""
         self.build(*ALL)
         self.kernel.add(on(ONE, interface="lo"))
         self.clock.advance(0)
         assert_that(self.host.there, empty())
 
-    def test_switch(self) -> None:
-        """Of another configuration only that is told to the kernel which differs."""
+    def test_reconfiguration_sends_only_the_differences(self) -> None:
         self.build(*ALL)
         self.add(ONE, SIX)
         other = OWN._replace(via="10.0.0.253")
-        told = self.switch(companion(other, ONE), *ALL[1:])
-        assert_that(told, contains_exactly(Reroute(OWN, False), Reroute(other, True)))
+        requests = self.switch(companion(other, ONE), *ALL[1:])
+        assert_that(requests, contains_exactly(Reroute(OWN, False), Reroute(other, True)))
         assert_that(self.switch(companion(other, ONE), *ALL[1:]), empty())
         self.switch()
         assert_that(self.host.there, empty())
 
-    def test_stop(self) -> None:
-        """What is there stays, as addresses do, and nobody looks any more."""
+    def test_stop_keeps_installed_entries_and_ends_monitoring(self) -> None:
         self.build(*ALL)
         self.add(ONE, SIX)
-        del self.kernel._there[on(SIX)]  # a moment ago
+        del self.kernel._there[on(SIX)]  # removed, but not yet notified
         self.routes.stop()
         self.take(ONE)
         assert_that(self.host.closed, equal_to(True))
@@ -136,18 +131,16 @@ class MovingTests(RoutesCase):
 
 
 class CrashTests(RoutesCase):
-    """What an earlier life has left."""
+    """Entries left by an earlier run."""
 
-    def test_left(self) -> None:
-        """What has its address stays, without a gap; the rest goes."""
+    def test_leftovers_are_kept_only_if_their_address_is_present(self) -> None:
         self.kernel._there[on(TWO)] = Assigned()
         self.host.there += [OWN, SHARED, RULE]
         self.build(*ALL)
         assert_that(self.host.there, equal_to([SHARED]))
-        self.assertNotIn(Reroute(SHARED, False), self.host.told)
+        self.assertNotIn(Reroute(SHARED, False), self.host.requests)
 
-    def test_of_another_configuration(self) -> None:
-        """What only the journal knows goes, too."""
+    def test_leftover_of_an_earlier_configuration_is_removed(self) -> None:
         self.kernel._there[on(ONE)] = Assigned()
         self.host.there += [OWN, RULE]
         text = f'{{"interface": "eth0", "routes": ["default via 10.0.0.254 src {ONE} metric 5"]}}'
@@ -156,7 +149,7 @@ class CrashTests(RoutesCase):
 
 
 class RouteRepairTests(RoutesCase):
-    """What others do to them."""
+    """External changes to routes and rules."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -164,8 +157,7 @@ class RouteRepairTests(RoutesCase):
         self.add(ONE, SIX)
         self.clock.advance(1)
 
-    def test_removed(self) -> None:
-        """What somebody removes is put back, and told; more of that a second later."""
+    def test_removed_entries_are_restored_with_backoff_and_reported_once(self) -> None:
         self.host.take(RULE)
         self.clock.advance(0.1)
         self.assertIn(RULE, self.host.there)
@@ -177,22 +169,19 @@ class RouteRepairTests(RoutesCase):
         self.assertIn(OWN, self.host.there)
         assert_that(len(self.notes), equal_to(1))
 
-    def test_in_silence(self) -> None:
-        """What Linux does not tell is found after a while."""
+    def test_unnotified_removal_is_found_by_polling(self) -> None:
         self.host.there.remove(OWN)
         self.clock.advance(AGAIN)
         self.assertIn(OWN, self.host.there)
 
-    def test_source(self) -> None:
-        """A route of IPv6 has lost its source when its address was away: it is made anew."""
+    def test_ipv6_route_that_lost_its_source_is_replaced(self) -> None:
         self.kernel.take(on(SIX))
         bare = self.host.there[self.host.there.index(OWN6)] = OWN6._replace(src=None)
-        self.host.told.clear()
+        self.host.requests.clear()
         self.add(SIX)
-        assert_that(self.host.told, equal_to([Reroute(bare, False), Reroute(OWN6, True)]))
+        assert_that(self.host.requests, equal_to([Reroute(bare, False), Reroute(OWN6, True)]))
 
-    def test_link(self) -> None:
-        """While the interface is down no route can be put, and all are when it is up."""
+    def test_routes_are_silently_restored_when_the_link_comes_up(self) -> None:
         self.host.there[:] = [RULE]
         self.host.refused = dict.fromkeys((OWN, OWN6, SHARED), "Network is down")
         self.kernel.link("eth0", eth0(False))
@@ -203,8 +192,7 @@ class RouteRepairTests(RoutesCase):
         self.assertIn(OWN, self.host.there)
         assert_that([*self.notes, *filter(None, self.troubles)], empty())
 
-    def test_refused(self) -> None:
-        """What the kernel refuses is told with its reason, until it is there."""
+    def test_refused_route_is_reported_until_it_is_installed(self) -> None:
         other = OWN._replace(via="10.7.7.7")
         self.host.refused[other] = "Nexthop has invalid gateway"
         self.switch(companion(other, ONE))
@@ -215,8 +203,8 @@ class RouteRepairTests(RoutesCase):
         assert_that(self.troubles[-1], none())
         self.assertIn(other, self.host.there)
 
-    def test_no_interface(self) -> None:
-        """Where the interface of a route is missing the kernel would take another one."""
+    def test_route_waits_for_its_missing_interface(self) -> None:
+        """Otherwise the kernel would choose a different interface."""
         other = SHARED._replace(dev="eth7")
         self.switch(companion(other, ONE))
         assert_that(self.troubles[-1], contains_string(f"{other}: there is no such interface"))
@@ -224,38 +212,33 @@ class RouteRepairTests(RoutesCase):
         self.clock.advance(0)
         assert_that([self.troubles[-1], *self.host.there], equal_to([None, other]))
 
-    def test_no_interface_for_rule(self) -> None:
-        """The rule is installed, but is an alarm because it cannot match."""
+    def test_rule_for_a_missing_interface_is_installed_and_reported(self) -> None:
         rule = companion(RULE, ONE)
         self.switch(rule._replace(words={**rule.words, "iif": "eth7"}))
         assert_that(self.host.there, equal_to([RULE._replace(iif="eth7")]))
         assert_that(self.troubles[-1], contains_string("iif eth7 table 100: there is no interface"))
 
-    def test_verified(self) -> None:
-        """A change that the kernel accepts but does not list afterwards is an alarm."""
+    def test_accepted_route_that_is_not_listed_is_reported(self) -> None:
         self.patch(self.host, "_change", lambda change: True)
         self.switch(*ALL, companion(OWN6._replace(metric=1024), SIX))
         assert_that(self.troubles[-1], contains_string("does not persist"))
 
-    def test_retry_is_isolated(self) -> None:
-        """Retrying a refused route does not touch the routes around it."""
+    def test_retry_of_a_refused_route_leaves_others_untouched(self) -> None:
         bad, good = OWN._replace(via="10.7.7.7"), OWN._replace(via="10.0.0.253")
         self.host.refused[bad] = "Nexthop has invalid gateway"
         self.switch(*map(companion, (OWN, bad, good))).clear()
         self.clock.advance(1)
-        assert_that(self.host.told, equal_to([Reroute(bad, True)]))
+        assert_that(self.host.requests, equal_to([Reroute(bad, True)]))
 
-    def test_neighbour_untouched(self) -> None:
-        """A route stays installed while one that differs only in `src` comes and goes."""
+    def test_route_is_unaffected_by_one_that_differs_only_in_src(self) -> None:
         other = OWN._replace(src=TWO)
         for step in (1, -1):
             self.switch(*[companion(OWN, ONE), companion(other, TWO)][::step]).clear()
             self.add(TWO)
             self.take(TWO)
-            assert_that([change.what for change in self.host.told], equal_to([other, other]))
+            assert_that([change.what for change in self.host.requests], equal_to([other, other]))
 
-    def test_other_cluster(self) -> None:
-        """An entry with flip's mark that this node never configured stays."""
+    def test_marked_entry_of_another_cluster_is_kept(self) -> None:
         foreign = RULE._replace(table=7)
         self.host.there.append(foreign)
         self.switch()
@@ -272,16 +255,14 @@ class TableNameTests(RoutesCase):
         rule = companion(RULE, ONE)
         self.named = rule._replace(words={**rule.words, "table": "uplink"})
 
-    def test_unknown(self) -> None:
-        """It is an alarm before the node needs the rule, and other entries are not affected."""
+    def test_unknown_table_is_reported_early_and_spares_other_entries(self) -> None:
         self.tables.clear()
         self.build(self.named, companion(SHARED))
         assert_that(self.troubles[-1], contains_string('no routing table named "uplink"'))
         self.add(ONE)
         assert_that(self.host.there, equal_to([SHARED]))
 
-    def test_redefined(self) -> None:
-        """The rule follows a new number, and stays when the definition disappears."""
+    def test_rule_follows_a_renumbered_table_and_outlasts_its_name(self) -> None:
         self.build(self.named)
         self.add(ONE)
         self.tables["uplink"] = 7
@@ -293,7 +274,7 @@ class TableNameTests(RoutesCase):
         self.switch()
         assert_that([self.troubles[-1], *self.host.there], equal_to([None]))
 
-    def test_left_by_earlier_run(self) -> None:
+    def test_leftover_rule_with_a_named_table_is_removed(self) -> None:
         self.host.there.append(RULE)
         self.build(configs=(f'{{"rules": ["from {ONE} table uplink"]}}',))
         assert_that([self.troubles[-1], *self.host.there], equal_to([None]))

@@ -1,4 +1,4 @@
-"""The provider with a whole keeper: who holds what, in the kernel and in the claims."""
+"""The provider with a real reconciler: addresses in the kernel, and the node's claims."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ CONFIG = json.dumps({"interface": "eth0"}, sort_keys=True)
 
 
 class Processes(Hooks):
-    """Hooks of which none outlives anything."""
+    """Hooks that leave no processes behind."""
 
     def end_former(self) -> None: ...
 
@@ -51,7 +51,7 @@ class Processes(Hooks):
 
 
 class AddressesCase(SynchronousTestCase):
-    """The node me with flip1 and flip2; each has one of three addresses when all is well."""
+    """The node me with flip1 and flip2; each is the default owner of one of three addresses."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -59,10 +59,10 @@ class AddressesCase(SynchronousTestCase):
         self.kernel = FakeKernel(self.clock)
 
     def build(self, *systems: System, left: tuple[Held, ...] = (), **settings: Any) -> None:
-        """A node that has just started, and heard of the others.
+        """Start a node, and complete its initial sync.
 
-        :param left: what its journal names.
-        :param settings: of the system "ip".
+        :param left: the entries in its state database.
+        :param settings: the settings of the system "ip".
         """
         data = (ONE, TWO, THREE)
         self.systems = systems or (addresses(data, **{"remove_on_start": False} | settings),)
@@ -73,7 +73,7 @@ class AddressesCase(SynchronousTestCase):
         directory = Path(self.mktemp())
         before = open_journal(directory, self.clock)
         with before.batch():
-            before.forget("ip", "nothing")  # from now on it is complete
+            before.forget("ip", "nothing")  # a write marks the database as complete
             for held in left:
                 before.hold(held)
         before.close()
@@ -122,25 +122,23 @@ class AddressesCase(SynchronousTestCase):
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def settle(self, seconds: float = 0.2) -> None:
-        """Let the node do what it has to."""
+        """Advance the clock so that the node finishes its pending work."""
         self.clock.pump([0.01] * round(seconds / 0.01))
 
     def claims(self, name: str = "ip") -> dict[str, str]:
-        """What this node claims, by data point."""
+        """Return the phases that this node claims, by data point."""
         return {d: phase.name for d, phase in self.reconciler.claims().get(name, {}).items()}
 
 
-class LifeTests(AddressesCase):
-    """Taking, letting go, and what the kernel does meanwhile."""
+class LifecycleTests(AddressesCase):
+    """Acquisition, release, and changes in the kernel."""
 
-    def test_takes_its_own(self) -> None:
-        """What the plan gives this node is put and held."""
+    def test_node_acquires_its_assigned_address(self) -> None:
         self.build()
         (mine,) = self.claims()
         assert_that([self.claims(), self.kernel.ips()], equal_to([{mine: "HELD"}, [mine]]))
 
-    def test_takes_over(self) -> None:
-        """What a server had that is down is put as well, in one batch with one write."""
+    def test_failover_adds_all_addresses_in_one_batch(self) -> None:
         self.build()
         self.others.say("flip1", {"ip": dict.fromkeys((ONE, TWO, THREE), Phase.HELD)})
         self.kernel.batches.clear()
@@ -150,8 +148,7 @@ class LifeTests(AddressesCase):
         assert_that(self.kernel.ips(), equal_to([ONE, TWO, THREE]))
         assert_that(len(self.kernel.batches), equal_to(1))
 
-    def test_link_down(self) -> None:
-        """With its link down the node is ineligible and hands over; up, it takes back."""
+    def test_address_is_handed_over_while_the_link_is_down(self) -> None:
         self.build()
         (mine,) = self.claims()
         self.kernel.link("eth0", ETH0._replace(up=False))
@@ -162,8 +159,7 @@ class LifeTests(AddressesCase):
         self.settle()
         assert_that(self.claims(), equal_to({mine: "HELD"}))
 
-    def test_routes(self) -> None:
-        """A route is there while an address is that it belongs to."""
+    def test_route_is_installed_and_removed_with_its_address(self) -> None:
         route = Route("10.9.0.0/16", "eth0")
         spots = frozenset(("eth0", ip) for ip in (ONE, TWO, THREE))
         self.build(companions=(RouteOrRule("routes", route._asdict(), spots),))
@@ -172,11 +168,10 @@ class LifeTests(AddressesCase):
         self.settle()
         assert_that([*self.kernel.ips(), *self.kernel.routes.there], empty())
 
-    def test_interface_returns(self) -> None:
-        """What failed while there was no interface keeps nobody out when it is back."""
+    def test_failures_without_an_interface_are_forgotten_when_it_returns(self) -> None:
         self.kernel.link("eth0", None)
         self.build()
-        for other in ("flip1", "flip2"):  # nobody is fit, so all of them try
+        for other in ("flip1", "flip2"):  # no node is healthy, so all of them try
             self.others.say(other, ineligible=("ip",))
         self.settle(10)
         self.kernel.link("eth0", ETH0)
@@ -184,8 +179,7 @@ class LifeTests(AddressesCase):
         assert_that(self.membership.own.record.ineligible, empty())
         assert_that(self.kernel.ips(), equal_to([ONE, TWO, THREE]))
 
-    def test_no_capability(self) -> None:
-        """Without a capability the node says so and takes nothing, until it has it."""
+    def test_node_is_ineligible_until_it_has_the_capabilities(self) -> None:
         self.kernel.lacks = "CAP_NET_RAW missing"
         self.build()
         assert_that(self.troubles, has_item(contains_string("CAP_NET_RAW")))
@@ -196,8 +190,7 @@ class LifeTests(AddressesCase):
         assert_that(self.troubles[-1], equal_to(None))
         assert_that(list(self.claims().values()), equal_to(["HELD"]))
 
-    def test_somebody_else_has_it(self) -> None:
-        """Who answers for what was taken without a vote is an event, and is seen in status."""
+    def test_address_conflict_is_an_event_and_shown_in_status(self) -> None:
         self.kernel.neighbours |= dict.fromkeys((ONE, TWO, THREE), "02:00:00:00:00:99")
         self.build()
         (mine,) = self.claims()
@@ -209,8 +202,7 @@ class LifeTests(AddressesCase):
         self.settle(90)
         assert_that(self.kernel.announced[-1][0] > 1070)
 
-    def test_broken_logger(self) -> None:
-        """A link is reported to the peers although the events about it cannot be logged."""
+    def test_link_state_reaches_the_peers_although_logging_fails(self) -> None:
         self.build()
         self.notes = ()  # every event raises
         for link, ineligible in (ETH0._replace(up=False), ("ip",)), (ETH0, ()):
@@ -219,8 +211,8 @@ class LifeTests(AddressesCase):
             assert_that(self.membership.own.record.ineligible, equal_to(ineligible))
         assert_that(len(self.flushLoggedErrors(AttributeError)), equal_to(2))
 
-    def test_disputed(self) -> None:
-        """While another member claims it, too, nothing is repeated: the last word is one's."""
+    def test_announcements_are_not_repeated_while_a_peer_claims_the_address(self) -> None:
+        """Only the remaining owner re-announces it."""
         self.build()
         (mine,) = self.claims()
         self.settle(2)
@@ -232,16 +224,15 @@ class LifeTests(AddressesCase):
         late = [time for time, _ in self.kernel.announced[before:] if time > 1004]
         assert_that(late, empty())
 
-    def test_clean_stop(self) -> None:
-        """When the node leaves nothing stays behind."""
+    def test_release_all_leaves_no_claim_or_address(self) -> None:
         self.build()
         self.reconciler.release_all()
         self.settle()
         assert_that([self.claims(), self.kernel.ips()], equal_to([{}, []]))
 
 
-class StoodStillTests(AddressesCase):
-    """This process stood still until its kernel had ended its addresses."""
+class StallTests(AddressesCase):
+    """The process stalled until the kernel leases of its addresses had expired."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -251,8 +242,8 @@ class StoodStillTests(AddressesCase):
             self.kernel.take(address)
         self.kernel.news()
 
-    def test_held_by_another(self) -> None:
-        """What another node holds by now is not put back, but let go of (R2)."""
+    def test_address_now_held_by_a_peer_is_released(self) -> None:
+        """Restoring it would violate R2."""
         holder = {"ip": {self.mine: Phase.HELD}}
         self.others.say("flip1", holder)
         self.clock.advance(8)
@@ -260,15 +251,13 @@ class StoodStillTests(AddressesCase):
         assert_that(self.kernel.ips(), empty())
         assert_that(self.claims(), equal_to({}))
 
-    def test_held_by_nobody(self) -> None:
-        """What nobody has is taken again, by a new claim."""
+    def test_unclaimed_address_is_acquired_again(self) -> None:
         self.clock.advance(8)
         self.settle()
         assert_that(self.kernel.ips(), equal_to([self.mine]))
         assert_that(self.claims(), equal_to({self.mine: "HELD"}))
 
-    def test_not_before_the_others_were_heard(self) -> None:
-        """While it has not heard the others out it puts nothing back, and says it is unsure."""
+    def test_address_stays_unsure_until_the_node_is_ready(self) -> None:
         self.membership.become(in_touch=False, settled=False)
         self.clock.advance(8)
         self.settle()
@@ -280,8 +269,7 @@ class StoodStillTests(AddressesCase):
 class WaitTests(AddressesCase):
     """`wait_for_lease`."""
 
-    def test_waits(self) -> None:
-        """A dead owner's address is taken when its lifetime must be over, not before."""
+    def test_failover_waits_until_the_dead_owners_lease_has_expired(self) -> None:
         self.build(kernel_lease=3, wait_for_lease=True)
         (mine,) = self.claims()
         rest = [ip for ip in (ONE, TWO, THREE) if ip != mine]
@@ -298,10 +286,9 @@ class WaitTests(AddressesCase):
 
 
 class ChangeTests(AddressesCase):
-    """The configuration changed while the node was away."""
+    """The configuration changed while the node was stopped."""
 
-    def test_from_hooks(self) -> None:
-        """What a hook put is let go of by that hook, then put by flip."""
+    def test_address_added_by_a_hook_is_released_by_that_hook(self) -> None:
         old = Held("ip", ONE, Phase.HELD, ("/hooks/old",), '{"path": "/srv"}', (ONE,))
         self.build(left=(old,))
         assert_that(self.hooks.news(), equal_to([f"down {ONE}"]))
@@ -310,24 +297,21 @@ class ChangeTests(AddressesCase):
         self.settle()
         assert_that(self.kernel.ips() in ([ONE], [TWO], [THREE]), equal_to(True))
 
-    def test_to_hooks(self) -> None:
-        """What flip put is removed by flip, though the system has hooks by now."""
+    def test_address_added_by_flip_is_removed_by_flip_after_a_switch_to_hooks(self) -> None:
         self.kernel.add(on(ONE))
         old = Held("ip", ONE, Phase.HELD, ("address",), CONFIG, (ONE,))
         self.build(system(data=(ONE, TWO, THREE), config={}, remove_on_start=False), left=(old,))
         assert_that(self.kernel.ips(), empty())
         self.assertNotIn(f"down {ONE}", self.hooks.news())
 
-    def test_another_interface(self) -> None:
-        """What was on another interface is removed there."""
+    def test_leftover_is_removed_from_its_former_interface(self) -> None:
         self.kernel.link("eth1", ETH0._replace(name="eth1", number=3))
         self.kernel.add(on(ONE, interface="eth1"))
         old = Held("ip", ONE, Phase.HELD, ("address",), '{"interface": "eth1"}', (ONE,))
         self.build(left=(old,))
         self.assertNotIn(on(ONE, interface="eth1"), self.kernel.addresses())
 
-    def test_system_is_gone(self) -> None:
-        """What is left of a system that is not configured any more is removed."""
+    def test_leftover_of_a_removed_system_is_removed(self) -> None:
         self.kernel.add(on("10.0.9.9"))
         old = Held("old", "10.0.9.9", Phase.HELD, ("address",), CONFIG, ("10.0.9.9",))
         self.build(left=(old,))
@@ -336,21 +320,19 @@ class ChangeTests(AddressesCase):
 
 
 class RecordTests(SynchronousTestCase):
-    """How the journal names what lets go of a data point."""
+    """The state database's record of the hook that releases a data point."""
 
-    def test_round_trip(self) -> None:
-        """A provider and a program are told apart, and an unknown one is neither."""
+    def test_record_distinguishes_the_provider_from_a_program(self) -> None:
         for hook in (Hook("address", ()), Hook("/hooks/down", ("/usr/bin/python3", "/hooks/down"))):
             again = Hook.of_record(hook.recorded)
             assert_that([again.argv, again.provided], equal_to([hook.argv, hook.provided]))
         assert_that(Hook.of_record(()).provided, equal_to(False))
-        # A program that is called like the provider has a path.
+        # A program with the provider's name has a path.
         assert_that(Hook("address", ("/hooks/address",)).provided, equal_to(False))
 
 
 class OrderRepairTests(AddressesCase):
-    def test_repeated_until_in_place(self):
-        """A misplaced address is added again at once, then at intervals while it is misplaced."""
+    def test_misplaced_address_is_added_again_until_it_is_in_place(self):
         self.build()
         self.kernel.out_of_order = held = list(self.kernel.addresses())
         self.kernel.news()
@@ -371,7 +353,7 @@ class SharedLeaseTests(AddressesCase):
         self.clock.pump([0.5] * 4)
         return {put.anchor is not None for put in self.kernel.news()}
 
-    def test_suspended_while_it_would_silence_vips(self) -> None:
+    def test_sharing_is_suspended_while_it_would_silence_vips(self) -> None:
         self.build(kernel_lease=3.0, shared_lease=True)
         self.settle()
         assert_that(self.anchored(), equal_to({True}))

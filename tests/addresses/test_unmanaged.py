@@ -1,4 +1,4 @@
-"""Addresses of the data that somebody else has put on this host."""
+"""Configured VIPs that something other than flip has added to this host."""
 
 from __future__ import annotations
 
@@ -22,92 +22,87 @@ OURS = Assigned(marked=True)
 DATA = ("10.0.0.1", "10.0.0.2", "FD00:0::1")
 
 
-class StrangersTests(SynchronousTestCase):
-    """What the operator is told while a node runs."""
+class UnmanagedAddressTests(SynchronousTestCase):
+    """The alarm of a running node."""
 
     def setUp(self) -> None:
         self.clock = Clock()
         self.kernel = FakeKernel(self.clock)
         self.keeping = ManagedAddresses()
         self.troubles: list[str | None] = []
-        self.elsewhere = True
-        self.patch(rules, "answers_elsewhere", lambda interface: self.elsewhere)
+        self.answers_elsewhere = True
+        self.patch(rules, "answers_elsewhere", lambda interface: self.answers_elsewhere)
         self.build()
 
     def build(self, **settings: object) -> None:
         system = addresses(DATA, **settings)
-        self.strangers = UnmanagedAddressCheck(
+        self.check = UnmanagedAddressCheck(
             self.clock, self.kernel, {"ip": system}, self.keeping, self.troubles.append
         )
-        self.kernel.observe(self.strangers)
+        self.kernel.observe(self.check)
 
-    def told(self) -> str | None:
-        """What is wrong by now."""
+    def alarm(self) -> str | None:
+        """Wait for the check, and return the current alarm message."""
         self.clock.advance(2)
         assert_that(self.clock.getDelayedCalls(), empty())
         return self.troubles[-1] if self.troubles else None
 
-    def test_other_prefix_length(self) -> None:
-        """It is named, with its cure, until it is gone."""
+    def test_other_prefix_length_is_reported_with_a_remedy_until_removed(self) -> None:
         self.kernel.add(on("10.0.0.1", 24))
-        cure = contains_string("ip addr del 10.0.0.1/24 dev eth0")
-        assert_that(self.told(), all_of(contains_string("10.0.0.1/24 on eth0: not added"), cure))
+        remedy = contains_string("ip addr del 10.0.0.1/24 dev eth0")
+        assert_that(self.alarm(), all_of(contains_string("10.0.0.1/24 on eth0: not added"), remedy))
         self.kernel.take(on("10.0.0.1", 24))
-        assert_that(self.told(), none())
+        assert_that(self.alarm(), none())
 
     def test_kernel_learns_the_vips(self) -> None:
         assert_that(self.kernel.expected_vips, equal_to({"10.0.0.1", "10.0.0.2", "fd00::1"}))
 
-    def test_identical(self) -> None:
-        """An address that flip would adopt is not said to be left in place."""
+    def test_alarm_says_that_an_identical_address_will_be_adopted(self) -> None:
         self.kernel.add(on("10.0.0.1"))
-        told = self.told() or ""
-        assert_that(told, contains_string("If this node acquires it, flip adopts it"))
-        assert_that("left in place" in told, equal_to(False))
+        alarm = self.alarm() or ""
+        assert_that(alarm, contains_string("If this node acquires it, flip adopts it"))
+        assert_that("left in place" in alarm, equal_to(False))
 
-    def test_there_already(self) -> None:
-        """So is what was there before the node; of many a few, and how many there are."""
+    def test_addresses_present_at_start_are_reported_in_one_alarm(self) -> None:
         for address in (on("10.0.0.1", 24), on("10.0.0.1", 16), on("10.0.0.2"), on("fd00::1", 64)):
             self.kernel._there[address] = Assigned()
-        self.strangers.look()
+        self.check.look()
         assert_that(
-            self.told(), contains_string("10.0.0.1/24 on eth0, fd00::1/64 on eth0: not added")
+            self.alarm(), contains_string("10.0.0.1/24 on eth0, fd00::1/64 on eth0: not added")
         )
 
-    def test_own(self) -> None:
-        """What flip marked or labelled, or keeps, is no stranger, whatever its prefix length."""
+    def test_marked_labelled_or_held_addresses_are_not_reported(self) -> None:
         self.kernel.add(on("10.0.0.1", 24), OURS)
         self.kernel.add(on("10.0.0.2", 24), Assigned(label="flip"))
         self.keeping.keep(ManagedPoint(("ip", "x"), Assignment((on("fd00::1"),), None)))
         self.kernel.add(on("fd00::1"))
         self.kernel.add(on("10.0.0.9", 24))  # not in the data
-        assert_that(self.told(), none())
+        assert_that(self.alarm(), none())
 
-    def test_elsewhere(self) -> None:
-        """On another interface it counts where neighbours get an answer: not behind LVS, say."""
+    def test_address_on_another_interface_is_reported_only_if_it_answers(self) -> None:
+        """The VIP of a real server behind LVS does not answer."""
         self.kernel.add(on("fd00::1", interface="lo"))
         self.kernel.add(on("10.0.0.1", interface="lo"))
-        assert_that(self.told(), all_of(contains_string("10.0.0.1/32 on lo: not added")))
-        self.elsewhere = False
-        self.strangers.look()
-        assert_that(self.told(), none())
+        assert_that(self.alarm(), all_of(contains_string("10.0.0.1/32 on lo: not added")))
+        self.answers_elsewhere = False
+        self.check.look()
+        assert_that(self.alarm(), none())
 
-    def test_everywhere(self) -> None:
-        """What every server has may be there already."""
+    def test_address_of_a_replicated_system_is_not_reported(self) -> None:
         self.troubles.clear()
         self.kernel = FakeKernel(self.clock)
         self.build(type="replicate")
         self.kernel.add(on("10.0.0.1", 24))
-        assert_that(self.told(), none())
+        assert_that(self.alarm(), none())
 
 
 class CheckTests(SynchronousTestCase):
-    """The same before a node starts, or beside one."""
+    """The same check outside the daemon."""
 
-    def here(
+    def found_among(
         self, *places: tuple[Address, Assigned], hooks: bool = False, **config: object
     ) -> list[Address]:
-        """What is found on a host that has these."""
+        """Return the unmanaged addresses of a host that has `places`."""
         table = Table(lambda: 0.0, lambda what: None)
         table._names.update({1: "lo", 2: "eth0"})
         for address, assigned in places:
@@ -116,9 +111,8 @@ class CheckTests(SynchronousTestCase):
         system = addresses(DATA, config={"interface": "eth0", **config})
         return strangers_here(replace(system, provider=None) if hooks else system)
 
-    def test_found(self) -> None:
-        """Strangers, of every spelling and prefix length, and not what a node has put."""
-        found = self.here(
+    def test_unmanaged_addresses_of_any_spelling_and_prefix_are_found(self) -> None:
+        found = self.found_among(
             (on("10.0.0.1", 24), Assigned()),
             (on("10.0.0.1"), OURS),
             (on("10.0.0.2"), Assigned()),
@@ -126,21 +120,19 @@ class CheckTests(SynchronousTestCase):
         )
         assert_that(found, equal_to([on("10.0.0.1", 24), on("10.0.0.2"), on("fd00::1", 64)]))
 
-    def test_unmarked(self) -> None:
-        """Where flip's own could look like that nobody is accused."""
-        assert_that(self.here((on("10.0.0.1"), Assigned()), hooks=True), empty())
-        assert_that(self.here((on("10.0.0.1", 24), Assigned()), hooks=True), has_length(1))
+    def test_address_that_could_be_flips_own_is_not_reported(self) -> None:
+        assert_that(self.found_among((on("10.0.0.1"), Assigned()), hooks=True), empty())
+        assert_that(self.found_among((on("10.0.0.1", 24), Assigned()), hooks=True), has_length(1))
         self.patch(unmanaged, "marks", lambda: False)
-        assert_that(self.here((on("fd00::1"), Assigned())), empty())
-        assert_that(self.here((on("10.0.0.1"), Assigned()), label=False), empty())
-        assert_that(self.here((on("10.0.0.1"), Assigned())), has_length(1))
+        assert_that(self.found_among((on("fd00::1"), Assigned())), empty())
+        assert_that(self.found_among((on("10.0.0.1"), Assigned()), label=False), empty())
+        assert_that(self.found_among((on("10.0.0.1"), Assigned())), has_length(1))
 
 
-class FormerTests(ProviderCase):
-    """What an earlier configuration of flip left with another prefix length."""
+class FormerPrefixTests(ProviderCase):
+    """Addresses that an earlier configuration left with a different prefix length."""
 
-    def test_taken(self) -> None:
-        """It goes when the address is taken, after the new one is there."""
+    def test_former_prefix_is_removed_after_the_new_one_is_added(self) -> None:
         self.kernel.add(on("10.0.0.1", 24), OURS)
         self.kernel.add(on("10.0.0.1", 16))
         assert_that(self.run_call("alive", "10.0.0.1"), equal_to(WELL))
@@ -150,15 +142,13 @@ class FormerTests(ProviderCase):
         )
         assert_that(self.kernel.addresses(), has_length(2))
 
-    def test_let_go(self) -> None:
-        """It goes with the address; what is somebody else's stays."""
+    def test_release_removes_all_managed_prefixes_and_no_others(self) -> None:
         for prefix, assigned in ((24, OURS), (32, OURS), (16, Assigned())):
             self.kernel.add(on("10.0.0.1", prefix), assigned)
         assert_that(self.run_call("down", "10.0.0.1"), equal_to(WELL))
         assert_that(list(self.kernel.addresses()), equal_to([on("10.0.0.1", 16)]))
 
-    def test_kept_by_another(self) -> None:
-        """Unless another data point keeps it."""
+    def test_prefix_held_by_another_data_point_is_kept(self) -> None:
         self.run_call("alive", "10.0.0.1/24")
         self.run_call("alive", "10.0.0.1")
         self.run_call("down", "10.0.0.1")

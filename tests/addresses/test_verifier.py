@@ -33,8 +33,7 @@ class VerifierTests(SynchronousTestCase):
             send,
         )
 
-    def test_own_addresses(self):
-        """Other clusters' VIPs, anchors and tentative addresses are not the host's own."""
+    def test_vips_anchors_and_tentative_addresses_are_not_host_addresses(self):
         self.present |= {
             on(VIP, 24): Assigned(),
             on("10.0.0.200", 24): Assigned(marked=True),
@@ -45,7 +44,7 @@ class VerifierTests(SynchronousTestCase):
         }
         assert_that(self.own.on("eth0"), equal_to([on("10.0.0.2", 24)]))
 
-    def test_no_solicitation_without_source(self):
+    def test_no_solicitation_is_sent_without_a_source_address(self):
         verifier = self.verifier(lambda peer, report: None)
         request = ProbeRequest(0, 0, 1, "ip", 1, (pack(SIX),))
         verifier.requested("flip1", request)

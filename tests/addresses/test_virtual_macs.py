@@ -42,15 +42,13 @@ class VirtualMacTests(AddressesCase):
         puts = [(put.address, put.macvlan) for put in self.kernel.news()]
         assert_that(sorted(puts), equal_to([(address, MACVLAN) for address in HELD]))
 
-    def test_routes(self) -> None:
-        """Routes follow an address on the macvlan, and use the parent if that has a source."""
+    def test_route_uses_the_macvlan_until_the_parent_has_a_source(self) -> None:
         assert_that([route.dev for route in self.kernel.routes.there], equal_to([NAME]))
         self.kernel.add(on("172.16.0.1", 24))
         self.settle()
         assert_that([route.dev for route in self.kernel.routes.there], equal_to(["eth0"]))
 
-    def test_gateway_only_on_macvlan(self) -> None:
-        """A route uses the macvlan for as long as the parent has no address beside its gateway."""
+    def test_route_uses_the_interface_with_an_address_in_the_gateway_subnet(self) -> None:
         self.kernel.add(on("172.16.0.1", 24))
         for address, device in (
             (on("10.0.0.3", 24, NAME), NAME),
@@ -60,13 +58,12 @@ class VirtualMacTests(AddressesCase):
             self.settle()
             assert_that([route.dev for route in self.kernel.routes.there], equal_to([device]))
 
-    def test_refreshed(self) -> None:
-        """The MAC is refreshed once per interval, however many addresses share it."""
+    def test_shared_mac_is_refreshed_once_per_interval(self) -> None:
         self.settle(3 * INTERVAL)
         assert_that(self.kernel.refreshed, equal_to([MACVLAN] * 3))
 
-    def test_disputed(self) -> None:
-        """While a peer serves the addresses too, a frame would draw their traffic away from it."""
+    def test_mac_is_not_refreshed_while_a_peer_claims_the_addresses(self) -> None:
+        """A frame would draw their traffic away from the peer."""
         self.others.say("flip1", {"ip": dict.fromkeys((ONE, TWO), Phase.HELD)})
         self.settle(3 * INTERVAL)
         assert_that((self.kernel.ips(), self.kernel.refreshed), equal_to(([ONE, TWO], [])))
@@ -74,7 +71,7 @@ class VirtualMacTests(AddressesCase):
         self.settle(INTERVAL)
         assert_that(self.kernel.refreshed, has_item(MACVLAN))
 
-    def test_second_owner_without_quorum(self) -> None:
+    def test_no_frame_is_sent_against_a_second_owner_without_quorum(self) -> None:
         """Neither the timer nor the defence against a conflict sends a frame (R10)."""
         self.kernel.neighbours = dict.fromkeys((ONE, TWO), MACVLAN.mac.hex(":"))
         self.kernel.announced.clear()
@@ -85,29 +82,25 @@ class VirtualMacTests(AddressesCase):
         self.settle()
         assert_that((self.kernel.muted, bool(self.kernel.announced)), equal_to((set(), True)))
 
-    def test_second_owner_with_quorum(self) -> None:
-        """The switches are corrected after each reply to a probe, besides once per interval."""
+    def test_mac_is_refreshed_after_a_second_owners_reply_with_quorum(self) -> None:
         self.kernel.neighbours = {ONE: MACVLAN.mac.hex(":")}
         self.settle(4 * INTERVAL)
         assert_that(self.kernel.refreshed, equal_to([MACVLAN] * 5))
 
-    def test_overheard_without_quorum(self) -> None:
-        """The next owner's first announcement mutes the address."""
+    def test_foreign_announcement_mutes_the_address_without_quorum(self) -> None:
         self.membership.become(in_touch=False, settled=False)
         self.kernel.heard("eth0", ONE, True)
         self.settle(0.01)
         assert_that(self.kernel.muted, equal_to({HELD[0]}))
 
-    def test_stall_unnoticed(self) -> None:
-        """A timer that runs first after a stall does not rely on the quorum from before it."""
+    def test_refresh_timer_does_not_trust_the_quorum_from_before_a_stall(self) -> None:
         self.membership.check_pulse = lambda: setattr(self.membership, "in_touch", False)
         self.addresses.provider.stop()
         self.reconciler.stop()
         self.settle(INTERVAL)
         assert_that(self.kernel.refreshed, empty())
 
-    def test_parent_down(self) -> None:
-        """The addresses are released, not restored, and the MAC is no longer refreshed."""
+    def test_parent_going_down_releases_the_addresses_and_ends_refreshes(self) -> None:
         self.others.say("flip1", incarnation=9)
         self.kernel.link("eth0", ETH0._replace(up=False))
         self.kernel.link(NAME, self.kernel.links()[NAME]._replace(up=False))
@@ -115,28 +108,24 @@ class VirtualMacTests(AddressesCase):
         assert_that([self.kernel.ips(), self.kernel.refreshed], only_contains(empty()))
         assert_that(self.notes, is_not(has_item("address-removed")))
 
-    def test_probed_on_parent(self) -> None:
+    def test_probes_are_sent_on_the_parent(self) -> None:
         """A probe from the virtual MAC would draw its traffic away from the owner."""
         self.settle(5)
         assert_that({address.interface for address in self.kernel.probed}, equal_to({"eth0"}))
 
-    def test_macvlan_deleted(self) -> None:
-        """It is created again."""
+    def test_deleted_macvlan_is_recreated(self) -> None:
         self.kernel.link(NAME, None)
         self.assert_restored()
 
-    def test_macvlan_down(self) -> None:
-        """It is set up again, although its addresses are still there."""
+    def test_macvlan_that_was_set_down_is_set_up_again(self) -> None:
         self.kernel.link(NAME, self.kernel.links()[NAME]._replace(up=False))
         self.assert_restored()
 
-    def test_macvlan_readdressed(self) -> None:
-        """It gets its MAC address back."""
+    def test_changed_mac_of_the_macvlan_is_restored(self) -> None:
         self.kernel.link(NAME, self.kernel.links()[NAME]._replace(mac=ETH0.mac))
         self.assert_restored()
 
-    def test_dry_run(self) -> None:
-        """A quarantined node tests a macvlan with a different MAC address."""
+    def test_dry_run_uses_a_macvlan_with_a_different_mac(self) -> None:
         dry_run = AddressDryRun(self.kernel, lambda system, datum: ((ONE,), json.dumps(CONFIG)))
         self.successResultOf(dry_run.run("ip", ONE))
         self.settle()
@@ -148,7 +137,7 @@ class VirtualMacTests(AddressesCase):
 
 
 class ExpiryTests(SynchronousTestCase):
-    def test_expired(self) -> None:
+    def test_mac_is_not_refreshed_after_the_lease_expires(self) -> None:
         """After a stall that outlasts the lease, a peer may have the MAC address."""
         clock, managed, point = Clock(), ManagedAddresses(), ("ip", ONE)
         kernel, term = FakeKernel(clock), LifetimeTerm(ends=2.5 * INTERVAL)

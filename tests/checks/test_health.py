@@ -1,4 +1,4 @@
-"""Tests for `flip.checks.health`: rise, fall, and what does not count."""
+"""Tests for `flip.checks.health`: rise, fall, timing and stalls."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def check(rise: int = RISE, fall: int = FALL) -> Check:
 
 
 class Prober:
-    """Probes that end when the test says so."""
+    """Probes that the test completes."""
 
     def __init__(self) -> None:
         self.pending: list[Deferred[None]] = []
@@ -61,7 +61,7 @@ class HealthCase(SynchronousTestCase):
     def build(self, *, rise: int = RISE, fall: int = FALL) -> None:
         self.clock = Clock()
         self.events: list[tuple[str, str]] = []
-        self.said: list[EligibilityState] = []
+        self.published: list[EligibilityState] = []
         one = config(system(check=check(rise, fall)))
         membership = FakeMembership(one)
         membership.roster.subscribe(self.changed)
@@ -79,21 +79,21 @@ class HealthCase(SynchronousTestCase):
         self.health.start()
 
     def changed(self, change: Change) -> None:
-        """This node has another record."""
-        word = standing(change.record, "ip")
-        if self.said[-1:] != [word]:
-            self.said.append(word)
+        """Record each change of the state that this node publishes."""
+        state = standing(change.record, "ip")
+        if self.published[-1:] != [state]:
+            self.published.append(state)
 
-    def word(self) -> EligibilityState:
+    def state(self) -> EligibilityState:
         return self.eligibility.standing("ip")
 
     def pass_time(self, seconds: float) -> None:
-        """Time passes as it does where nobody stands still."""
+        """Advance the clock in small steps, so that no stall is detected."""
         for _ in range(round(seconds / 0.05) + 1):
             self.clock.advance(0.05)
 
     def end(self, good: bool, reason: str = "refused") -> None:
-        """The check that runs ends, and the next one begins."""
+        """Complete the running check, and wait for the next one to start."""
         probe = self.prober.pending.pop()
         if good:
             probe.callback(None)
@@ -101,68 +101,61 @@ class HealthCase(SynchronousTestCase):
             probe.errback(CheckFailed(reason))
         self.pass_time(INTERVAL)
 
-    def results(self, word: str) -> list[EligibilityState]:
-        """The standings after each of some results: "+" is good, "-" is not."""
+    def results(self, state: str) -> list[EligibilityState]:
+        """Return the state after each result: "+" is a success, "-" a failure."""
         found = []
-        for result in word:
+        for result in state:
             self.end(result == "+")
-            found.append(self.word())
+            found.append(self.state())
         return found
 
 
 class RiseAndFallTests(HealthCase):
-    """How many results it takes."""
+    """The number of results that changes the state."""
 
-    def test_unknown(self) -> None:
-        """Until its first check has ended a node takes nothing."""
-        assert_that(self.word(), equal_to(EligibilityState.UNKNOWN))
+    def test_state_is_unknown_until_the_first_result(self) -> None:
+        assert_that(self.state(), equal_to(EligibilityState.UNKNOWN))
         assert_that(self.eligibility.reasons("ip"), equal_to(UNKNOWN))
 
-    def test_first_good(self) -> None:
-        """The first result decides at once."""
+    def test_first_success_makes_the_node_healthy(self) -> None:
         self.end(True)
-        assert_that(self.said, equal_to([EligibilityState.UNKNOWN, EligibilityState.FIT]))
+        assert_that(self.published, equal_to([EligibilityState.UNKNOWN, EligibilityState.FIT]))
 
-    def test_first_bad(self) -> None:
-        """Also the other way, and nobody hears in between that it is fit."""
+    def test_first_failure_makes_the_node_unhealthy_without_a_healthy_phase(self) -> None:
         self.end(False)
-        assert_that(self.said, equal_to([EligibilityState.UNKNOWN, EligibilityState.UNFIT]))
+        assert_that(self.published, equal_to([EligibilityState.UNKNOWN, EligibilityState.UNFIT]))
         assert_that(self.eligibility.reasons("ip"), equal_to(FAILS))
 
-    def test_fall(self) -> None:
-        """It takes `fall` failures in a row; one success in between begins anew."""
-        fit, unfit = EligibilityState.FIT, EligibilityState.UNFIT
-        assert_that(self.results("+--+--"), equal_to([fit] * 6))
-        assert_that(self.results("-"), equal_to([unfit]))
+    def test_fall_consecutive_failures_make_the_node_unhealthy(self) -> None:
+        healthy, unhealthy = EligibilityState.FIT, EligibilityState.UNFIT
+        assert_that(self.results("+--+--"), equal_to([healthy] * 6))
+        assert_that(self.results("-"), equal_to([unhealthy]))
         assert_that(self.events[-1][0], equal_to("unfit"))
         assert_that(self.events[-1][1], contains_string("3 times in a row: refused"))
 
-    def test_rise(self) -> None:
-        """And `rise` successes to be fit again."""
-        fit, unfit = EligibilityState.FIT, EligibilityState.UNFIT
-        assert_that(self.results("-+-++"), equal_to([unfit] * 4 + [fit]))
+    def test_rise_consecutive_successes_make_the_node_healthy(self) -> None:
+        healthy, unhealthy = EligibilityState.FIT, EligibilityState.UNFIT
+        assert_that(self.results("-+-++"), equal_to([unhealthy] * 4 + [healthy]))
         assert_that(self.events[-1][0], equal_to("fit"))
 
     @settings(max_examples=examples(100))
     @given(st.integers(1, 4), st.integers(1, 4), st.text("+-", min_size=1, max_size=40))
-    def test_law(self, rise: int, fall: int, results: str) -> None:
-        """The standing is that of a counter of results in a row."""
+    def test_state_follows_a_counter_of_consecutive_results(self, rise: int, fall: int, results: str) -> None:
         self.build(rise=rise, fall=fall)
-        fit, expected = results[0] == "+", []
+        healthy, expected = results[0] == "+", []
         for end in range(1, len(results) + 1):
-            if fit and results[:end].endswith("-" * fall):
-                fit = False
-            elif not fit and results[1:end].endswith("+" * rise):
-                fit = True
-            expected.append(EligibilityState.FIT if fit else EligibilityState.UNFIT)
+            if healthy and results[:end].endswith("-" * fall):
+                healthy = False
+            elif not healthy and results[1:end].endswith("+" * rise):
+                healthy = True
+            expected.append(EligibilityState.FIT if healthy else EligibilityState.UNFIT)
         assert_that(self.results(results), equal_to(expected))
 
 
 class TimingTests(HealthCase):
-    """When checks begin, and that they never overlap."""
+    """Checks start on schedule, and never overlap."""
 
-    def test_interval(self) -> None:
-        """From the beginning of one to the beginning of the next."""
+    def test_interval_counts_from_the_start_of_a_check(self) -> None:
         self.pass_time(0.4)
         self.prober.pending.pop().callback(None)
         self.pass_time(0.4)
@@ -170,41 +163,37 @@ class TimingTests(HealthCase):
         self.pass_time(0.1)
         assert_that(self.prober.begun, equal_to(2))
 
-    def test_longer_than_the_interval(self) -> None:
-        """The next one waits for it."""
+    def test_next_check_waits_for_a_slow_one(self) -> None:
         self.pass_time(2.5)
         assert_that(self.prober.begun, equal_to(1))
         self.prober.pending.pop().callback(None)
         self.pass_time(0.05)
         assert_that(self.prober.begun, equal_to(2))
 
-    def test_stuck(self) -> None:
-        """What cannot be ended is a failure again and again, and no other joins it."""
+    def test_unkillable_check_fails_repeatedly_and_no_other_starts(self) -> None:
         self.end(True)
         self.pass_time(TIMEOUT + PATIENCE + (FALL - 1) * INTERVAL + 0.2)
-        assert_that([self.word(), self.prober.begun], equal_to([EligibilityState.UNFIT, 2]))
+        assert_that([self.state(), self.prober.begun], equal_to([EligibilityState.UNFIT, 2]))
         assert_that(self.health.conditions["ip"].reason, contains_string("cannot be killed"))
         self.prober.pending.pop().callback(None)
         self.pass_time(0.1)
         assert_that(self.prober.begun, equal_to(3))
 
-    def test_stop(self) -> None:
-        """What runs is given up, and that says nothing about the service."""
+    def test_stop_cancels_the_check_without_changing_the_state(self) -> None:
         self.end(True)
         with capturedLogs() as logs:
             self.health.stop()
-        assert_that([self.prober.cancelled, self.word()], equal_to([1, EligibilityState.FIT]))
+        assert_that([self.prober.cancelled, self.state()], equal_to([1, EligibilityState.FIT]))
         assert_that(logs, empty())
         assert_that(self.clock.getDelayedCalls(), empty())
 
 
 class StallTests(HealthCase):
-    """While this node stands still its checks fail for no fault of the service."""
+    """Checks can fail during a stall of this node although the service is healthy."""
 
-    def test_late_timeout(self) -> None:
-        """A failure after a stall does not count, and the next check comes at once."""
+    def test_failure_after_a_stall_is_ignored_and_rechecked_at_once(self) -> None:
         self.end(True)
-        self.clock.advance(8)  # stopped, and continued: all that happened comes at once
+        self.clock.advance(8)  # stopped and continued: all timers fire at once
         with capturedLogs() as logs:
             self.prober.pending.pop().errback(CheckFailed("no response within 0.5 s"))
         assert_that(self.health.conditions["ip"].failures, equal_to(0))
@@ -212,68 +201,61 @@ class StallTests(HealthCase):
         self.clock.advance(0)
         assert_that(self.prober.begun, equal_to(3))
 
-    def test_all_the_time(self) -> None:
-        """A node that always stands still is not excused for ever."""
+    def test_constant_stalls_do_not_excuse_failures_forever(self) -> None:
         self.end(True)
         for _ in range(2 * FALL):
-            assert_that(self.word(), equal_to(EligibilityState.FIT))
+            assert_that(self.state(), equal_to(EligibilityState.FIT))
             self.clock.advance(8)
             self.prober.pending.pop().errback(CheckFailed("refused"))
             self.clock.advance(0)
-        assert_that(self.word(), equal_to(EligibilityState.UNFIT))
+        assert_that(self.state(), equal_to(EligibilityState.UNFIT))
 
-    def test_once(self) -> None:
-        """Not even where one failure is enough does a freeze count, however long it was."""
+    def test_one_long_stall_is_ignored_even_with_fall_1(self) -> None:
         self.build(fall=1)
         self.end(True)
         self.clock.advance(60)
         self.prober.pending.pop().errback(CheckFailed("no response within 0.5 s"))
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_success(self) -> None:
-        """A success counts, however late it is read."""
+    def test_success_after_a_stall_counts(self) -> None:
         self.end(False)
         for _ in range(RISE):
             self.clock.advance(8)
             self.prober.pending.pop().callback(None)
             self.clock.advance(0)
-        assert_that(self.word(), equal_to(EligibilityState.FIT))
+        assert_that(self.state(), equal_to(EligibilityState.FIT))
 
-    def test_before(self) -> None:
-        """A stall before a check began is no excuse."""
+    def test_stall_before_a_check_does_not_excuse_its_failure(self) -> None:
         self.end(True)
         self.clock.advance(8)
         self.prober.pending.pop().callback(None)
         self.pass_time(1)
         for _ in range(FALL):
             self.end(False)
-        assert_that(self.word(), equal_to(EligibilityState.UNFIT))
+        assert_that(self.state(), equal_to(EligibilityState.UNFIT))
 
 
-class TroubleTests(HealthCase):
-    """What must not end the checks."""
+class UnexpectedErrorTests(HealthCase):
+    """Unexpected exceptions do not end the checks."""
 
-    def test_bug(self) -> None:
-        """What fails in another way has failed; the log has its traceback."""
+    def test_unexpected_error_is_logged_and_counts_as_a_failure(self) -> None:
         self.prober.pending.pop().errback(KeyError("a bug"))
         self.pass_time(1)
-        assert_that([self.word(), self.prober.begun], equal_to([EligibilityState.UNFIT, 2]))
+        assert_that([self.state(), self.prober.begun], equal_to([EligibilityState.UNFIT, 2]))
         assert_that(self.flushLoggedErrors(KeyError), has_length(1))
 
-    def test_raises(self) -> None:
-        """Also one that raises at once."""
+    def test_synchronous_exception_counts_as_a_failure(self) -> None:
         self.end(True)
         self.prober.error = ZeroDivisionError()
         self.end(True)
         self.pass_time(4 * INTERVAL)
-        assert_that(self.word(), equal_to(EligibilityState.UNFIT))
+        assert_that(self.state(), equal_to(EligibilityState.UNFIT))
         assert_that(len(self.flushLoggedErrors(ZeroDivisionError)) >= FALL, equal_to(True))
         self.prober.error = None
         self.pass_time(INTERVAL)
         assert_that(self.prober.pending, has_length(1))
 
-    def test_result_that_raises(self) -> None:
-        """What follows from a result may fail; the checks go on."""
+    def test_checks_continue_after_an_error_in_handling_a_result(self) -> None:
         self.broken = self.patch(self.eligibility, "remove", self.fail_once)
         self.end(True)
         assert_that(self.prober.begun, equal_to(2))

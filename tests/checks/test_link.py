@@ -11,7 +11,7 @@ from flip.kernel.interface import Link
 
 
 class Source:
-    """A host whose only interface is eth1, and whose start ends when the test says so."""
+    """A host whose only interface is eth1, and whose start the test completes."""
 
     def __init__(self):
         self.started = Deferred()
@@ -55,8 +55,8 @@ class LinkTests(SynchronousTestCase):
         assert_that((self.states.known, self.clock.getDelayedCalls()), equal_to((False, [])))
 
     def test_probe_closes_its_source(self):
-        look = LinkProbe(self.source, "eth2").look()
+        result = LinkProbe(self.source, "eth2").result()
         self.sources[0].started.callback(None)
-        error = self.failureResultOf(look, CheckFailed).value
+        error = self.failureResultOf(result, CheckFailed).value
         assert_that(error.details, equal_to("there is no interface eth2"))
         assert_that(self.sources[0].stopped, equal_to(True))

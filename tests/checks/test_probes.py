@@ -1,4 +1,4 @@
-"""Tests for the checks of a real node, over transports in memory."""
+"""Tests for the health check probes, mostly over in-memory transports."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ from tests.reconciler.fakes import HOOKS, Hooks
 TIMEOUT = 0.5
 
 
-def check(kind: str, target: str, expect: int = 200, **said: bytes) -> Check:
-    return Check(kind, target, expect, 1.0, TIMEOUT, 2, 3, **said)
+def check(kind: str, target: str, expect: int = 200, **payload: bytes) -> Check:
+    return Check(kind, target, expect, 1.0, TIMEOUT, 2, 3, **payload)
 
 
 class HalfClosable(StringTransport):
-    """A connection of which one direction can be ended."""
+    """A transport that supports half-close."""
 
     ended = False
     protocol: IProtocol
@@ -48,7 +48,7 @@ class HalfClosable(StringTransport):
         self.ended = True
 
     def loseConnection(self) -> None:
-        """What is ended in both directions is lost at once."""
+        """Lose the connection at once if the write side is already closed."""
         super().loseConnection()
         if self.ended:
             self.ended = False
@@ -56,13 +56,13 @@ class HalfClosable(StringTransport):
 
 
 class ProbeCase(SynchronousTestCase):
-    """A probe, the connection that it asks for, and how it ended."""
+    """Controls the connection that a probe requests."""
 
     def setUp(self) -> None:
         self.reactor: Any = MemoryReactorClock()
 
     def connect(self) -> StringTransport:
-        """The connection that was asked for is made."""
+        """Complete the requested connection."""
         *_, (_, _, factory, *_) = self.reactor.tcpClients
         self.protocol: IProtocol = factory.buildProtocol(None)
         transport = HalfClosable()
@@ -71,7 +71,7 @@ class ProbeCase(SynchronousTestCase):
         return transport
 
     def logged(self) -> list[Any]:
-        """What Twisted says of the attempt that was made, and of its end."""
+        """Return the events that Twisted logs when the probe's factory starts and stops."""
         *_, (_, _, factory, *_) = self.reactor.tcpClients
         with capturedLogs() as logs:
             factory.doStart()
@@ -79,12 +79,12 @@ class ProbeCase(SynchronousTestCase):
         return list(logs)
 
     def refuse(self, number: int = 111) -> None:
-        """It is not made."""
+        """Fail the requested connection."""
         *_, (_, _, factory, *_) = self.reactor.tcpClients
         factory.clientConnectionFailed(None, Failure(getConnectError((number, "No"))))
 
     def reason(self, look: Deferred[None]) -> str:
-        """Why it failed."""
+        """Return the reason why the probe failed."""
         return str(self.failureResultOf(look, CheckFailed).value.details)
 
 
@@ -94,39 +94,34 @@ class TcpTests(ProbeCase):
     def look(self, target: str = "127.0.0.1:5432") -> Deferred[None]:
         return TcpProbe(self.reactor, check("tcp", target)).look()
 
-    def test_accepted(self) -> None:
-        """Whoever accepts is well; the connection is closed with nothing said."""
+    def test_accepted_connection_succeeds_and_is_closed_without_data(self) -> None:
         look = self.look()
         transport = self.connect()
         assert_that(self.successResultOf(look), none())
         assert_that([transport.value(), transport.disconnecting], equal_to([b"", True]))
         assert_that(self.reactor.getDelayedCalls(), equal_to([]))
 
-    def test_quiet(self) -> None:
-        """A check that is made every second must not be told in the log every second."""
+    def test_probe_logs_nothing(self) -> None:
+        """A check may run every second."""
         self.look().addErrback(lambda failure: None)
         assert_that(self.logged(), empty())
 
-    def test_refused(self) -> None:
-        """The reason is the system's."""
+    def test_refused_connection_fails_with_the_os_error(self) -> None:
         look = self.look()
         self.refuse()
         assert_that(self.reason(look), equal_to("127.0.0.1:5432: Connection refused"))
 
-    def test_silent(self) -> None:
-        """Nobody waits for ever."""
+    def test_pending_connection_times_out(self) -> None:
         look = self.look()
         self.reactor.advance(TIMEOUT)
         self.reactor.advance(0)
         assert_that(self.reason(look), equal_to("127.0.0.1:5432: no response within 0.5 s"))
 
-    def test_version_six(self) -> None:
-        """An IPv6 address is in brackets."""
+    def test_bracketed_ipv6_target_is_parsed(self) -> None:
         self.look("[::1]:5432")
         assert_that(self.reactor.tcpClients[0][:2], equal_to(("::1", 5432)))
 
-    def test_given_up(self) -> None:
-        """To cancel it leaves nothing behind."""
+    def test_cancellation_leaves_no_timer(self) -> None:
         look = self.look()
         look.cancel()
         self.failureResultOf(look)
@@ -134,7 +129,7 @@ class TcpTests(ProbeCase):
 
 
 class AnswerTests(ProbeCase):
-    """The check by TCP that wants an answer."""
+    """The TCP check that expects a response."""
 
     def look(self, send: bytes = b"", answer: bytes = b"") -> Deferred[None]:
         look = TcpProbe(self.reactor, check("tcp", "[::1]:25", send=send, answer=answer)).look()
@@ -145,8 +140,7 @@ class AnswerTests(ProbeCase):
     def hang_up(self, reason: type[Exception] = ConnectionDone) -> None:
         self.protocol.connectionLost(Failure(reason()))
 
-    def test_greeting(self) -> None:
-        """A service that speaks first has to say the right thing, in however many pieces."""
+    def test_expected_greeting_may_arrive_in_pieces(self) -> None:
         look = self.look(answer=b"220 ")
         self.protocol.dataReceived(b"\r\n22")
         self.assertNoResult(look)
@@ -156,15 +150,13 @@ class AnswerTests(ProbeCase):
         assert_that([self.transport.disconnecting, self.transport.ended], equal_to([True, False]))
         assert_that(self.reactor.getDelayedCalls(), equal_to([]))
 
-    def test_question(self) -> None:
-        """One that is asked has to answer."""
+    def test_request_is_sent_and_the_expected_response_succeeds(self) -> None:
         look = self.look(b"PING\r\n", b"+PONG")
         assert_that(self.transport.value(), equal_to(b"PING\r\n"))
         self.protocol.dataReceived(b"+PONG\r\n")
         assert_that(self.successResultOf(look), none())
 
-    def test_any_answer(self) -> None:
-        """Whatever it says, if nothing is expected; to hang up is no answer to a question."""
+    def test_any_response_to_a_request_succeeds_but_a_close_fails(self) -> None:
         look = self.look(b"?\n")
         self.protocol.dataReceived(b"!")
         assert_that(self.successResultOf(look), none())
@@ -172,27 +164,24 @@ class AnswerTests(ProbeCase):
         self.hang_up()
         assert_that(self.reason(look), equal_to("[::1]:25: connection closed without a response"))
 
-    def test_sign_of_life(self) -> None:
-        """A service that is told that nothing comes says something, or hangs up."""
-        for sign in (lambda: self.protocol.dataReceived(b"\0"), self.hang_up):
+    def test_data_or_a_clean_close_after_half_close_succeeds(self) -> None:
+        for respond in (lambda: self.protocol.dataReceived(b"\0"), self.hang_up):
             look = self.look()
             assert_that(self.transport.ended, equal_to(True))
-            sign()
+            respond()
             assert_that(self.successResultOf(look), none())
         look = self.look()
-        self.hang_up(ConnectionLost)  # so do kernels and proxies that have no service
+        self.hang_up(ConnectionLost)  # kernels and proxies without a service do this
         assert_that(self.reason(look), equal_to("[::1]:25: connection closed without a response"))
 
-    def test_other_answer(self) -> None:
-        """What it said instead is told."""
+    def test_unexpected_response_is_quoted_in_the_failure(self) -> None:
         look = self.look(answer=b"220 ")
         self.protocol.dataReceived(b"554 go away\r\n")
         self.hang_up()
         expected = '[::1]:25: connection closed after "554 go away\\r\\n", expected "220 "'
         assert_that(self.reason(look), equal_to(expected))
 
-    def test_flood(self) -> None:
-        """A service that does not stop is not listened to for ever."""
+    def test_oversized_response_fails_and_closes_the_connection(self) -> None:
         look = self.look(answer=b"220 ")
         for _ in range(LONGEST_ANSWER // 1000 + 1):
             self.protocol.dataReceived(b"x" * 1000)
@@ -201,8 +190,7 @@ class AnswerTests(ProbeCase):
         assert_that(self.reason(look), equal_to(expected))
         assert_that(self.transport.disconnecting, equal_to(True))
 
-    def test_trickle(self) -> None:
-        """Nor one that goes on slowly; its connection ends."""
+    def test_slow_response_times_out_and_aborts_the_connection(self) -> None:
         look = self.look(answer=b"220 ")
         self.protocol.dataReceived(b"2")
         self.reactor.advance(TIMEOUT)
@@ -213,23 +201,22 @@ class AnswerTests(ProbeCase):
 
 
 class HangingTests(TestCase):
-    """Real services on loopback: one that lives, and one that is stopped or stuck."""
+    """Real services on loopback, running or hung."""
 
-    def look(self, port: int, timeout: float, **said: bytes) -> Deferred[None]:
-        look = Check("tcp", f"127.0.0.1:{port}", 200, 1.0, timeout, 2, 3, **said)
+    def look(self, port: int, timeout: float, **payload: bytes) -> Deferred[None]:
+        look = Check("tcp", f"127.0.0.1:{port}", 200, 1.0, timeout, 2, 3, **payload)
         return TcpProbe(reactor, look).look()
 
-    async def test_hanging(self) -> None:
-        """The kernel accepts for it: only who wants a sign of life notices."""
+    async def test_hung_service_is_detected_only_if_a_response_is_expected(self) -> None:
+        """The kernel accepts connections on its behalf."""
         with socket.create_server(("127.0.0.1", 0)) as stuck:
             port = stuck.getsockname()[1]
             await self.look(port, 60)
-            for said in ({"answer": b""}, {"send": b"PING\r\n", "answer": b""}):
+            for payload in ({"answer": b""}, {"send": b"PING\r\n", "answer": b""}):
                 with self.assertRaises(CheckFailed):
-                    await self.look(port, 0.1, **said)
+                    await self.look(port, 0.1, **payload)
 
-    async def test_alive(self) -> None:
-        """A web server that has not been asked anything hangs up, too."""
+    async def test_running_web_server_passes_with_or_without_a_request(self) -> None:
         port = reactor.listenTCP(0, Site(Resource()), interface="127.0.0.1")
         self.addCleanup(port.stopListening)
         await self.look(port.getHost().port, 60, answer=b"")
@@ -249,8 +236,7 @@ class HttpTests(ProbeCase):
             b"HTTP/1.1 " + status + b"\r\nContent-Length: " + length + b"\r\n\r\n" + body
         )
 
-    def test_well(self) -> None:
-        """The status that is expected is well."""
+    def test_expected_status_succeeds(self) -> None:
         look = self.look()
         transport = self.connect()
         assert_that(transport.value().decode(), contains_string("GET /health?a=b HTTP/1.1"))
@@ -258,24 +244,20 @@ class HttpTests(ProbeCase):
         assert_that(self.successResultOf(look), none())
         assert_that(transport.disconnecting, equal_to(True))
 
-    def test_quiet(self) -> None:
-        """It is not told in the log every time."""
+    def test_probe_logs_nothing(self) -> None:
         self.look().addErrback(lambda failure: None)
         assert_that(self.logged(), empty())
 
-    def test_without_a_path(self):
-        """A URL with a query and no path requests the root."""
+    def test_url_with_a_query_and_no_path_requests_the_root(self):
         HttpProbe(self.reactor, check("http", "http://127.0.0.1:8080?a=/b#c", 200)).look()
         assert_that(self.connect().value().decode(), contains_string("GET /?a=/b HTTP/1.1"))
 
-    def test_quiet_within_tls(self) -> None:
-        """Nor is what TLS wraps its own factory around."""
+    def test_factory_wrapped_by_tls_is_also_silenced(self) -> None:
         inner = Factory()
         quiet(WrappingFactory(inner))
         assert_that(inner.noisy, equal_to(False))
 
-    def test_other_status(self) -> None:
-        """Another one is not; redirections are not followed."""
+    def test_other_status_fails_and_redirects_are_not_followed(self) -> None:
         for status in (b"503 Service Unavailable", b"302 Found\r\nLocation: http://other/"):
             look = self.look()
             self.connect()
@@ -286,38 +268,34 @@ class HttpTests(ProbeCase):
             )
         assert_that(self.reactor.tcpClients, has_length(2))
 
-    def test_expect(self) -> None:
-        """What is expected is for the configuration to say."""
+    def test_expected_status_is_configurable(self) -> None:
         look = self.look(expect=401)
         self.connect()
         self.answer(b"401 Unauthorized")
         assert_that(self.successResultOf(look), none())
 
-    def test_refused(self) -> None:
-        """No connection is no answer."""
+    def test_refused_connection_fails(self) -> None:
         look = self.look()
         self.refuse()
         assert_that(self.reason(look), contains_string("Connection refused"))
 
-    def test_silent(self) -> None:
-        """Nor is a connection over which nothing comes, or half an answer."""
-        for said in (b"", b"HTTP/1.1 200 OK\r\nContent-"):
+    def test_missing_or_partial_response_times_out(self) -> None:
+        for payload in (b"", b"HTTP/1.1 200 OK\r\nContent-"):
             look = self.look()
             self.connect()
-            self.protocol.dataReceived(said)
+            self.protocol.dataReceived(payload)
             self.reactor.advance(TIMEOUT)
             self.reactor.advance(0)
             assert_that(self.reason(look), contains_string("no response within 0.5 s"))
 
-    def test_nonsense(self) -> None:
-        """Nor is what is no HTTP."""
+    def test_non_http_response_fails(self) -> None:
         look = self.look()
         self.connect()
         self.protocol.dataReceived(b"SSH-2.0-OpenSSH_9.2\r\n\r\n")
         self.protocol.connectionLost(Failure(ConnectionDone()))
         assert_that(self.reason(look), contains_string("http://127.0.0.1:8080/...: "))
 
-    def test_url_is_redacted(self) -> None:
+    def test_failure_omits_the_path_and_query(self) -> None:
         """A failure names neither path nor query, even if the service echoes the request."""
         for response, reason in (
             (b"HTTP/1.1 403 Forbidden", "returned status 403, expected 200"),
@@ -328,8 +306,7 @@ class HttpTests(ProbeCase):
             self.protocol.dataReceived(response + b"\r\n\r\n")
             assert_that(self.reason(look), equal_to(f"http://127.0.0.1:8080/...: {reason}"))
 
-    def test_endless_body(self) -> None:
-        """A body is read for good manners only, and not for ever."""
+    def test_endless_body_is_read_only_up_to_a_limit(self) -> None:
         look = self.look()
         transport = self.connect()
         self.protocol.dataReceived(b"HTTP/1.1 200 OK\r\n\r\n")
@@ -337,15 +314,15 @@ class HttpTests(ProbeCase):
         for _ in range(LONGEST_BODY // 10_000 + 1):
             assert_that(transport.producerState, equal_to("producing"))
             self.protocol.dataReceived(b"x" * 10_000)
-        # TLS that only loses its connection reads on until the peer has ended, too.
+        # After a mere loseConnection, TLS would keep reading until the peer closes.
         assert_that(transport.producerState, equal_to("stopped"))
 
-    def test_endless_connection(self) -> None:
-        """Nor for long; nor does a peer that says no good-bye, as TLS asks it to, keep it open."""
-        for said in (b"\r\n\r\nx", b"\r\nContent-Length: 2\r\n\r\nok"):
+    def test_lingering_connection_is_aborted_after_a_delay(self) -> None:
+        """This covers a slow body, and a peer that does not complete the TLS shutdown."""
+        for payload in (b"\r\n\r\nx", b"\r\nContent-Length: 2\r\n\r\nok"):
             look = self.look()
             transport = self.connect()
-            self.protocol.dataReceived(b"HTTP/1.1 200 OK" + said)
+            self.protocol.dataReceived(b"HTTP/1.1 200 OK" + payload)
             self.successResultOf(look)
             self.reactor.advance(FAREWELL * TIMEOUT - 0.01)
             assert_that(transport.disconnected, equal_to(False))
@@ -364,8 +341,7 @@ class RunTests(SynchronousTestCase):
         found = {"ip": HOOKS | {"check": Hook("healthy", ("/hooks/healthy",))}}
         self.probes = Probes(one, Clock(), self.hooks, found)
 
-    def test_call(self) -> None:
-        """It is run for the system, with an empty argument in place of a data point."""
+    def test_hook_is_called_with_an_empty_data_point(self) -> None:
         look = self.probes.probe("ip")
         call = self.hooks.calls[0]
         assert_that(
@@ -375,20 +351,17 @@ class RunTests(SynchronousTestCase):
         self.hooks.succeed("")
         assert_that(self.successResultOf(look), none())
 
-    def test_fails(self) -> None:
-        """Another exit status is a failure, for its own reason."""
+    def test_nonzero_exit_status_fails_the_check(self) -> None:
         look = self.probes.probe("ip")
         self.hooks.fail("")
         error = self.failureResultOf(look, CheckFailed).value
         assert_that(str(error), contains_string("exit status 1"))
 
-    def test_bug(self) -> None:
-        """What is no failure of the hook stays what it is."""
+    def test_unexpected_error_is_passed_on_unchanged(self) -> None:
         self.patch(self.hooks, "run", lambda call: fail(KeyError("a bug")))
         self.failureResultOf(self.probes.probe("ip"), KeyError)
 
-    def test_cancelled(self) -> None:
-        """To give it up ends the hook."""
+    def test_cancellation_cancels_the_hook(self) -> None:
         ended: list[Deferred[Any]] = []
         self.patch(self.hooks, "run", lambda call: Deferred(ended.append))
         look = self.probes.probe("ip")
@@ -397,8 +370,8 @@ class RunTests(SynchronousTestCase):
         self.failureResultOf(look, CancelledError, HookFailed)
 
 
-class Rounds(Clock):
-    """A clock that, like a reactor, runs what is planned in one round of timers in the next."""
+class IterationClock(Clock):
+    """A clock that, like a reactor, defers timers scheduled in one iteration to the next."""
 
     def advance(self, amount: float) -> None:
         self.rightNow += amount
@@ -412,25 +385,22 @@ class DeadlineTests(SynchronousTestCase):
     """The time limit."""
 
     def setUp(self) -> None:
-        self.clock = Rounds()
+        self.clock = IterationClock()
 
-    def test_answered_meanwhile(self) -> None:
-        """What arrived while the process stood still is read before it is judged."""
+    def test_result_that_arrived_during_a_stall_beats_the_timeout(self) -> None:
         deferred: Deferred[str] = Deferred()
         limited = within(self.clock, 1.0, deferred)
         self.clock.advance(8)
-        deferred.callback("well")  # the sockets are read between two rounds of timers
+        deferred.callback("well")  # sockets are read between iterations
         assert_that(self.successResultOf(limited), equal_to("well"))
         assert_that(self.clock.getDelayedCalls(), equal_to([]))
 
-    def test_other_failures(self) -> None:
-        """What fails by itself keeps its reason."""
+    def test_failure_is_passed_on_and_cancels_the_timer(self) -> None:
         limited = within(self.clock, 1.0, fail(DNSLookupError("no such host")))
         self.failureResultOf(limited, DNSLookupError)
         assert_that(self.clock.getDelayedCalls(), equal_to([]))
 
-    def test_never(self) -> None:
-        """A limit far away is none."""
+    def test_infinite_limit_never_expires(self) -> None:
         deferred: Deferred[None] = Deferred()
         within(self.clock, math.inf, deferred)
         self.clock.advance(1e9)

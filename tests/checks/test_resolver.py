@@ -24,7 +24,7 @@ V6 = (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("fe80::1", 0, 0, 2))
 
 @implementer(IResolutionReceiver)
 class Receiver:
-    """Who asked: what it was told."""
+    """Records the results of a lookup."""
 
     def __init__(self) -> None:
         self.addresses: list[IAddress] = []
@@ -41,8 +41,8 @@ class Receiver:
         self.complete = True
 
 
-class NamesTests(SynchronousTestCase):
-    """A resolver whose servers answer when the test says so."""
+class ResolverTests(SynchronousTestCase):
+    """A resolver whose lookups block until the test releases them."""
 
     def setUp(self) -> None:
         self.calls: SimpleQueue[tuple[Callable[..., None], Any]] = SimpleQueue()
@@ -67,13 +67,12 @@ class NamesTests(SynchronousTestCase):
         return receiver
 
     def answer(self) -> None:
-        """The servers answer, and the reactor hears of it."""
+        """Release the lookup, and deliver its result as the reactor would."""
         self.answered.set()
         call, args = self.calls.get(timeout=60)
         call(*args)
 
-    def test_found(self) -> None:
-        """All addresses, with the port that was asked for."""
+    def test_all_addresses_are_returned_with_the_requested_port(self) -> None:
         receiver = self.ask()
         assert_that([receiver.name, receiver.complete], equal_to(["db.example", False]))
         self.answer()
@@ -83,20 +82,17 @@ class NamesTests(SynchronousTestCase):
         ]
         assert_that([receiver.addresses, receiver.complete], equal_to([expected, True]))
 
-    def test_one_family(self) -> None:
-        """Only the kinds of addresses that were asked for."""
+    def test_addresses_are_filtered_by_the_requested_type(self) -> None:
         receiver = self.ask(addressTypes=[IPv4Address])
         self.answer()
         assert_that(receiver.addresses, equal_to([IPv4Address("TCP", "192.0.2.1", 5432)]))
 
-    def test_unknown(self) -> None:
-        """A name that nobody knows has no addresses."""
+    def test_unknown_name_has_no_addresses(self) -> None:
         receiver = self.ask("nobody.example")
         self.answer()
         assert_that([receiver.addresses, receiver.complete], equal_to([[], True]))
 
-    def test_hanging(self) -> None:
-        """Who asks again and again costs one thread, for which no process waits at its end."""
+    def test_repeated_lookups_of_a_hanging_name_share_one_daemon_thread(self) -> None:
         before = set(all_threads())
         receivers = [self.ask() for _ in range(20)]
         assert_that([one.daemon for one in set(all_threads()) - before], equal_to([True]))
@@ -104,8 +100,7 @@ class NamesTests(SynchronousTestCase):
         assert_that([one.complete for one in receivers], equal_to(20 * [True]))
         assert_that(self.asked, equal_to(["db.example"]))
 
-    def test_no_thread(self) -> None:
-        """Where none can be started nothing is found, and the next one may try again."""
+    def test_failure_to_start_a_thread_completes_without_addresses(self) -> None:
 
         class Thread:
             def __init__(self, **_: Any) -> None: ...

@@ -1,4 +1,4 @@
-"""`ip_up` and `ip_down` as programs, and with a fake `ifconfig`: all the test there is for it."""
+"""`ip_up` and `ip_down` as programs; their `ifconfig` backend is only tested with this fake."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ NETBSD = """\
 em0: flags=0x8843<UP,BROADCAST,RUNNING,SIMPLEX,MULTICAST> mtu 1500
 \tinet 192.0.2.1/32 flags 0
 """
-ONE_LINE = matches_regexp(r"\A[^\n]+\n\Z")  # what an operator reads in a log
+ONE_LINE = matches_regexp(r"\A[^\n]+\n\Z")  # an error is one log line
 
 
 class IfconfigTests(SynchronousTestCase):
@@ -52,7 +52,7 @@ class IfconfigTests(SynchronousTestCase):
         path.write_text(f'#!/bin/sh\necho "$@" >> {self.bin}/asked\n{script}\n')
         path.chmod(0o755)
 
-    def asked(self) -> list[str]:
+    def invocations(self) -> list[str]:
         path = self.bin / "asked"
         return path.read_text().splitlines() if path.exists() else []
 
@@ -66,8 +66,8 @@ class IfconfigTests(SynchronousTestCase):
         (self.bin / "description").write_text(description)
         self.fake(f"if [ $# = 1 ]; then cat {self.bin}/description; exit; fi\n{script}")
 
-    def test_up(self) -> None:
-        """An address is added, always: that is how these systems announce it again."""
+    def test_up_always_adds_the_alias(self) -> None:
+        """Adding it again makes these systems announce it again."""
         self.describe()
         for datum, command in (
             ("192.0.2.1", "em0 inet 192.0.2.1 netmask 255.255.255.255 alias"),
@@ -76,46 +76,40 @@ class IfconfigTests(SynchronousTestCase):
             ("2001:db8::2/64", "em0 inet6 2001:db8::2 prefixlen 64 alias"),
         ):
             assert_that(self.run_hook("up", datum), equal_to((0, "")))
-            assert_that(self.asked()[-1], equal_to(command))
+            assert_that(self.invocations()[-1], equal_to(command))
 
-    def test_down(self) -> None:
-        """An address is removed if it is there, whatever the system's way to print it."""
+    def test_down_removes_a_present_address_in_any_output_format(self) -> None:
         for description in (FREEBSD, NETBSD):
             self.describe(description)
             assert_that(self.run_hook("down", "192.0.2.1"), equal_to((0, "")))
-            assert_that(self.asked()[-1], equal_to("em0 inet 192.0.2.1 -alias"))
+            assert_that(self.invocations()[-1], equal_to("em0 inet 192.0.2.1 -alias"))
         self.describe()
         assert_that(self.run_hook("down", "2001:db8:0::1"), equal_to((0, "")))
-        assert_that(self.asked()[-1], equal_to("em0 inet6 2001:db8::1 -alias"))
+        assert_that(self.invocations()[-1], equal_to("em0 inet6 2001:db8::1 -alias"))
 
-    def test_down_twice(self) -> None:
-        """An address that is not there needs no removal."""
+    def test_down_of_an_absent_address_removes_nothing(self) -> None:
         self.describe()
         for datum in ("192.0.2.3", "2001:db8::3"):
             assert_that(self.run_hook("down", datum), equal_to((0, "")))
-        assert_that(self.asked(), equal_to(["em0", "em0"]))
+        assert_that(self.invocations(), equal_to(["em0", "em0"]))
 
-    def test_down_refused(self) -> None:
-        """What cannot be removed is still there, or it is no failure."""
+    def test_refused_removal_fails_only_if_the_address_remains(self) -> None:
         self.describe(script="echo 'ifconfig: ioctl (SIOCDIFADDR): whatever' >&2; exit 1")
         assert_that(self.run_hook("down", "192.0.2.1")[0], equal_to(1))
         self.describe(script=f"echo em0: > {self.bin}/description; echo gone >&2; exit 1")
         assert_that(self.run_hook("down", "192.0.2.1"), equal_to((0, "")))
 
-    def test_up_twice(self) -> None:
-        """Some systems call it an error to add what is there."""
+    def test_up_succeeds_if_the_address_already_exists(self) -> None:
         self.describe(script="echo 'ifconfig: ioctl (SIOCAIFADDR): File exists' >&2; exit 1")
         assert_that(self.run_hook("up", "192.0.2.1"), equal_to((0, "")))
 
-    def test_no_privilege(self) -> None:
-        """Who may not gets told what lacks."""
+    def test_permission_error_names_the_remedy(self) -> None:
         self.describe(script="echo 'ifconfig: ioctl (SIOCAIFADDR): permission denied' >&2; exit 1")
         status, errors = self.run_hook("up", "192.0.2.1")
         assert_that(status, equal_to(1))
         assert_that(errors, all_of(contains_string("run flip as root"), ONE_LINE))
 
-    def test_no_interface(self) -> None:
-        """Nothing can be up on an interface that is not there; everything is down."""
+    def test_missing_interface_fails_up_but_not_down(self) -> None:
         self.fake("echo 'ifconfig: interface em0 does not exist' >&2; exit 1")
         status, errors = self.run_hook("up", "192.0.2.1")
         assert_that(status, equal_to(2))
@@ -124,29 +118,27 @@ class IfconfigTests(SynchronousTestCase):
         assert_that(status, equal_to(0))
         assert_that(errors, contains_string("no such interface: em0"))
 
-    def test_interface_cannot_serve(self) -> None:
-        """An interface that is down, or without a carrier, would make a black hole."""
+    def test_up_refuses_an_interface_that_is_down_or_without_carrier(self) -> None:
+        """The address would be a black hole."""
         self.describe(FREEBSD.replace("<UP,", "<"))
         assert_that(self.run_hook("up", "192.0.2.1")[1], contains_string("em0 is down"))
         self.describe(FREEBSD.replace("status: active", "status: no carrier"))
         assert_that(self.run_hook("up", "192.0.2.1")[1], contains_string("no carrier"))
 
-    def test_not_installed(self) -> None:
-        """Where it was looked for is said."""
+    def test_missing_ifconfig_is_reported_with_the_search_path(self) -> None:
         self.patch(os, "environ", {"PATH": str(self.bin)})
         status, errors = self.run_hook("up", "192.0.2.1")
         assert_that(status, equal_to(1))
         assert_that(errors, all_of(contains_string("ifconfig is neither on PATH nor"), ONE_LINE))
 
-    def test_found_in_sbin(self) -> None:
+    def test_ifconfig_is_found_outside_path(self) -> None:
         """An ordinary user's PATH lacks /sbin."""
         self.fake("echo 'em0: flags=8843<UP>'")
         self.patch(os, "environ", {"PATH": "relative:"})
         self.patch(bsd, "ELSEWHERE", ("/nonesuch", str(self.bin)))
         assert_that(self.run_hook("down", "192.0.2.3"), equal_to((0, "")))
 
-    def test_never_up(self) -> None:
-        """What `ip_up` refuses by its datum or config cannot be there: letting go succeeds."""
+    def test_down_succeeds_for_arguments_that_up_refuses(self) -> None:
         for datum, config in (
             ("billing", CONFIG),
             ("192.0.2.1", "{}"),
@@ -157,14 +149,13 @@ class IfconfigTests(SynchronousTestCase):
             status, errors = self.run_hook("down", datum, config)
             assert_that(status, equal_to(0))
             assert_that(errors, all_of(contains_string("never added"), ONE_LINE))
-        assert_that(self.asked(), equal_to([]))
+        assert_that(self.invocations(), equal_to([]))
 
 
 class ScriptTests(SynchronousTestCase):
     """The executables themselves."""
 
-    def test_they_run_alone(self) -> None:
-        """Isolated, without site-packages, from anywhere, they find their modules."""
+    def test_scripts_find_their_modules_in_isolated_mode(self) -> None:
         for name, status in (("ip_up", 2), ("ip_down", 0)):
             done = subprocess.run(
                 [sys.executable, "-IS", OWN / name, "x", "{}"],
@@ -177,14 +168,13 @@ class ScriptTests(SynchronousTestCase):
             assert_that(done.returncode, equal_to(status))
             assert_that(done.stderr, starts_with(f"{name}: data point 'x' is not an address"))
 
-    def test_shebang(self) -> None:
-        """By hand they run too."""
+    def test_scripts_are_executable_and_have_a_shebang(self) -> None:
         for name in ("ip_up", "ip_down"):
             assert_that((OWN / name).read_text(), starts_with("#!/usr/bin/env -S python3 -IS\n"))
             assert_that(os.access(OWN / name, os.X_OK))
 
-    def test_imports(self) -> None:
-        """Nothing that takes long to import: they run once per address of a failover."""
+    def test_scripts_import_no_slow_modules(self) -> None:
+        """They run once per address of a failover."""
         script = "import sys; import flip.hooks.command, flip.hooks.linux; print(*sys.modules)"
         done = subprocess.run(
             [sys.executable, "-SE", "-c", script],

@@ -1,4 +1,4 @@
-"""The example hooks of etc/hooks do what docs/guides/hooks.md says of them."""
+"""The example hooks in etc/hooks behave as docs/guides/hooks.md describes."""
 
 from __future__ import annotations
 
@@ -40,8 +40,7 @@ class ExampleTests(SynchronousTestCase):
             check=False,
         )
 
-    def test_touch_file(self) -> None:
-        """A file comes and goes, whatever its data point is called; both ways twice is once."""
+    def test_touch_file_is_idempotent_for_any_data_point_name(self) -> None:
         points = self.directory / "points"
         config = {"directory": str(points)}
         for datum, file in (("a", "point-a"), ("../b c", "point-..%2Fb%20c"), ("", "point-")):
@@ -51,8 +50,7 @@ class ExampleTests(SynchronousTestCase):
                     assert_that((done.returncode, done.stderr), equal_to((0, "")))
                     assert_that(os.listdir(points), equal_to(listing))
 
-    def test_touch_file_fails(self) -> None:
-        """The last line on standard error is the reason."""
+    def test_touch_file_prints_the_reason_of_a_failure(self) -> None:
         done = self.run_hook("touch_file", "alive", "a", {})
         assert_that(done.returncode, equal_to(1))
         assert_that(done.stderr, equal_to('touch_file: "directory" is missing from the config\n'))
@@ -60,8 +58,7 @@ class ExampleTests(SynchronousTestCase):
         assert_that(done.returncode, equal_to(1))
         assert_that(done.stderr, contains_string("Not a directory: '/dev/null"))
 
-    def test_systemd_unit(self) -> None:
-        """The unit's name is escaped; the exit status is that of systemctl."""
+    def test_systemd_unit_escapes_the_name_and_passes_on_the_exit_status(self) -> None:
         for name, script in (
             ("systemd-escape", 'echo "$2" | tr / -'),
             ("systemctl", f'echo "$@" >> {self.directory}/asked; exit 5'),

@@ -1,4 +1,4 @@
-"""`ip_up` and `ip_down` on Linux, by a kernel that a test writes; tests/network has a real one."""
+"""`ip_up` and `ip_down` on Linux, over a scripted kernel; tests/network uses a real one."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from tests.matchers import all_of
 
 CONFIG = json.dumps({"interface": "eth0"})
 OWN, OWN6 = socket.inet_aton("192.0.2.1"), socket.inet_pton(socket.AF_INET6, "2001:db8::1")
-ONE_LINE = matches_regexp(r"\A[^\n]+\n\Z")  # what an operator reads in a log
+ONE_LINE = matches_regexp(r"\A[^\n]+\n\Z")  # an error is one log line
 
 
 class LinuxTests(SynchronousTestCase):
-    """What a kernel may answer that a test cannot provoke."""
+    """Includes replies that a test cannot provoke from a real kernel."""
 
     def setUp(self) -> None:
         self.host = ScriptedKernel()
@@ -41,15 +41,15 @@ class LinuxTests(SynchronousTestCase):
         assert_that(open_ones, empty())
         return status, errors.getvalue()
 
-    def test_bridge_port(self) -> None:
-        """An IPv6 address is refused on a bridge port, where it would not answer."""
+    def test_ipv6_address_is_refused_on_a_bridge_port(self) -> None:
+        """The address would not answer there."""
         describe, port = self.host.describe_link, attribute(18, attribute(4, b"bridge\0"))
         self.patch(self.host, "describe_link", lambda number: describe(number) + port)
         status, errors = self.run_hook("up", "2001:db8::1")
         assert_that(errors, contains_string("eth0 is a bridge port"))
         assert_that([status, self.host.addresses], equal_to([1, {}]))
 
-    def test_up(self) -> None:
+    def test_up_adds_and_announces_the_address_and_down_removes_it(self) -> None:
         """IPv6 addresses skip duplicate detection; a /32 or /128 is never a source; no mark."""
         for datum, place, entry in (
             ("192.0.2.1", (2, OWN, 32), Entry(label=b"eth0:flip", scope=254)),
@@ -66,8 +66,7 @@ class LinuxTests(SynchronousTestCase):
             assert_that(self.run_hook("down", datum), equal_to((0, "")))
             assert_that(self.host.addresses, empty())
 
-    def test_other_names_of_an_interface(self) -> None:
-        """The name that the kernel tells counts."""
+    def test_alternative_interface_name_resolves_to_the_primary_one(self) -> None:
         self.host.alternative_names = {"uplink": 2, "uplink-to-the-provider": 2}
         for name in self.host.alternative_names:
             config = json.dumps({"interface": name})
@@ -76,8 +75,8 @@ class LinuxTests(SynchronousTestCase):
             assert_that(self.run_hook("down", "192.0.2.1", config), equal_to((0, "")))
             assert_that(self.host.addresses, empty())
 
-    def test_interface_cannot_serve(self) -> None:
-        """An interface that is down, or without a carrier, would make a black hole."""
+    def test_up_refuses_an_interface_that_is_down_or_without_carrier(self) -> None:
+        """The address would be a black hole."""
         for flags, why in ((RUNNING, "is down (ip link set dev eth0 up)"), (UP, "has no carrier")):
             self.host.links[2] = Interface("eth0", flags)
             status, errors = self.run_hook("up", "192.0.2.1")
@@ -85,8 +84,7 @@ class LinuxTests(SynchronousTestCase):
             assert_that(errors, all_of(contains_string(f"eth0 {why}"), ONE_LINE))
             assert_that(self.run_hook("down", "192.0.2.1"), equal_to((0, "")))
 
-    def test_not_announced(self) -> None:
-        """The address is up, so the hook has ended well, but it says what neighbours do."""
+    def test_up_succeeds_with_a_warning_if_it_cannot_announce(self) -> None:
         self.host.unopenable["packets"] = PermissionError(errno.EPERM, "Operation not permitted")
         status, errors = self.run_hook("up", "192.0.2.1")
         assert_that((status, self.again), equal_to((0, [])))
@@ -96,8 +94,7 @@ class LinuxTests(SynchronousTestCase):
         )
         assert_that(self.host.addresses, has_length(1))
 
-    def test_announced_again(self) -> None:
-        """Whoever does so looks first whether the address is here."""
+    def test_announcement_is_repeated_only_while_the_address_is_present(self) -> None:
         address = Address("eth0", "192.0.2.1", 32)
         assert_that(linux.announce_if_here(address), equal_to(False))
         self.run_hook("up", "192.0.2.1")
@@ -105,8 +102,7 @@ class LinuxTests(SynchronousTestCase):
         self.host.remove_link(2)
         assert_that(linux.announce_if_here(address), equal_to(False))
 
-    def test_handed_over(self) -> None:
-        """While the daemon has no quorum, the hook and its repeats send nothing themselves."""
+    def test_announcements_are_handed_to_a_daemon_without_quorum(self) -> None:
         address, handed = Address("eth0", "192.0.2.1", 32), []
         self.patch(linux, "handed_over", lambda one: handed.append(one) or True)
         assert_that(self.run_hook("up", "192.0.2.1"), equal_to((0, "")))
@@ -114,8 +110,7 @@ class LinuxTests(SynchronousTestCase):
         assert_that((handed, self.again), equal_to(([address] * 2, [address])))
         assert_that(self.host.opened.get("packets", []), empty())
 
-    def test_down_refused(self) -> None:
-        """What cannot be removed is still there, or it is no failure."""
+    def test_refused_removal_fails_only_if_the_address_remains(self) -> None:
         self.host.refuse[OWN] = errno.EPERM, ""
         assert_that(self.run_hook("down", "192.0.2.1"), equal_to((0, "")))
         self.host.addresses[2, OWN, 32] = Entry()
@@ -123,22 +118,21 @@ class LinuxTests(SynchronousTestCase):
         assert_that(status, equal_to(1))
         assert_that(errors, all_of(contains_string("CAP_NET_ADMIN"), ONE_LINE))
 
-    def test_refused_by_the_kernel(self) -> None:
-        """Whatever else the kernel complains about is passed on."""
+    def test_kernel_error_text_is_passed_on(self) -> None:
         self.host.refuse[OWN] = errno.EINVAL, "Whatever"
         status, errors = self.run_hook("up", "192.0.2.1")
         assert_that((status, errors), equal_to((1, "ip_up: 192.0.2.1/32 on eth0: Whatever.\n")))
 
-    def test_no_socket(self) -> None:
-        """A sandbox may forbid to ask at all."""
+    def test_hooks_fail_if_netlink_is_unavailable(self) -> None:
+        """A sandbox may forbid the socket."""
         self.host.unopenable["requests"] = OSError(errno.EAFNOSUPPORT, "not supported")
         for event in ("up", "down"):
             status, errors = self.run_hook(event, "192.0.2.1")
             assert_that(status, equal_to(1))
             assert_that(errors, all_of(contains_string("not supported"), ONE_LINE))
 
-    def test_a_listing_that_changes(self) -> None:
-        """It is asked for again, for it may lack what is there."""
+    def test_interrupted_dump_is_repeated(self) -> None:
+        """Such a dump may be incomplete."""
         self.host.interruptions = 2
         self.run_hook("up", "192.0.2.1")
         asked = [kind for kind, _, _ in self.host.requests]

@@ -1,4 +1,4 @@
-"""The examples of etc/notify say the right thing to the right program."""
+"""The examples in etc/notify call the right programs with the right arguments."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ DATA = ("192.0.2.1", "192.0.2.2")
 
 
 class NotifyExampleTests(SynchronousTestCase):
-    """Run as flip runs them, on the node "me", with stand-ins for what they call."""
+    """Run as flip runs them, on the node "me", with fakes for the programs that they call."""
 
     def setUp(self) -> None:
         directory = TemporaryDirectory()
@@ -34,7 +34,7 @@ class NotifyExampleTests(SynchronousTestCase):
     def calls(
         self, name: str, kind: str, source: str | None, target: str | None, status: int = 0
     ) -> list[str]:
-        """With what an example calls others when something has happened."""
+        """Run an example for an event, and return the arguments and input of its calls."""
         self.asked.write_text("")
         event = Event(
             1.0, kind, "a sentence\nin two lines", 1, EventDetails("ip", DATA, source, target)
@@ -50,21 +50,18 @@ class NotifyExampleTests(SynchronousTestCase):
         assert_that((done.returncode, done.stderr), equal_to((status, "")))
         return self.asked.read_text().splitlines()
 
-    def test_nothing_to_do(self) -> None:
-        """Each heeds only what concerns it."""
+    def test_examples_ignore_unrelated_events(self) -> None:
         for name in ("floating_ip", "bgp_route", "conntrackd"):
             for kind in ("taken", "released", "gave-up"):
                 assert_that(self.calls(name, kind, "flip1", "flip2"), empty())
         assert_that(self.calls("mail", "seen", "flip1", None), empty())
 
-    def test_floating_ip(self) -> None:
-        """Who has taken them asks for all of them."""
+    def test_floating_ip_assigns_all_addresses_on_the_new_owner(self) -> None:
         expected = [f"floating-ip assign {address} me" for address in DATA]
         assert_that(self.calls("floating_ip", "taken", "flip1", "me"), equal_to(expected))
         assert_that(self.calls("floating_ip", "taken", "me", "flip1"), empty())
 
-    def test_cloud_without_answer(self) -> None:
-        """It is asked again, but not for ever."""
+    def test_floating_ip_retries_a_failed_call(self) -> None:
         (self.directory / "sleep").symlink_to("/bin/true")
         tries = self.directory / "tries"
         (self.directory / "hcloud").write_text(
@@ -73,19 +70,18 @@ class NotifyExampleTests(SynchronousTestCase):
         self.calls("floating_ip", "taken", "flip1", "me")
         assert_that(tries.read_text().split(), has_length(3 + 1))
 
-    def test_one_address_fails(self) -> None:
-        """The other addresses are still handled, and the exit status reports the failure."""
+    def test_one_failed_address_does_not_stop_the_others(self) -> None:
+        """The exit status still reports the failure."""
         for name, tool in (("floating_ip", "hcloud"), ("bgp_route", "vtysh")):
             fails = f'case "$*" in *{DATA[0]}*) exit 1;; esac; echo "$*" >> "{self.asked}"'
             (self.directory / tool).write_text(f"#!/bin/sh\n{fails}\n")
             (call,) = self.calls(name, "acquire", None, None, status=1)
             assert_that(call, contains_string(DATA[1]))
 
-    def test_mail_of_an_alarm(self) -> None:
+    def test_mail_is_sent_for_an_alarm(self) -> None:
         assert_that(self.calls("mail", "alarm", None, None)[1], equal_to("To: root"))
 
-    def test_bgp_route(self) -> None:
-        """Routes come and go with their addresses."""
+    def test_bgp_route_announces_and_withdraws_with_the_addresses(self) -> None:
         ours = self.calls("bgp_route", "taken", None, "me")
         assert_that([line.split(" -c ")[-1] for line in ours], equal_to(NETWORKS))
         gone = [f"no {line}" for line in NETWORKS]
@@ -93,15 +89,13 @@ class NotifyExampleTests(SynchronousTestCase):
             lines = self.calls("bgp_route", kind, "me", target)
             assert_that([line.split(" -c ")[-1] for line in lines], equal_to(gone))
 
-    def test_conntrackd(self) -> None:
-        """The primary one commits what it knows of the other, which becomes the backup."""
+    def test_conntrackd_commits_on_the_new_owner_and_resyncs_on_the_old(self) -> None:
         assert_that(
             self.calls("conntrackd", "taken", "flip1", "me"), equal_to(["-c", "-f", "-R", "-B"])
         )
         assert_that(self.calls("conntrackd", "taken", "me", "flip1"), equal_to(["-t", "-n"]))
 
-    def test_mail(self) -> None:
-        """The subject is one line, whatever happened."""
+    def test_mail_subject_is_one_line(self) -> None:
         lines = self.calls("mail", "down", "flip1", None)
         assert_that(
             lines[:4], equal_to(["-t", "To: root", "Subject: flip: a sentence in two lines", ""])

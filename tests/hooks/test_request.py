@@ -1,4 +1,4 @@
-"""What `ip_up` and `ip_down` accept."""
+"""Parsing the arguments of `ip_up` and `ip_down`."""
 
 from __future__ import annotations
 
@@ -22,8 +22,7 @@ class RequestTests(SynchronousTestCase):
         assert_that(failure.status, equal_to(REFUSED))
         return str(failure)
 
-    def test_addresses(self) -> None:
-        """No prefix length means the address alone; netmasks are understood."""
+    def test_address_defaults_to_a_host_prefix_and_accepts_netmasks(self) -> None:
         for datum, expected in (
             ("192.0.2.1", "192.0.2.1/32"),
             ("192.0.2.1/24", "192.0.2.1/24"),
@@ -33,8 +32,7 @@ class RequestTests(SynchronousTestCase):
         ):
             assert_that(str(read_address(datum)), equal_to(expected))
 
-    def test_no_addresses(self) -> None:
-        """Everything else is named and refused."""
+    def test_invalid_address_is_named_and_refused(self) -> None:
         for datum in (
             *("", "x", "192.0.2", "192.0.2.1/33", "192.0.2.01", " 192.0.2.1", "192.0.2.1\n"),
             *("-x", "--help", "192.0.2.1;reboot", "224.0.0.1", "0.0.0.0", "::", "ff02::1"),
@@ -42,36 +40,31 @@ class RequestTests(SynchronousTestCase):
         ):
             assert_that(self.refusal(datum, "{}"), contains_string(repr(datum)))
 
-    def test_interface(self) -> None:
-        """The config may hold other keys too."""
+    def test_interface_is_read_among_other_keys(self) -> None:
         config = json.dumps({"interface": "eth0.100", "other": 1})
         assert_that(read_interface(config), equal_to("eth0.100"))
 
-    def test_no_interface(self) -> None:
-        """The message says where to set it."""
+    def test_error_for_a_missing_interface_names_the_setting(self) -> None:
         for config in ("{}", '{"interface": null}', "[]", "1", "null", '"eth0"'):
             assert_that(self.refusal("192.0.2.1", config), contains_string("cluster.config"))
 
-    def test_wrong_interface(self) -> None:
-        """Nothing that is no name of an interface becomes an argument of a command."""
+    def test_invalid_interface_name_is_refused(self) -> None:
+        """The name becomes an argument of a command."""
         names: tuple[object, ...] = ("", "-x", "a b", "a/b", "../x", "a\n", 1, ["eth0"], True, {})
         for name in names:
             message = self.refusal("192.0.2.1", json.dumps({"interface": name}))
             assert_that(message, contains_string(repr(name)))
 
-    def test_broken_config(self) -> None:
-        """Broken JSON is an error with its place."""
+    def test_error_for_invalid_json_gives_the_position(self) -> None:
         assert_that(self.refusal("192.0.2.1", "{"), contains_string("line 1 column 2"))
 
-    def test_arguments(self) -> None:
-        """Both arguments are needed."""
+    def test_exactly_two_arguments_are_required(self) -> None:
         for arguments in ((), ("192.0.2.1",), ("192.0.2.1", "{}", "x")):
             assert_that(self.refusal(*arguments), contains_string("expected an address and a"))
 
     @settings(max_examples=examples(100))
     @given(st.text(), st.text() | st.recursive(st.none() | st.text(), st.lists).map(json.dumps))
-    def test_nonsense(self, datum: str, config: str) -> None:
-        """Whatever the arguments are, the result is a request or a `HookError`."""
+    def test_any_arguments_yield_a_request_or_a_hook_error(self, datum: str, config: str) -> None:
         try:
             read_request([datum, config])
         except HookError as failure:

@@ -1,4 +1,4 @@
-"""What a kernel knows of TCP connections, and does to them; for `tests.kernel.scripted`."""
+"""A scripted sock_diag interface that lists and resets TCP connections, for `ScriptedKernel`."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ ESTABLISHED, FIN_WAIT2, LISTEN = 1, 5, 10
 
 
 @dataclass(eq=False)
-class Conversation:
-    """One socket.
+class Connection:
+    """One TCP socket.
 
-    :ivar ip: its own address.
-    :ivar mapped: whether that is IPv4 in a socket for IPv6.
-    :ivar error: the error with which destroying it fails; 0: it succeeds.
+    :ivar ip: its local address.
+    :ivar mapped: whether that is an IPv4 address in an IPv6 socket.
+    :ivar error: the errno with which destroying it fails; 0 for success.
     """
 
     ip: str
@@ -40,45 +40,45 @@ class Conversation:
 
     @cached_property
     def identity(self) -> bytes:
-        """What names it."""
+        """Return the socket ID that sock_diag uses."""
         packed = ip_address(self.ip).packed
         own = (bytes(10) + b"\xff\xff" + packed) if self.mapped else packed.ljust(16, b"\0")
         return struct.pack("=HH16s16sIQ", 80, 50_000, own, bytes(16), self.interface, self.number)
 
 
 class ScriptedDiagnosis:
-    """Lists connections, and ends them.
+    """Lists and destroys connections.
 
-    :ivar there: the connections.
-    :ivar ended: their addresses, in order; each with whether that still received something.
-    :ivar deaf: the addresses that do not.
-    :ivar lists, resets: the errors that these requests end with; 0: they are carried out.
-    :ivar questions: how many lists were asked for.
+    :ivar there: the open connections.
+    :ivar ended: the address of each destroyed connection, and whether it could still receive.
+    :ivar unrouted: the addresses whose local route was removed.
+    :ivar lists, resets: the errno with which these requests fail; 0 for success.
+    :ivar listings: the number of list requests.
     """
 
     def __init__(self) -> None:
-        self.there: list[Conversation] = []
+        self.there: list[Connection] = []
         self.ended: list[tuple[str, bool]] = []
-        self.deaf: set[str] = set()
-        self.lists = self.resets = self.questions = 0
+        self.unrouted: set[str] = set()
+        self.lists = self.resets = self.listings = 0
 
     def have(self, *ips: str, **attributes: int) -> None:
-        """Somebody is connected to these."""
+        """Open a connection to each address."""
         for ip in ips:
-            self.there.append(Conversation(ip, len(self.there) + 1, **attributes))
+            self.there.append(Connection(ip, len(self.there) + 1, **attributes))
 
-    def deafened(self, route: bytes) -> bool:
-        """A route is removed: was it that of an address?"""
+    def remove_local_route(self, route: bytes) -> bool:
+        """Remove the local route of an address, and return whether it existed."""
         family, length, _, _, table, _, _, kind, _ = struct.unpack_from("=8BI", route)
         packed = route[16 : 16 + length // 8]
         assert (table, kind, len(packed)) == (255, 2, 16 if family == INET6 else 4)
         ip = str(ip_address(packed))
-        known = ip not in self.deaf
-        self.deaf.add(ip)
+        known = ip not in self.unrouted
+        self.unrouted.add(ip)
         return known
 
     def asked(self, sock: FakeSocket, data: bytes) -> None:
-        """A socket's requests."""
+        """Answer the requests that were sent on a socket."""
         while data:
             length, kind, _, sequence, _ = HEADER.unpack_from(data)
             payload, data = data[16:length], data[length:]
@@ -91,7 +91,7 @@ class ScriptedDiagnosis:
                 sock.queue.append((_message(ERROR, struct.pack("=i16x", -error), sequence), (0, 0)))
 
     def _list(self, sock: FakeSocket, payload: bytes, sequence: int) -> None:
-        self.questions += 1
+        self.listings += 1
         if self.lists:
             ended = _message(ERROR, struct.pack("=i16x", -self.lists), sequence)
             sock.queue.append((ended, (0, 0)))
@@ -100,8 +100,8 @@ class ScriptedDiagnosis:
         program = payload[64:]
         for one in self.there:
             if states >> one.state & 1 and _passes(program, ip_address(one.ip).packed):
-                told = struct.pack("=BBBx48s20x", one.family, one.state, one.timer, one.identity)
-                sock.queue.append((_message(LIST, told, sequence), (0, 0)))
+                entry = struct.pack("=BBBx48s20x", one.family, one.state, one.timer, one.identity)
+                sock.queue.append((_message(LIST, entry, sequence), (0, 0)))
         sock.queue.append((_message(DONE, bytes(4), sequence), (0, 0)))
 
     def _end(self, identity: bytes) -> int:
@@ -110,7 +110,7 @@ class ScriptedDiagnosis:
                 if one.error:
                     return one.error
                 self.there.remove(one)
-                self.ended.append((one.ip, one.ip not in self.deaf))
+                self.ended.append((one.ip, one.ip not in self.unrouted))
                 return 0
         return errno.ENOENT
 
@@ -125,6 +125,6 @@ def _passes(program: bytes, own: bytes) -> bool:
     while at < len(program):
         operation, yes, no = struct.unpack_from("=BBH", program, at)
         assert operation in (JUMP, OWN_ADDRESS_IS)
-        so = operation == OWN_ADDRESS_IS and program[at + 12 : at + yes] == own
-        at += yes if so else no
+        matches = operation == OWN_ADDRESS_IS and program[at + 12 : at + yes] == own
+        at += yes if matches else no
     return at == len(program)

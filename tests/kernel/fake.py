@@ -1,6 +1,6 @@
-"""A `flip.kernel.interface.Kernel` that does as the test says, on the test's clock.
+"""A fake `flip.kernel.interface.Kernel`, controlled by the test and its clock.
 
-For what is built on that interface; what lies below it is tested by `tests.kernel.scripted`.
+The code below that interface is tested with `tests.kernel.scripted`.
 """
 
 from __future__ import annotations
@@ -33,35 +33,35 @@ ETH0 = Link(2, "eth0", MACS["eth0"], up=True, announces=True)
 
 
 def on(ip: str, prefix: int | None = None, interface: str = "eth0") -> Address:
-    """An address in short."""
+    """Return an address, by default a host address on eth0."""
     return Address(interface, ip, prefix or (128 if ":" in ip else 32))
 
 
 class FakeRoutes(SimulatedRoutes):
     """Routes and rules.
 
-    :ivar there: those that are.
-    :ivar told: what it was asked for.
-    :ivar refused: why one cannot be put.
-    :ivar removed: to be called when one is gone.
+    :ivar there: the installed entries.
+    :ivar requests: the requested changes.
+    :ivar refused: the error message for each entry that cannot be added.
+    :ivar removed: called when an entry is removed externally.
     """
 
     def __init__(self) -> None:
         super().__init__()
-        self.told: list[Reroute] = []
+        self.requests: list[Reroute] = []
         self.refused: dict[Route | Rule, str] = {}
         self.removed: Callable[[], None] = lambda: None
         self.closed = False
 
     def change(self, changes: Sequence[Reroute]) -> Deferred[list[bool | AddressError]]:
-        self.told += changes
+        self.requests += changes
         return super().change(changes)
 
     def close(self) -> None:
         self.closed = True
 
     def take(self, entry: Route | Rule) -> None:
-        """Somebody removes one."""
+        """Remove an entry as another process would."""
         self.there.remove(entry)
         self.removed()
 
@@ -72,16 +72,16 @@ class FakeRoutes(SimulatedRoutes):
 
 
 class FakeKernel:
-    """Keeps what it is asked for, and does it at once.
+    """Records requests, and applies them at once.
 
-    :ivar batches: what `apply` was told, batch by batch.
-    :ivar announced: the time and the addresses of each announcement, by its first kind of packet.
-    :ivar notices: by what means they were told, address by address.
-    :ivar probed: of what the neighbours were asked.
-    :ivar refused: the error for each address that cannot be put or removed.
+    :ivar batches: the changes of each `apply` call.
+    :ivar announced: the time and the addresses of each announcement's first kind of packet.
+    :ivar notices: the kind of each announcement, per address.
+    :ivar probed: the probed addresses.
+    :ivar refused: the errno for each address that cannot be added or removed.
     :ivar slow: seconds that a batch takes.
-    :ivar neighbours: who answers for an address that is probed.
-    :ivar lacks: why it cannot be started.
+    :ivar neighbours: the MAC address that answers a probe, by IP.
+    :ivar lacks: the reason why `start` fails.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -101,8 +101,8 @@ class FakeKernel:
         self.cached: dict[str, list[str]] = {}  # the neighbour cache, by MAC address
         self.lacks: str | None = None
         self.started = self.stopped = False
-        self.silent = False  # the start takes for ever
-        self.stalls = False  # this process stands still between the clock and the kernel
+        self.silent = False  # `start` never completes
+        self.stalls = False  # the process stalls between reading the clock and the request
         self._clock = clock
         self._there: dict[Address, Assigned] = {}
         self._links = {"eth0": ETH0}
@@ -231,32 +231,32 @@ class FakeKernel:
         self.routes.removed = removed
         return self.routes
 
-    # What the test does.
+    # Test controls.
 
     def news(self) -> list[AddAddress | RemoveAddress]:
-        """What it was told since the last time, all batches together."""
-        told = [change for batch in self.batches for change in batch]
+        """Return and clear the changes of all recorded batches."""
+        requests = [change for batch in self.batches for change in batch]
         self.batches.clear()
-        return told
+        return requests
 
     def ips(self) -> list[str]:
-        """What is there."""
+        """Return the IPs that are present, sorted."""
         return sorted(address.ip for address in self._there)
 
     def add(self, address: Address, assigned: Assigned | None = None) -> None:
-        """Somebody else puts an address."""
+        """Add an address as another process would."""
         self._there[address] = assigned or Assigned()
         for observer in self._observers:
             observer.appeared(address, self._there[address])
 
     def take(self, address: Address) -> None:
-        """Somebody else removes an address, or its lifetime ends."""
+        """Remove an address as another process or an expiry would."""
         del self._there[address]
         for observer in self._observers:
             observer.vanished(address)
 
     def link(self, name: str, link: Link | None) -> None:
-        """An interface changes; what vanishes takes its addresses along."""
+        """Change an interface; None removes it with its addresses."""
         if link is None:
             self._links.pop(name, None)
             for address in [one for one in self._there if one.interface == name]:

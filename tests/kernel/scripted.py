@@ -1,7 +1,7 @@
-"""A kernel that answers on fake sockets, by a script of faults; and a node's end of it.
+"""A kernel that answers on fake sockets with scripted faults, and a harness around it.
 
-It reads requests and writes answers with `struct` alone, so that a mistake in flip's own codec
-cannot hide in it.
+Requests are parsed and replies built with `struct` alone, so that it cannot share a bug with flip's
+codec.
 """
 
 from __future__ import annotations
@@ -37,22 +37,22 @@ MACS = {"eth0": bytes.fromhex("020000000001"), "eth1": bytes.fromhex("0200000000
 
 
 def padded(data: bytes) -> bytes:
-    """Filled up to a multiple of 4."""
+    """Pad to a multiple of 4 bytes."""
     return data + bytes(-len(data) % 4)
 
 
 def attribute(kind: int, value: bytes) -> bytes:
-    """One attribute."""
+    """Encode a netlink attribute."""
     return padded(struct.pack("=HH", 4 + len(value), kind) + value)
 
 
 def message(kind: int, payload: bytes, sequence: int = 0, flags: int = 0) -> bytes:
-    """One message."""
+    """Encode a netlink message."""
     return HEADER.pack(16 + len(payload), kind, flags, sequence, 0) + padded(payload)
 
 
 def parse(attributes: bytes) -> dict[int, bytes]:
-    """Attributes by kind."""
+    """Decode attributes into a mapping by kind."""
     found = {}
     while attributes:
         length, kind = struct.unpack_from("=HH", attributes)
@@ -90,16 +90,16 @@ Place = tuple[int, bytes, int]  # an interface's number, an address, its prefix 
 
 
 class ScriptedKernel:
-    """Opens fake sockets, and answers what is sent on them.
+    """Opens fake sockets, and answers the requests sent on them.
 
-    :ivar refuse: the errors of changes, by address in bytes: (errno, text); looked up each time.
-    :ivar answers: called with each datagram of answers before it is queued; what it returns is.
-    :ivar working: called for each request, when it was carried out.
-    :ivar interruptions: how many more listings are marked as interrupted.
-    :ivar routed: how the next changes of routes and rules end, as errors.
+    :ivar refuse: the (errno, text) with which changes fail, by packed address.
+    :ivar answers: maps each reply datagram to the datagrams that are queued instead.
+    :ivar working: called after each request is carried out.
+    :ivar interruptions: the number of further dumps that are marked as interrupted.
+    :ivar routed: the errnos of the next changes of routes and rules.
     :ivar routes: the payloads that a dump of routes returns.
-    :ivar requests: (kind, flags, payload) of everything that was asked for.
-    :ivar diagnosed: the connections, which have sockets of their own.
+    :ivar requests: the (kind, flags, payload) of every request.
+    :ivar diagnosed: the TCP connections, which are queried on separate sockets.
     """
 
     def __init__(self) -> None:
@@ -125,7 +125,7 @@ class ScriptedKernel:
 
     def netlink(self, groups: int) -> FakeSocket:
         sock = self._open("news" if groups else "requests")
-        sock.sent_to = self._asked
+        sock.sent_to = self._handle_requests
         return sock
 
     def diagnosis(self) -> FakeSocket:
@@ -146,18 +146,18 @@ class ScriptedKernel:
         return self._open("advertisements")
 
     def sock(self, kind: str) -> FakeSocket:
-        """The newest socket of a kind."""
+        """Return the newest socket of a kind."""
         return self.opened[kind][-1]
 
-    # What happens.
+    # External events.
 
-    def tell(self, kind: int, payload: bytes) -> None:
-        """News, to whoever listens."""
+    def notify(self, kind: int, payload: bytes) -> None:
+        """Send a notification to all subscribed sockets."""
         for sock in self.opened.get("news", []):
             sock.queue.append((message(kind, payload), (0, 0)))
 
     def lose_news(self, kept: int = 0) -> None:
-        """The queue of the news has run over: the error comes first, then what it still held."""
+        """Overflow the notification queue: the error comes first, then `kept` older messages."""
         queue = self.sock("news").queue
         held = [item for item in queue if not isinstance(item, OSError)][:kept]
         queue.clear()
@@ -165,37 +165,37 @@ class ScriptedKernel:
         queue.extend(held)
 
     def put(self, place: Place, entry: Entry = PERMANENT) -> None:
-        """Somebody puts an address."""
+        """Add an address, and send its notification."""
         self.addresses[place] = entry
-        self.tell(NEW_ADDRESS, self.describe(place))
+        self.notify(NEW_ADDRESS, self.describe(place))
 
     def remove(self, place: Place) -> None:
-        """Somebody removes an address, or its lifetime ends."""
+        """Remove an address, and send its notification."""
         payload = self.describe(place)
         del self.addresses[place]
-        self.tell(DELETE_ADDRESS, payload)
+        self.notify(DELETE_ADDRESS, payload)
 
     def set_link(self, number: int, link: Interface) -> None:
-        """An interface appears or changes."""
+        """Add or change an interface."""
         self.links[number] = link
-        self.tell(NEW_LINK, self.describe_link(number))
+        self.notify(NEW_LINK, self.describe_link(number))
 
     def remove_link(self, number: int) -> None:
-        """An interface vanishes, with all that was on it."""
+        """Remove an interface with its addresses."""
         for place in [place for place in self.addresses if place[0] == number]:
             self.remove(place)
         payload = self.describe_link(number)
         del self.links[number]
-        self.tell(DELETE_LINK, payload)
+        self.notify(DELETE_LINK, payload)
 
     def address(self, place: Place) -> Address:
-        """A place in flip's words."""
+        """Convert a place to flip's `Address`."""
         number, packed, prefix = place
         family = socket.AF_INET if len(packed) == 4 else socket.AF_INET6
         return Address(self.links[number].name, socket.inet_ntop(family, packed), prefix)
 
     def describe(self, place: Place) -> bytes:
-        """An address as the kernel tells of it."""
+        """Encode an address as the kernel reports it."""
         number, packed, prefix = place
         entry = self.addresses[place]
         entry = entry._replace(flags=entry.flags | (0 if entry.preferred else DEPRECATED))
@@ -214,7 +214,7 @@ class ScriptedKernel:
         )
 
     def describe_link(self, number: int, family: int = 0) -> bytes:
-        """An interface as the kernel tells of it."""
+        """Encode an interface as the kernel reports it."""
         link = self.links[number]
         settings = [0] * 32
         settings[19] = int(link.promotes)
@@ -239,29 +239,29 @@ class ScriptedKernel:
         self.opened.setdefault(kind, []).append(sock)
         return sock
 
-    def _asked(self, sock: FakeSocket, data: bytes) -> None:
+    def _handle_requests(self, sock: FakeSocket, data: bytes) -> None:
         while data:
             length, kind, flags, sequence, _ = HEADER.unpack_from(data)
             payload, data = data[16:length], data[length + -length % 4 :]
             self.requests.append((kind, flags, payload))
-            told = [list(news.queue) for news in self.opened.get("news", [])]
-            answers = self._carried_out(kind, flags, payload, sequence)
+            messages = [list(news.queue) for news in self.opened.get("news", [])]
+            answers = self._carry_out(kind, flags, payload, sequence)
             self.working()
-            if sequence == REPEATED:  # the filter of the other socket lets no such news through
-                for news, queue in zip(self.opened["news"], told, strict=True):
+            if sequence == REPEATED:  # the notification socket's filter drops these
+                for news, queue in zip(self.opened["news"], messages, strict=True):
                     news.queue = deque(queue)
             for datagram in answers:
                 for answer in self.answers(datagram):
                     sock.queue.append((answer, (0, 0)))
 
-    def _carried_out(self, kind: int, flags: int, payload: bytes, sequence: int) -> list[bytes]:
+    def _carry_out(self, kind: int, flags: int, payload: bytes, sequence: int) -> list[bytes]:
         if kind == GET_LINK and (asked := parse(payload[16:])).keys() & {3, 53}:
             name = asked.get(3, asked.get(53, b"")).rstrip(b"\0").decode()
             names = {link.name: n for n, link in self.links.items()} | self.alternative_names
             ended = struct.pack("=i", 0 if name in names else -errno.ENODEV) + bytes(16)
             entries = [self.describe_link(names[name])] if name in names else []
-            told = [message(NEW_LINK, entry, sequence) for entry in entries]
-            return [*told, message(ERROR, ended, sequence, 0x100)]
+            messages = [message(NEW_LINK, entry, sequence) for entry in entries]
+            return [*messages, message(ERROR, ended, sequence, 0x100)]
         if kind == GET_LINK:
             entries = [message(NEW_LINK, self.describe_link(n), sequence, 2) for n in self.links]
             return self._listed(entries, sequence)
@@ -281,7 +281,7 @@ class ScriptedKernel:
         interrupted = 0x10 if self.interruptions else 0
         self.interruptions = max(0, self.interruptions - 1)
         done = message(DONE, struct.pack("=i", 0), sequence, MULTIPART | interrupted)
-        # Several to a datagram, as the kernel does it.
+        # The kernel packs several messages into a datagram.
         chunks = [b"".join(entries[n : n + 7]) for n in range(0, len(entries), 7)]
         return [*chunks, done]
 
@@ -293,7 +293,7 @@ class ScriptedKernel:
         if kind in (NEW_ROUTE, DELETE_ROUTE, NEW_RULE, DELETE_RULE) and payload[4] != LOCAL_TABLE:
             return self.routed.popleft() if self.routed else 0, ""
         if kind == DELETE_ROUTE:
-            return (0, "") if self.diagnosed.deafened(payload) else (errno.ESRCH, "")
+            return (0, "") if self.diagnosed.remove_local_route(payload) else (errno.ESRCH, "")
         _, prefix, flags, scope, number = struct.unpack_from("=BBBBI", payload)
         found = parse(payload[8:])
         place = number, found[2], prefix
@@ -316,7 +316,7 @@ class ScriptedKernel:
 
 
 class Recorder:
-    """An observer that keeps what it hears."""
+    """An observer that records its notifications."""
 
     def __init__(self) -> None:
         self.heard: list[tuple[object, ...]] = []
@@ -332,11 +332,11 @@ class Recorder:
 
 
 class Bench:
-    """flip's end, a reactor on virtual time, and the scripted kernel.
+    """A `LinuxKernel` over a scripted kernel, with a reactor on virtual time.
 
-    :ivar kernel: flip's.
-    :ivar host: the scripted one.
-    :ivar observer: hears what flip's tells.
+    :ivar kernel: the `LinuxKernel` under test.
+    :ivar host: the scripted kernel.
+    :ivar observer: records the notifications of `kernel`.
     """
 
     def __init__(self) -> None:
@@ -347,7 +347,7 @@ class Bench:
         self.kernel.observe(self.observer)
 
     def turn(self, seconds: float = 0) -> None:
-        """Let time pass, and the reactor read whatever is there."""
+        """Advance the clock, and read all queued messages."""
         self.reactor.advance(seconds)
         for _ in range(20):
             for reader in list(self.reactor.readers):
@@ -356,13 +356,13 @@ class Bench:
             self.reactor.advance(0)
 
     def pass_time(self, seconds: float) -> None:
-        """The time that something takes: nothing that becomes due is done meanwhile."""
+        """Advance the clock without running timers, as blocking work does."""
         self.reactor.rightNow += seconds
 
     def one_turn(self) -> None:
-        """What a real reactor does in one turn: what is due by now, then one read of each socket.
+        """Run one reactor iteration: the timers that are due, then one read of each socket.
 
-        `Clock.advance` would go on with what has become due meanwhile.
+        `Clock.advance` would also run the timers that become due meanwhile.
         """
         now = self.reactor.seconds()
         calls: list[Any] = [*self.reactor.getDelayedCalls()]
@@ -376,7 +376,7 @@ class Bench:
                 reader.doRead()
 
     def turns(self, begin: Callable[[], Deferred[T]]) -> tuple[Deferred[T], int, float]:
-        """Begin something and let it end: it, how many turns it took, seconds of the longest."""
+        """Run an operation; return its Deferred, the number of turns and the longest in seconds."""
         begun: list[Deferred[T]] = []
         self.reactor.callLater(0, lambda: begun.append(begin()))
         turns, longest = 0, 0.0

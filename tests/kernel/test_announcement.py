@@ -1,4 +1,4 @@
-"""Who is asked beside everybody; test_neighbours.py has what is sent."""
+"""Finding the gateways that get their own announcement; test_neighbours.py covers the frames."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from flip.kernel.arp_ndp import announcement
 
 
 def little(address: str) -> str:
-    """An IPv4 address as /proc/net/route prints it on this machine."""
+    """Format an IPv4 address as /proc/net/route does on this machine."""
     return f"{socket.ntohl(int.from_bytes(socket.inet_aton(address), 'big')):08X}"
 
 
@@ -31,7 +31,7 @@ ROUTES6 = (
 
 
 class GatewayTests(SynchronousTestCase):
-    """The routing tables of a made-up host."""
+    """The routing tables of a fake host."""
 
     def setUp(self) -> None:
         self.files = {"/proc/net/route": ROUTES, "/proc/net/ipv6_route": ROUTES6}
@@ -39,15 +39,14 @@ class GatewayTests(SynchronousTestCase):
             announcement, "_lines", lambda path: self.files.get(path, "").splitlines(keepends=True)
         )
 
-    def test_gateways(self) -> None:
-        """The gateways of this interface, each once."""
+    def test_gateways_of_an_interface_are_listed_once(self) -> None:
         assert_that(announcement.gateways4("eth0"), equal_to([socket.inet_aton("192.0.2.254")]))
         assert_that(announcement.gateways4("eth2"), equal_to([]))
         gateway = ipaddress.ip_address("fe80::fe").packed
         assert_that(announcement.gateways6("eth0"), equal_to([gateway]))
 
-    def test_no_ipv6(self) -> None:
-        """A kernel without IPv6 has no such files."""
+    def test_missing_route_files_mean_no_gateways(self) -> None:
+        """A kernel without IPv6 lacks one of the files."""
         self.files.clear()
         assert_that(announcement.gateways6("eth0"), equal_to([]))
         assert_that(announcement.gateways4("eth0"), equal_to([]))

@@ -1,4 +1,4 @@
-"""Many addresses at once: the kernel says nothing of what it does, and the table is true."""
+"""Bulk changes are not acknowledged, but the address table stays correct."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ANCHORED = (2, socket.inet_aton(ANCHOR), 32)
 
 
 class BulkTests(ChangesTestCase):
-    """Ten addresses that are alike."""
+    """Ten addresses with the same settings."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -26,8 +26,7 @@ class BulkTests(ChangesTestCase):
         self.patch(plans, "promotes", lambda interface: False)
         self.addresses = [self.host.address(place) for place in PLACES]
 
-    def test_as_one_by_one(self) -> None:
-        """The kernel is asked for the same, but for no answers."""
+    def test_bulk_requests_equal_single_ones_without_acknowledgements(self) -> None:
         self.host.put((2, bytes((10, 1, 0, 99)), 24))
         self.bench.turn()
         own = [*self.kernel.addresses()]
@@ -43,8 +42,7 @@ class BulkTests(ChangesTestCase):
         assert_that([*self.kernel.addresses()], equal_to(own))
         assert_that(self.host.requests, equal_to(expected))
 
-    def test_meanwhile(self) -> None:
-        """What somebody removes in the same moment is not taken to be there."""
+    def test_address_removed_during_a_bulk_add_is_added_again(self) -> None:
         requests, once = self.host.sock("requests"), [PLACES[3]]
         send = requests.sent_to
 
@@ -57,8 +55,7 @@ class BulkTests(ChangesTestCase):
         self.apply(*map(AddAddress, self.addresses))
         assert_that(set(self.host.addresses), equal_to(set(PLACES)))
 
-    def test_one_renewal(self) -> None:
-        """Of what is tied to an anchor that alone is renewed."""
+    def test_only_the_anchor_is_renewed(self) -> None:
         renewal = Renewal(AddAddress(one, 5, anchor=ANCHOR) for one in self.addresses)
         self.apply(*renewal)
         self.host.requests.clear()
@@ -67,8 +64,8 @@ class BulkTests(ChangesTestCase):
         found = len(self.host.requests), self.host.addresses[ANCHORED].valid
         assert_that(found, equal_to((1, 7)))
 
-    def test_anchor_too_late(self) -> None:
-        """It would keep all that is tied to it beyond their time, so it goes."""
+    def test_anchor_that_was_added_too_late_is_removed(self) -> None:
+        """It would keep all its addresses beyond their deadline."""
         late = [2.0]
         self.host.working = lambda: self.bench.pass_time(late.pop() if late else 0.0)
         done = self.kernel.apply(
@@ -78,8 +75,8 @@ class BulkTests(ChangesTestCase):
         assert_that({error.errno for error in self.successResultOf(done)}, equal_to({errno.ETIME}))
         assert_that(ANCHORED in self.host.addresses, equal_to(False))
 
-    def test_anchor_refused(self) -> None:
-        """Without it they would have no end: that is no success."""
+    def test_refused_anchor_fails_all_its_addresses(self) -> None:
+        """They would never expire without it."""
         self.host.refuse[ANCHORED[1]] = errno.EPERM, ""
         errors = self.apply(*(AddAddress(one, 3, anchor=ANCHOR) for one in self.addresses))
         assert_that({error.errno for error in errors}, equal_to({errno.EPERM}))

@@ -1,4 +1,4 @@
-"""What a process lacks to keep addresses."""
+"""Tests for `flip.kernel.capabilities`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ NET_ADMIN, NET_RAW = 1 << 12, 1 << 13
 
 
 class MissingTests(SynchronousTestCase):
-    """`missing`, for a made-up process."""
+    """`missing`, with a fake process status."""
 
     def missing(self, content: str) -> tuple[str, ...]:
         path = Path(self.mktemp())
@@ -24,8 +24,7 @@ class MissingTests(SynchronousTestCase):
         self.patch(capabilities, "STATUS", str(path))
         return capabilities.missing()
 
-    def test_each(self) -> None:
-        """Only the effective ones count, and each is missed for itself."""
+    def test_each_capability_is_missing_unless_effective(self) -> None:
         both = ("CAP_NET_ADMIN", "CAP_NET_RAW")
         assert_that(self.missing(STATUS.format(0)), equal_to(both))
         assert_that(self.missing(STATUS.format(NET_ADMIN)), equal_to(both[1:]))
@@ -33,8 +32,7 @@ class MissingTests(SynchronousTestCase):
         assert_that(self.missing(STATUS.format(NET_ADMIN | NET_RAW)), equal_to(()))
         assert_that(self.missing(STATUS.format(2**41 - 1)), equal_to(()))
 
-    def test_unknown(self) -> None:
-        """Where nothing can be read, nothing is assumed."""
+    def test_unreadable_status_means_all_are_missing(self) -> None:
         assert_that(len(self.missing("Name:\tflip\n")), equal_to(2))
         assert_that(len(self.missing("CapEff:\tnonsense\n")), equal_to(2))
         self.patch(capabilities, "STATUS", "/proc/self/no/such/file")
@@ -42,18 +40,16 @@ class MissingTests(SynchronousTestCase):
         assert_that(calling(capabilities.effective).with_args(""), raises(ValueError))
 
 
-class ComplaintTests(SynchronousTestCase):
-    """What an operator is told."""
+class MessageTests(SynchronousTestCase):
+    """The error message for the operator."""
 
-    def test_names_and_cure(self) -> None:
-        """What is missing, and what to do."""
+    def test_message_names_the_capabilities_and_the_remedy(self) -> None:
         text = capabilities.complaint(("CAP_NET_ADMIN", "CAP_NET_RAW"))
         expected = "CAP_NET_ADMIN and CAP_NET_RAW missing: run flip as root, or give its systemd"
         assert_that(text or "", contains_string(expected))
         assert_that(capabilities.complaint(()), equal_to(None))
 
-    def test_elsewhere(self) -> None:
-        """Other systems have the hooks."""
+    def test_message_suggests_the_hooks_on_other_platforms(self) -> None:
         self.patch(sys, "platform", "freebsd14")
         assert_that(
             capabilities.complaint(()) or "", contains_string("the ip_up and ip_down hooks")

@@ -1,4 +1,4 @@
-"""Changes of addresses against a kernel that refuses, loses, lies or has changed meanwhile."""
+"""Address changes against a kernel that refuses requests, loses replies or changes meanwhile."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ OTHER = Address("eth0", "10.0.0.2", 32)
 
 
 class ChangesTestCase(SynchronousTestCase):
-    """A kernel that was started."""
+    """A started `LinuxKernel` over a scripted kernel."""
 
     def setUp(self) -> None:
         self.bench = Bench()
@@ -52,7 +52,7 @@ class ChangesTestCase(SynchronousTestCase):
         self.addCleanup(self.finish)
 
     def finish(self) -> None:
-        """Nothing is left behind."""
+        """Stop the kernel layer, and check that no reader, timer or socket is left."""
         self.kernel.stop()
         self.bench.turn()
         assert_that(self.bench.reactor.readers, empty())
@@ -65,22 +65,21 @@ class ChangesTestCase(SynchronousTestCase):
         return self.successResultOf(self.kernel.apply(changes))
 
     def kinds(self) -> list[int]:
-        """The kinds of the requests, in order, except dumps of routes."""
+        """Return the kinds of the requests, in order, except dumps of routes."""
         return [kind for kind, _, _ in self.host.requests if kind != GET_ROUTE]
 
     def one_error(self, change: AddAddress | RemoveAddress) -> AddressError:
-        """The error of a change that is refused."""
+        """Apply a change that must fail, and return its error."""
         (error,) = self.apply(change)
         assert_that(error, instance_of(AddressError))
         assert error is not None
         return error
 
 
-class PutTests(ChangesTestCase):
-    """Putting addresses."""
+class AddTests(ChangesTestCase):
+    """Adding addresses."""
 
-    def test_there(self) -> None:
-        """An address is there, with its lifetime and mark, when `apply` has fired."""
+    def test_address_is_added_with_lifetime_label_and_mark(self) -> None:
         assert_that(self.apply(AddAddress(ADDRESS, 3, "flip")), equal_to([None]))
         expected = Entry(3, 3, 0, b"eth0:flip", PROTOCOL, HOST)
         assert_that(self.host.addresses[PLACE], equal_to(expected))
@@ -89,8 +88,8 @@ class PutTests(ChangesTestCase):
             has_properties(until=3.0, label="flip", marked=True, serving=True),
         )
 
-    def test_before_its_news(self) -> None:
-        """IPv6 tells of an address later than it answers: it is known by the answer, too."""
+    def test_change_is_known_before_its_notification(self) -> None:
+        """Linux acknowledges an IPv6 address before it sends the notification."""
         self.patch(self.host, "tell", lambda kind, payload: None)
         self.apply(AddAddress(ADDRESS6, 3), AddAddress(ADDRESS, None, "flip"))
         known = self.kernel.addresses()
@@ -99,8 +98,7 @@ class PutTests(ChangesTestCase):
         self.apply(RemoveAddress(ADDRESS6), RemoveAddress(ADDRESS))
         assert_that(known, empty())
 
-    def test_others_meanwhile(self) -> None:
-        """What others did until then is known, too, when `apply` has fired."""
+    def test_concurrent_external_changes_are_known_when_apply_fires(self) -> None:
         put = self.host.put
 
         def both(place: Place, entry: Entry) -> None:
@@ -111,14 +109,13 @@ class PutTests(ChangesTestCase):
         self.apply(AddAddress(ADDRESS))
         assert_that(self.kernel.addresses(), has_length(2))
 
-    def test_for_ever(self) -> None:
-        """Without a lifetime it stays."""
+    def test_address_without_a_lifetime_is_permanent(self) -> None:
         self.apply(AddAddress(ADDRESS))
         assert_that(self.host.addresses[PLACE].valid, equal_to(FOR_EVER))
         assert_that(self.kernel.addresses()[ADDRESS].until, equal_to(None))
 
-    def test_ipv6(self) -> None:
-        """No detection of duplicates; a /128 has no route, and is the source of no packet."""
+    def test_ipv6_address_skips_dad_and_a_128_is_deprecated(self) -> None:
+        """Neither address gets a prefix route, and the /128 is never a source."""
         self.apply(AddAddress(ADDRESS6, 3, "flip"))
         entry = self.host.addresses[PLACE6]
         assert_that(entry, equal_to(Entry(3, 0, 0x02 | 0x200, b"", PROTOCOL)))
@@ -126,8 +123,8 @@ class PutTests(ChangesTestCase):
         entry = self.host.addresses[2, PLACE6[1][:-1] + b"\2", 64]
         assert_that(entry, equal_to(Entry(3, 3, 0x02 | 0x200, b"", PROTOCOL)))
 
-    def test_never_a_source(self) -> None:
-        """A /32 is of the host's scope, whoever put it before; it answers while that changes."""
+    def test_existing_32_gets_host_scope_without_a_gap(self) -> None:
+        """Host scope keeps it from being selected as a source."""
         self.host.put(PLACE, Entry(label=b"eth0", protocol=PROTOCOL))
         seen: list[int] = []
         tell = self.host.tell
@@ -146,16 +143,14 @@ class PutTests(ChangesTestCase):
         assert_that(self.kinds(), equal_to([NEW_ADDRESS] * 2))
         assert_that(self.host.addresses[2, b"\x0a\0\0\x09", 24].scope, equal_to(0))
 
-    def test_host_does_not_answer(self) -> None:
-        """Where nobody would be answered for such an address it is of the widest scope."""
+    def test_scope_is_global_if_host_scope_would_not_answer_arp(self) -> None:
         self.patch(plans, "answers_for_host", lambda interface: False)
         self.apply(AddAddress(ADDRESS))
         self.apply(AddAddress(ADDRESS))
         assert_that(self.host.addresses[PLACE].scope, equal_to(0))
         assert_that(self.kinds(), equal_to([NEW_ADDRESS] * 2))
 
-    def test_renewed(self) -> None:
-        """An address that is there gets another lifetime, and keeps its label."""
+    def test_renewal_changes_the_lifetime_and_keeps_the_label(self) -> None:
         self.apply(AddAddress(ADDRESS, 3, "flip"))
         self.bench.reactor.advance(2)
         self.apply(AddAddress(ADDRESS, 3))
@@ -163,8 +158,7 @@ class PutTests(ChangesTestCase):
             self.kernel.addresses()[ADDRESS], has_properties(until=5.0, label="flip", marked=True)
         )
 
-    def test_in_time(self) -> None:
-        """A lifetime is cut down to whole seconds before a moment, when the kernel is told."""
+    def test_lifetime_is_cut_to_whole_seconds_before_the_deadline(self) -> None:
         self.bench.turn(0.5)
         late = Address("eth0", "10.0.0.3", 32)
         changes = [
@@ -180,8 +174,7 @@ class PutTests(ChangesTestCase):
         expected = {PLACE[1]: 3, b"\x0a\0\0\x02": 2, PLACE6[1]: 3}
         assert_that(lifetimes, equal_to(expected))
 
-    def test_stood_still(self) -> None:
-        """A lifetime that began too late is an error, and it is known that the address is there."""
+    def test_stall_past_the_deadline_fails_but_records_the_address(self) -> None:
         self.host.working = lambda: self.bench.pass_time(slow)
         slow = 0.05
         assert_that(self.apply(AddAddress(ADDRESS, by=3.0)), equal_to([None]))
@@ -192,10 +185,9 @@ class PutTests(ChangesTestCase):
         self.bench.turn()
         assert_that(
             self.apply(AddAddress(OTHER, 9)), equal_to([None])
-        )  # nothing is said of its end
+        )  # no deadline, so it cannot be late
 
-    def test_in_time_at_the_end_of_many(self) -> None:
-        """Time that the first batches take is not given to the last ones."""
+    def test_later_batches_get_shorter_lifetimes(self) -> None:
         places: list[Place] = [(2, struct.pack("!BBH", 10, 1, n), 32) for n in range(100)]
         self.host.working = lambda: self.bench.pass_time(0.01)
         ends: list[float] = []
@@ -213,11 +205,10 @@ class PutTests(ChangesTestCase):
         errors = [error for error in self.successResultOf(pending) if error]
         assert_that({error.errno for error in errors}, equal_to({errno.ETIME}))
         assert_that(len(errors) in range(20, 80), f"{len(errors)} of 100 came too late")
-        # Before the first answer nobody knows how long they take.
+        # The duration of a batch is unknown before the first reply.
         assert_that(max(ends) < 2.1, f"the last one would end at {max(ends)}")
 
-    def test_order(self) -> None:
-        """Changes of one address are made in their order."""
+    def test_changes_of_one_address_are_applied_in_order(self) -> None:
         changes: list[AddAddress | RemoveAddress]
         changes = [
             AddAddress(ADDRESS),
@@ -231,8 +222,7 @@ class PutTests(ChangesTestCase):
         assert_that(self.host.addresses[PLACE].valid, equal_to(9))
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
 
-    def test_refused(self) -> None:
-        """What the kernel says is told in an operator's words, with its number."""
+    def test_refusal_has_the_errno_and_a_readable_message(self) -> None:
         for number, text, word in (
             (errno.EPERM, "", "CAP_NET_ADMIN is missing: run flip as root"),
             (errno.ENOBUFS, "", "temporarily out of memory (No buffer space available)"),
@@ -244,36 +234,33 @@ class PutTests(ChangesTestCase):
             assert_that(str(error), contains_string(word))
         assert_that(self.kernel.addresses(), empty())
 
-    def test_ipv6_disabled(self) -> None:
-        """The kernel's word for it would be "permission denied"."""
+    def test_error_for_disabled_ipv6_names_the_sysctl(self) -> None:
+        """The kernel only reports "permission denied"."""
         self.host.refuse[PLACE6[1]] = errno.EACCES, "IPv6 is disabled on this device"
         error = self.one_error(AddAddress(ADDRESS6))
         assert_that(str(error), contains_string("sysctl -w net.ipv6.conf.eth0.disable_ipv6=0"))
 
-    def test_exists(self) -> None:
-        """That it is there already is success if it is."""
+    def test_eexist_is_success_only_if_the_address_is_present(self) -> None:
         self.host.put(PLACE)
         self.host.refuse[PLACE[1]] = errno.EEXIST, ""
         assert_that(self.apply(AddAddress(ADDRESS)), equal_to([None]))
         self.host.refuse[PLACE6[1]] = errno.EEXIST, ""
         assert_that(self.one_error(AddAddress(ADDRESS6)).errno, equal_to(errno.EEXIST))
 
-    def test_other_prefix(self) -> None:
-        """IPv6 has an address once: the kernel would say yes and do nothing."""
+    def test_unmanaged_ipv6_address_with_another_prefix_is_a_conflict(self) -> None:
+        """The kernel would acknowledge the request and change nothing."""
         self.host.put((*PLACE6[:2], 64))
         error = self.one_error(AddAddress(ADDRESS6))
         assert_that(str(error), contains_string("conflicts with fd00::1/64 on eth0"))
         assert_that(self.host.requests, empty())
 
-    def test_former_prefix(self) -> None:
-        """What flip itself has put there gives way."""
+    def test_own_ipv6_address_with_a_former_prefix_is_replaced(self) -> None:
         self.host.put((*PLACE6[:2], 64), Entry(protocol=PROTOCOL))
         assert_that(self.apply(AddAddress(ADDRESS6)), equal_to([None]))
         assert_that(list(self.host.addresses), equal_to([PLACE6]))
         assert_that(self.kernel.places("fd00::1"), equal_to((ADDRESS6,)))
 
-    def test_detection_failed(self) -> None:
-        """An address that does not serve is taken away first, or it would not serve later."""
+    def test_address_that_failed_dad_is_removed_and_added_again(self) -> None:
         self.host.put(PLACE6, Entry(flags=0x08 | 0x40))
         self.bench.turn()
         assert_that(self.kernel.addresses()[ADDRESS6].serving, equal_to(False))
@@ -281,8 +268,7 @@ class PutTests(ChangesTestCase):
         assert_that(self.kinds(), equal_to([DELETE_ADDRESS, NEW_ADDRESS]))
         assert_that(self.kernel.addresses()[ADDRESS6].serving, equal_to(True))
 
-    def test_impossible(self) -> None:
-        """What the kernel cannot have is said per change, and the others are made."""
+    def test_invalid_changes_fail_individually(self) -> None:
         changes: list[AddAddress | RemoveAddress] = [
             AddAddress(Address("eth0", "10.0.0", 32)),
             AddAddress(Address("eth0", "10.0.0.1", 33)),
@@ -304,8 +290,8 @@ class PutTests(ChangesTestCase):
         assert_that(last, equal_to(None))
         assert_that(self.kinds(), equal_to([NEW_ADDRESS]))
 
-    def test_neighbours_in_the_subnet(self) -> None:
-        """Before a change with a subnet, once per interface: let the others outlive the first."""
+    def test_promote_secondaries_is_set_once_before_a_subnet_change(self) -> None:
+        """Other addresses in the subnet then survive the removal of the primary one."""
         self.host.set_link(2, Interface("eth0", promotes=False))
         self.apply(AddAddress(ADDRESS, 3), AddAddress(ADDRESS6, 3))
         assert_that(self.kinds(), not_(has_item(SET_LINK)))
@@ -320,22 +306,19 @@ class PutTests(ChangesTestCase):
 class RemoveTests(ChangesTestCase):
     """Removing addresses."""
 
-    def test_gone(self) -> None:
-        """An address is gone when `apply` has fired, with whatever lifetime and label."""
+    def test_address_is_removed_regardless_of_lifetime_and_label(self) -> None:
         self.host.put(PLACE, Entry(30, 30, 0, b"eth0:x"))
         assert_that(self.apply(RemoveAddress(ADDRESS)), equal_to([None]))
         assert_that(self.host.addresses, empty())
         assert_that(self.kernel.addresses(), empty())
 
-    def test_not_there(self) -> None:
-        """What is not there is removed already, also where the whole interface is not."""
+    def test_removing_an_absent_address_succeeds(self) -> None:
         assert_that(
             self.apply(RemoveAddress(ADDRESS), RemoveAddress(Address("eth7", "10.0.0.1", 32))),
             equal_to([None, None]),
         )
 
-    def test_cannot_be_there(self) -> None:
-        """Whatever the kernel's word is for it: what is not there needs no removal."""
+    def test_any_errno_is_success_if_the_address_is_absent(self) -> None:
         for number in (
             *(errno.ENXIO, errno.EOPNOTSUPP, errno.EAFNOSUPPORT, errno.EPERM, errno.EACCES),
             *(errno.EINVAL, errno.ENOENT, errno.ESRCH, errno.ENETDOWN),
@@ -343,8 +326,7 @@ class RemoveTests(ChangesTestCase):
             self.host.refuse[PLACE6[1]] = number, "not here"
             assert_that(self.apply(RemoveAddress(ADDRESS6)), equal_to([None]))
 
-    def test_unknown(self) -> None:
-        """While it is not known what is there, nobody says that it is gone."""
+    def test_refused_removal_fails_while_the_table_is_out_of_date(self) -> None:
         self.host.put(PLACE)
         self.host.refuse[PLACE[1]] = errno.EPERM, ""
         self.host.lose_news()
@@ -352,8 +334,7 @@ class RemoveTests(ChangesTestCase):
         self.bench.turn(2)
         assert_that(self.one_error(RemoveAddress(ADDRESS)).errno, equal_to(errno.EPERM))
 
-    def test_refused(self) -> None:
-        """Then it is still there."""
+    def test_refused_removal_keeps_the_address_in_the_table(self) -> None:
         self.host.put(PLACE)
         self.host.refuse[PLACE[1]] = errno.EPERM, ""
         assert_that(self.one_error(RemoveAddress(ADDRESS)).errno, equal_to(errno.EPERM))
@@ -361,24 +342,21 @@ class RemoveTests(ChangesTestCase):
 
 
 class InterfaceTests(ChangesTestCase):
-    """Interfaces that are not there, vanish, and return."""
+    """Interfaces that are missing, disappear or return."""
 
-    def test_unknown(self) -> None:
-        """It is said which ones there are."""
+    def test_error_for_an_unknown_interface_lists_the_available_ones(self) -> None:
         error = self.one_error(AddAddress(Address("eth7", "10.0.0.1", 32)))
         assert_that(error.errno, equal_to(errno.ENODEV))
         assert_that(str(error), contains_string("no such interface (available: eth0, eth1, lo)"))
 
-    def test_vanished_unheard(self) -> None:
-        """It goes while it is asked about: the kernel refuses."""
-        del self.host.links[2]  # and its news have not come
+    def test_interface_deleted_before_its_notification_gives_enodev(self) -> None:
+        del self.host.links[2]  # without a notification
         error = self.one_error(AddAddress(ADDRESS))
         assert_that(error.errno, equal_to(errno.ENODEV))
         assert_that(str(error), contains_string("eth0 no longer exists"))
         assert_that(self.apply(RemoveAddress(ADDRESS)), equal_to([None]))
 
-    def test_returned(self) -> None:
-        """It comes back with another number: that is the one that is used, at once."""
+    def test_recreated_interface_is_used_by_its_new_index(self) -> None:
         self.apply(AddAddress(ADDRESS))
         self.host.remove_link(2)
         self.host.set_link(9, Interface("eth0"))
@@ -387,8 +365,7 @@ class InterfaceTests(ChangesTestCase):
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
         assert_that(self.kernel.links()["eth0"].number, equal_to(9))
 
-    def test_renamed(self) -> None:
-        """What was put on an interface goes with it to its new name, and is removed there."""
+    def test_address_is_removed_from_a_renamed_interface(self) -> None:
         self.apply(AddAddress(ADDRESS), AddAddress(ADDRESS6))
         self.host.set_link(2, Interface("lan"))
         assert_that(
@@ -396,8 +373,7 @@ class InterfaceTests(ChangesTestCase):
         )
         assert_that(self.host.addresses, empty())
 
-    def test_renamed_and_succeeded(self) -> None:
-        """It is removed there as well as from the next one of the old name; until it is gone."""
+    def test_address_is_removed_from_a_renamed_interface_and_its_successor(self) -> None:
         self.apply(AddAddress(ADDRESS))
         self.host.set_link(2, Interface("lan"))
         self.host.set_link(7, Interface("eth0"))
@@ -417,8 +393,7 @@ class BatchTests(ChangesTestCase):
     def places(self, count: int) -> list[Place]:
         return [(2, struct.pack("!BBH", 10, 1, n), 32) for n in range(count)]
 
-    def test_a_hundred_failures_among_a_thousand(self) -> None:
-        """Each change has its own result; the others are made, in few sends."""
+    def test_each_change_in_a_large_batch_has_its_own_result(self) -> None:
         places = self.places(1000)
         bad = set(places[::10])
         for place in bad:
@@ -436,10 +411,9 @@ class BatchTests(ChangesTestCase):
         self.bench.turn()
         assert_that(self.bench.observer.heard, has_length(900))
 
-    def test_reactor(self) -> None:
-        """A kernel that takes long is asked little at once, and the reactor gets its turns."""
+    def test_slow_kernel_does_not_block_the_reactor(self) -> None:
         requests = self.host.sock("requests")
-        slow = 0.001  # seconds for each
+        slow = 0.001  # seconds per request
         self.host.working = lambda: self.bench.pass_time(slow)
         changes = [AddAddress(self.host.address(place)) for place in self.places(200)]
         pending, turns, longest = self.bench.turns(lambda: self.kernel.apply(changes))
@@ -448,8 +422,7 @@ class BatchTests(ChangesTestCase):
         assert_that(turns >= 20, f"{turns} turns")
         assert_that(len(requests.sent) > 20)
 
-    def test_calls_take_turns(self) -> None:
-        """What is asked for later happens later, though the earlier takes many batches."""
+    def test_later_calls_wait_for_all_batches_of_earlier_ones(self) -> None:
         self.host.working = lambda: self.bench.pass_time(0.001)
         places = self.places(100)
         first = self.kernel.apply([AddAddress(self.host.address(place), 5) for place in places])
@@ -465,8 +438,7 @@ class BatchTests(ChangesTestCase):
         assert_that(set(self.host.addresses), equal_to({*places[:41], places[99]}))
         assert_that(self.host.addresses[places[99]].valid, equal_to(7))
 
-    def test_crowd(self) -> None:
-        """However many wait for their turn, each of them gets it, in order."""
+    def test_thousand_queued_calls_complete_in_order(self) -> None:
         done: list[int] = []
 
         def ended(results: Sequence[AddressError | None], n: int) -> None:
@@ -486,8 +458,7 @@ class BatchTests(ChangesTestCase):
         assert_that(done, equal_to([*range(1000)]))
         assert_that(self.flushLoggedErrors(), empty())
 
-    def test_nothing(self) -> None:
-        """No changes, no question."""
+    def test_empty_batch_sends_no_request(self) -> None:
         assert_that(self.apply(), equal_to([]))
         assert_that(self.host.requests, empty())
 
@@ -495,8 +466,7 @@ class BatchTests(ChangesTestCase):
 class UnreliableTests(ChangesTestCase):
     """Answers that are lost, late, wrong or forged."""
 
-    def test_answers_lost(self) -> None:
-        """What was not answered is asked again, and all is listed anew."""
+    def test_lost_replies_cause_a_retry_and_a_new_dump(self) -> None:
         lost = [0]
 
         def lose(datagram: bytes) -> list[bytes]:
@@ -515,8 +485,7 @@ class UnreliableTests(ChangesTestCase):
         assert_that(self.host.opened["requests"], has_length(2))
         assert_that(self.kinds(), has_items(GET_LINK, GET_ADDRESS))
 
-    def test_silence(self) -> None:
-        """A kernel that does not answer is asked a few times, then the change has failed."""
+    def test_change_times_out_after_several_unanswered_attempts(self) -> None:
         self.host.answers = lambda datagram: []
         pending = self.kernel.apply([AddAddress(ADDRESS)])
         for _ in range(ATTEMPTS - 1):
@@ -531,10 +500,9 @@ class UnreliableTests(ChangesTestCase):
         assert_that(error.errno, equal_to(errno.ETIMEDOUT))
         assert_that(asked, equal_to(ATTEMPTS))
         self.bench.turn(1)
-        assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))  # it is there all the same
+        assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))  # it was added nevertheless
 
-    def test_strange_answers(self) -> None:
-        """Answers to nobody's question, and of other processes, are none."""
+    def test_replies_with_a_wrong_sequence_or_sender_are_ignored(self) -> None:
         requests = self.host.sock("requests")
 
         def answers(datagram: bytes) -> list[bytes]:
@@ -548,8 +516,7 @@ class UnreliableTests(ChangesTestCase):
         self.host.answers = answers
         assert_that(self.apply(AddAddress(ADDRESS)), equal_to([None]))
 
-    def test_garbage(self) -> None:
-        """Answers that cannot be parsed, or say nonsense, are asked for again."""
+    def test_malformed_reply_causes_a_retry(self) -> None:
 
         def refused(datagram: bytes) -> bytes:
             number = HEADER.unpack_from(datagram)[3]
@@ -562,7 +529,7 @@ class UnreliableTests(ChangesTestCase):
             lambda datagram: [struct.pack("=I", 10**6) + datagram[4:]],
             lambda datagram: [message(ERROR, b"", HEADER.unpack_from(datagram)[3])],
             lambda datagram: [message(ERROR, nonsense, HEADER.unpack_from(datagram)[3])],
-            lambda datagram: [refused(datagram) + bytes(300_000)],  # more than is read of it
+            lambda datagram: [refused(datagram) + bytes(300_000)],  # exceeds the read buffer
         ):
             bad = iter([garbage])
 
@@ -575,8 +542,7 @@ class UnreliableTests(ChangesTestCase):
             self.bench.turn()
             assert_that(self.successResultOf(pending), equal_to([None]))
 
-    def test_crowded(self) -> None:
-        """A kernel without memory is asked again a little later; in vain, all changes fail."""
+    def test_send_errors_are_retried_and_eventually_fail_all_changes(self) -> None:
         requests = self.host.sock("requests")
         requests.refusals.append(OSError(errno.ENOBUFS, "No buffer space available"))
         pending = self.kernel.apply([AddAddress(ADDRESS)])
@@ -592,8 +558,7 @@ class UnreliableTests(ChangesTestCase):
         numbers = [error.errno for error in errors if error]
         assert_that(numbers, equal_to([errno.EAGAIN, errno.EAGAIN]))
 
-    def test_flags(self) -> None:
-        """Every change asks for an answer."""
+    def test_every_change_requests_an_acknowledgement(self) -> None:
         self.apply(AddAddress(ADDRESS), RemoveAddress(ADDRESS))
         flags = [
             flags & (REQUEST | ACK) for kind, flags, _ in self.host.requests if kind != GET_ROUTE

@@ -1,4 +1,4 @@
-"""Who is connected to an address that is removed, by `flip.kernel.connection_reset`."""
+"""Tests for `flip.kernel.connection_reset`."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from tests.kernel.diagnosis import FIN_WAIT2, LISTEN
 from tests.kernel.scripted import DELETE_ADDRESS, DELETE_ROUTE, NEW_ADDRESS, parse
 from tests.kernel.test_changes import ADDRESS, ADDRESS6, OTHER, PLACE, ChangesTestCase
 
-GONE = [DELETE_ADDRESS]
+ONLY_REMOVAL = [DELETE_ADDRESS]
 
 
-class FarewellTests(ChangesTestCase):
-    """Addresses that are removed while somebody is connected to them."""
+class ConnectionResetTests(ChangesTestCase):
+    """Removing addresses that have open connections."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -30,8 +30,8 @@ class FarewellTests(ChangesTestCase):
         )
         self.host.requests.clear()
 
-    def test_reset(self) -> None:
-        """Those to the address are, once it receives nothing more; no others, and no service."""
+    def test_connections_are_reset_after_the_address_stops_receiving(self) -> None:
+        """Listening sockets and connections to other addresses are not reset."""
         self.diagnosed.have("10.0.0.1", OTHER.ip, "fd00::1", "10.0.0.11")
         self.diagnosed.have("10.0.0.1", mapped=True)
         self.diagnosed.have("10.0.0.1", state=LISTEN)
@@ -42,8 +42,7 @@ class FarewellTests(ChangesTestCase):
         wanted = [NEW_ADDRESS, DELETE_ROUTE, DELETE_ADDRESS, DELETE_ADDRESS]
         assert_that(self.kinds(), equal_to(wanted))
 
-    def test_link_local(self) -> None:
-        """The same IP on another link is a different address, with its own connections."""
+    def test_connections_to_the_same_ip_on_another_link_are_kept(self) -> None:
         here, there = (ADDRESS6._replace(ip="fe80::1", interface=one) for one in ("eth0", "eth1"))
         self.apply(AddAddress(here), AddAddress(there))
         for number in (2, 3):
@@ -53,48 +52,44 @@ class FarewellTests(ChangesTestCase):
         (route,) = (payload for kind, _, payload in self.host.requests if kind == DELETE_ROUTE)
         assert_that(parse(route[12:])[4], equal_to(struct.pack("=I", 2)))
 
-    def test_both_families(self) -> None:
+    def test_one_listing_covers_both_ip_versions(self) -> None:
         """One listing covers all addresses; a second confirms that no connection is left."""
         self.diagnosed.have("fd00::1", "10.0.0.2", "10.0.0.1")
         self.apply(*(RemoveAddress(one, True) for one in (ADDRESS, ADDRESS6, OTHER)))
         assert_that(self.diagnosed.there, empty())
-        assert_that(self.diagnosed.deaf, equal_to({"10.0.0.1", "fd00::1", "10.0.0.2"}))
-        assert_that(self.diagnosed.questions, equal_to(2))
+        assert_that(self.diagnosed.unrouted, equal_to({"10.0.0.1", "fd00::1", "10.0.0.2"}))
+        assert_that(self.diagnosed.listings, equal_to(2))
 
-    def test_ends_by_itself(self) -> None:
-        """What receives nothing any more would not stay, should this process end right then."""
+    def test_address_gets_a_short_lifetime_before_the_reset(self) -> None:
+        """An address that no longer receives must not remain if the process dies then."""
         self.diagnosed.have("10.0.0.1")
         self.apply(RemoveAddress(ADDRESS, True))
         lifetimes = parse(self.host.requests[0][2][8:])[6]
         assert_that(struct.unpack("=IIII", lifetimes)[1], equal_to(1))
 
-    def test_nobody(self) -> None:
-        """Where nobody is connected an address is removed, no more."""
+    def test_address_without_connections_is_only_removed(self) -> None:
         self.apply(RemoveAddress(ADDRESS, True))
-        assert_that(self.kinds(), equal_to(GONE))
+        assert_that(self.kinds(), equal_to(ONLY_REMOVAL))
 
-    def test_unasked(self) -> None:
-        """Nothing is reset that nobody asked for."""
+    def test_connections_are_not_reset_unless_requested(self) -> None:
         self.diagnosed.have("10.0.0.1")
         self.apply(RemoveAddress(ADDRESS))
-        assert_that([self.kinds(), self.diagnosed.questions], equal_to([GONE, 0]))
+        assert_that([self.kinds(), self.diagnosed.listings], equal_to([ONLY_REMOVAL, 0]))
 
-    def test_stays(self) -> None:
-        """Nor where the host keeps the address, with another prefix length."""
+    def test_no_reset_if_the_ip_remains_with_another_prefix(self) -> None:
         self.host.put((2, PLACE[1], 24))
         self.bench.turn()
         self.diagnosed.have("10.0.0.1")
         self.apply(RemoveAddress(ADDRESS, True))
-        assert_that([self.kinds(), self.diagnosed.ended], equal_to([GONE, []]))
+        assert_that([self.kinds(), self.diagnosed.ended], equal_to([ONLY_REMOVAL, []]))
 
-    def test_put_again(self) -> None:
-        """Nor where another data point takes it in the same moment."""
+    def test_no_reset_if_the_same_batch_adds_the_address_again(self) -> None:
         self.diagnosed.have("10.0.0.1")
         self.apply(RemoveAddress(ADDRESS, True), AddAddress(ADDRESS))
         assert_that(self.diagnosed.ended, empty())
 
-    def test_not_removed(self) -> None:
-        """What the kernel did not remove is made anew when it is taken again, or it is deaf."""
+    def test_address_is_recreated_after_a_failed_removal(self) -> None:
+        """Its local route is gone, so it would receive nothing."""
         self.diagnosed.have("10.0.0.1")
         self.host.refuse[PLACE[1]] = errno.ENOBUFS, ""
         self.one_error(RemoveAddress(ADDRESS, True))
@@ -104,15 +99,13 @@ class FarewellTests(ChangesTestCase):
             self.apply(AddAddress(ADDRESS))
             assert_that(self.kinds(), equal_to(wanted))
 
-    def test_many(self) -> None:
-        """All connections are reset, in as many rounds as needed."""
+    def test_many_connections_are_reset_in_several_rounds(self) -> None:
         self.diagnosed.have(*["10.0.0.1"] * (2 * MOST + 7), "10.0.0.2")
         self.apply(RemoveAddress(ADDRESS, True), RemoveAddress(OTHER, True))
         assert_that(self.diagnosed.there, empty())
         assert_that([ip for ip, receiving in self.diagnosed.ended if receiving], empty())
 
-    def test_time_limit(self) -> None:
-        """Connections that are left at the time limit are logged, and the address is removed."""
+    def test_time_limit_logs_remaining_connections_and_removes_the_address(self) -> None:
         self.patch(connection_reset, "TIME_LIMIT", 0)
         self.diagnosed.have(*["10.0.0.1"] * (MOST + 7))
         with capturedLogs() as events:
@@ -120,14 +113,12 @@ class FarewellTests(ChangesTestCase):
         assert_that(len(self.diagnosed.there), equal_to(7))
         assert_that(formatEvent(events[0]), contains_string("not all connections to 10.0.0.1"))
 
-    def test_refused(self) -> None:
-        """Connections that the kernel refuses to reset do not block the removal."""
+    def test_refused_reset_does_not_block_the_removal(self) -> None:
         self.diagnosed.resets = errno.EPERM
         self.diagnosed.have("10.0.0.1")
         assert_that(self.apply(RemoveAddress(ADDRESS, True)), equal_to([None]))
 
-    def test_error_about_one_socket(self) -> None:
-        """Whatever the error is, the other connections are reset, now and in later releases."""
+    def test_error_for_one_socket_does_not_stop_other_resets(self) -> None:
         for error in sorted(UNABLE):
             self.diagnosed.have("10.0.0.1", error=error)
             self.diagnosed.have("10.0.0.1")
@@ -136,32 +127,29 @@ class FarewellTests(ChangesTestCase):
             self.diagnosed.there.clear()
             self.apply(AddAddress(ADDRESS))
 
-    def test_many_that_remain(self) -> None:
-        """A whole round of sockets that cannot be reset does not hide the ones behind them."""
+    def test_full_round_of_unresettable_sockets_does_not_hide_others(self) -> None:
         self.diagnosed.have(*["10.0.0.1"] * MOST, error=errno.EOPNOTSUPP)
         self.diagnosed.have("10.0.0.1")
         self.apply(RemoveAddress(ADDRESS, True))
         assert_that(self.diagnosed.ended, equal_to([("10.0.0.1", False)]))
 
-    def test_closed_sockets(self) -> None:
-        """An orphan in FIN-WAIT-2, which Linux 5 cannot destroy, is no reason for a warning."""
+    def test_orphan_in_fin_wait_2_causes_no_warning(self) -> None:
+        """Linux 5 cannot destroy such a socket."""
         self.diagnosed.have("10.0.0.1", state=FIN_WAIT2, timer=TIME_WAIT, error=errno.EOPNOTSUPP)
         with capturedLogs() as events:
             self.apply(RemoveAddress(ADDRESS, True))
-        assert_that([self.kinds(), events], equal_to([GONE, []]))
+        assert_that([self.kinds(), events], equal_to([ONLY_REMOVAL, []]))
 
-    def test_no_lists(self) -> None:
-        """A kernel that tells of no connections is not asked again."""
+    def test_kernel_that_cannot_list_connections_is_not_asked_again(self) -> None:
         self.diagnosed.lists = errno.ENOENT
         self.assert_not_asked_again()
 
-    def test_no_resets(self) -> None:
-        """Nor is one that resets none."""
+    def test_kernel_that_cannot_reset_connections_is_not_asked_again(self) -> None:
         self.diagnosed.resets = errno.EOPNOTSUPP
         self.assert_not_asked_again()
 
     def assert_not_asked_again(self) -> None:
-        """That is said once, and addresses go all the same."""
+        """Check that one warning is logged, and that addresses are still removed."""
         self.diagnosed.have("10.0.0.1", "10.0.0.1", "10.0.0.2")
         with capturedLogs() as events:
             ended = [
@@ -169,5 +157,5 @@ class FarewellTests(ChangesTestCase):
                 *self.apply(RemoveAddress(OTHER, True)),
             ]
         assert_that(ended, equal_to([None, None]))
-        assert_that([self.diagnosed.questions, self.diagnosed.ended], equal_to([1, []]))
+        assert_that([self.diagnosed.listings, self.diagnosed.ended], equal_to([1, []]))
         assert_that([event["log_level"] for event in events], equal_to([LogLevel.warn]))

@@ -1,4 +1,4 @@
-"""The whole layer against a kernel whose every message may be damaged."""
+"""The whole kernel layer, with random corruption of every message."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.kernel.scripted import Bench, Entry
 from tests.samples import examples
 
 ADDRESSES = [Address("eth0", "10.0.0.1", 32), Address("eth0", "fd00::1", 128)]
-# Where a message is damaged, and what the byte there becomes; None: it is cut off.
+# The offset of each corruption and the new byte; None truncates the message there.
 damages = st.lists(
     st.tuples(st.integers(0, 160), st.none() | st.sampled_from((0, 1, 4, 127, 128, 255))),
     max_size=3,
@@ -23,7 +23,7 @@ damages = st.lists(
 
 
 def damaged(datagram: bytes, damage: list[tuple[int, int | None]]) -> bytes:
-    """A datagram with some bytes changed, or cut off."""
+    """Return the datagram with bytes changed, or truncated."""
     changed = bytearray(datagram)
     for at, byte in damage:
         at = at % len(changed) if changed else 0
@@ -35,14 +35,13 @@ def damaged(datagram: bytes, damage: list[tuple[int, int | None]]) -> bytes:
 
 
 class DamageTests(SynchronousTestCase):
-    """Answers, listings and news with wrong bytes."""
+    """Corrupted replies, dumps and notifications."""
 
     @settings(max_examples=examples(150), deadline=None, derandomize=True)
     @given(st.lists(damages, min_size=1, max_size=12), damages)
-    def test_any_damage(
+    def test_corruption_ends_each_change_with_success_or_an_address_error(
         self, answers: list[list[tuple[int, int | None]]], news: list[tuple[int, int | None]]
     ) -> None:
-        """Each change ends with success or an `AddressError`, and nothing else breaks."""
         bench = Bench()
         self.successResultOf(bench.kernel.start())
         bench.host.put((2, b"\x0a\0\0\x09", 32), Entry(60, 60, 0, b"eth0:flip", PROTOCOL))

@@ -67,8 +67,7 @@ class SubnetRouteTests(ChangesTestCase):
         self.host.requests.clear()
         return found
 
-    def test_own_route(self):
-        """Beside an address that can expire, a VIP has a route that follows its lifetime."""
+    def test_vip_beside_a_dynamic_address_gets_a_route_with_its_lifetime(self):
         self.host.put(place(OWN), DYNAMIC)
         self.apply(AddAddress(VIP))
         self.successResultOf(self.kernel.apply(Renewal([AddAddress(VIP, 5)])))
@@ -78,7 +77,7 @@ class SubnetRouteTests(ChangesTestCase):
         expected = ["+own None", added, "+own 5", added, "+own 1", added, f"-{VIP.ip}", "-own"]
         assert_that(self.sent(), equal_to(expected))
 
-    def test_metrics_differ(self):
+    def test_each_vip_route_has_a_different_metric(self):
         """No VIP replaces or deletes another one's route, even if it has the same IP."""
         self.apply(*map(AddAddress, (VIP, SECOND, VIP._replace(interface="eth1"))))
         routes = [
@@ -86,8 +85,8 @@ class SubnetRouteTests(ChangesTestCase):
         ]
         assert_that({number(route, 6) for route in routes}, has_length(3))
 
-    def test_borrowed_route(self):
-        """A VIP uses a static address's route, and does the cleanup that it has kept Linux from."""
+    def test_vip_borrows_and_cleans_up_the_route_of_a_static_address(self):
+        """The VIP keeps Linux from removing that route with the static address."""
         self.host.put(place(OWN), STATIC)
         self.apply(AddAddress(VIP, 5))
         assert_that(self.sent(), equal_to([f"+{VIP.ip}"]))
@@ -99,7 +98,7 @@ class SubnetRouteTests(ChangesTestCase):
         expected = ["+own 5", f"+{VIP.ip}", f"-{VIP.ip}", "-own", "-shared"]
         assert_that(self.sent(), equal_to(expected))
 
-    def test_host_address_returns(self):
+    def test_shared_route_is_kept_if_the_host_address_returns(self):
         self.host.put(place(OWN), STATIC)
         self.apply(AddAddress(VIP))
         self.host.remove(place(OWN))
@@ -107,15 +106,14 @@ class SubnetRouteTests(ChangesTestCase):
         self.apply(RemoveAddress(VIP))
         assert_that(self.sent(), not_(has_item("-shared")))
 
-    def test_route_of_an_earlier_run(self):
-        """It would otherwise outlive a VIP that now has a lease."""
+    def test_route_of_an_earlier_run_is_removed(self):
+        """Otherwise it would outlive a VIP that now has a lease."""
         self.host.put(place(OWN), STATIC)
         self.host.put(place(VIP.ip), Entry(flags=0x280))
         self.apply(AddAddress(VIP, 5))
         assert_that(self.sent(), equal_to([f"+{VIP.ip}", "-own"]))
 
-    def test_inherited(self):
-        """The last of the permanent VIPs with a prefix route takes that route with it."""
+    def test_last_inherited_vip_removes_the_shared_route(self):
         for vip in (VIP, SECOND):
             self.host.put(place(vip.ip), STATIC)
         self.apply(RemoveAddress(SECOND), AddAddress(VIP, 5))
@@ -125,34 +123,33 @@ class SubnetRouteTests(ChangesTestCase):
         assert_that(sent, equal_to([*removal, begin, f"+{VIP.ip}", end, "-shared", "-own"]))
         assert_that(self.kernel.misplaced(), contains_exactly(VIP))
 
-    def test_inherited_beside_the_router(self):
+    def test_advertised_or_expiring_shared_route_is_kept(self):
         for flags in (ADVERTISED, EXPIRING):
             self.shared_route(flags)
             self.host.put(place(VIP.ip), STATIC)
             self.apply(RemoveAddress(VIP))
             assert_that(self.sent(), not_(has_item("-shared")))
 
-    def test_inherited_lifetime(self):
-        """The shared route gets back the lifetime of the host's address."""
+    def test_shared_route_regains_the_lifetime_of_the_host_address(self):
         self.host.put(place(OWN), DYNAMIC)
         for entry in (STATIC, Entry(5, 5)):
             self.host.put(place(VIP.ip), entry)
             self.apply(RemoveAddress(VIP))
             assert_that(self.sent(), has_items(f"+{STAND_IN}", "+shared 500"))
 
-    def test_stand_in_is_unused(self):
+    def test_stand_in_avoids_an_address_in_use(self):
         self.host.put(place(STAND_IN), DYNAMIC)
         self.host.put(place(VIP.ip), STATIC)
         self.apply(RemoveAddress(VIP))
         assert_that(self.host.addresses, contains_exactly(place(STAND_IN)))
 
-    def test_other_prefix(self):
+    def test_stand_in_covers_the_removal_of_a_former_prefix(self):
         self.host.put(place(VIP.ip), Entry(flags=0x80, protocol=PROTOCOL))
         self.apply(AddAddress(VIP._replace(prefix=128)))
         assert_that(self.sent()[:3], equal_to([f"+{STAND_IN}", f"-{VIP.ip}", f"-{STAND_IN}"]))
 
-    def test_hooks(self):
-        """They see the other owners, and never borrow a route, because they cannot watch it."""
+    def test_hooks_never_borrow_a_route(self):
+        """They cannot watch it."""
         self.host.put(place(OWN), STATIC)
         self.host.put(place(VIP.ip), STATIC)
         change_blocking(self.host, AddAddress(VIP))
@@ -180,8 +177,8 @@ class IPv4Tests(ChangesTestCase):
         self.host.requests.clear()
         return found
 
-    def test_last_address(self):
-        """The host's routes through the interface are added again, those with a gateway last."""
+    def test_host_routes_are_restored_after_the_last_address_is_removed(self):
+        """Routes with a gateway are added last."""
         via, direct = route(3, 0), route(4, 253)
         self.host.routes = [via, route(2, 253), route(PROTOCOL, 0), route(3, 0, 3), direct]
         self.apply(AddAddress(ADDRESS), RemoveAddress(ADDRESS))
@@ -194,7 +191,7 @@ class IPv4Tests(ChangesTestCase):
         change_blocking(self.host, RemoveAddress(ADDRESS))
         assert_that(self.added_routes(), empty())
 
-    def test_promotion_switched_off(self):
+    def test_promote_secondaries_is_set_again_after_being_disabled(self):
         """The host's address may be a secondary, and Linux does not report the sysctl's change."""
         vip, settings = ADDRESS._replace(prefix=24), {"eth0": True}
         for module in (plans, renewing):

@@ -43,7 +43,7 @@ def found(settings, vips, macvlan=None, link=ETH0):
 
 
 class ObstacleTests(SynchronousTestCase):
-    def test_named(self):
+    def test_blocking_setting_is_named(self):
         for settings, vips, macvlan, name in (
             ("4.eth0.arp_ignore=8", [ON_LINK], None, "ipv4.conf.eth0.arp_ignore is 8"),
             ("4.all.arp_ignore=8", [APART], None, "ipv4.conf.all.arp_ignore is 8"),
@@ -59,8 +59,7 @@ class ObstacleTests(SynchronousTestCase):
         ):
             assert_that(found(settings, vips, macvlan), contains_string(name), settings)
 
-    def test_working(self):
-        """Neither what flip can set nor what may work in spite of a setting is an obstacle."""
+    def test_correctable_or_possibly_harmless_settings_do_not_block(self):
         router = "6.all.forwarding=1 6.eth0.forwarding=1"
         for settings, vips, macvlan in (
             ("4.all.arp_ignore=2 4.all.arp_filter=1 4.all.rp_filter=1", [ON_LINK, ROUTED], None),
@@ -81,7 +80,7 @@ class ObstacleTests(SynchronousTestCase):
         ):
             assert_that(found(settings, vips, macvlan), none(), settings)
 
-    def test_flaw(self):
+    def test_arp_ignore_3_with_a_macvlan_is_a_flaw(self):
         """The host's own MAC address answers too, which clients can live with."""
         for ignore, macvlan, expected in (
             (3, MACVLAN, contains_string("all.arp_ignore is 3")),
@@ -92,19 +91,19 @@ class ObstacleTests(SynchronousTestCase):
             vips = InterfaceVips("eth0", macvlan, addresses(WIDE))
             assert_that(flaw(host(f"4.all.arp_ignore={ignore}"), vips), expected)
 
-    def test_parent_without_arp(self):
+    def test_noarp_parent_blocks_only_on_link_vips(self):
         link = ETH0._replace(announces=False)
         assert_that(found("", [ON_LINK], MACVLAN, link), contains_string("NOARP"))
         assert_that(found("", [APART, ROUTED, GATEWAY], MACVLAN, link), none())
 
-    def test_link_without_arp(self):
-        """That covers `lo`, dummies and tunnels."""
+    def test_arp_settings_are_ignored_on_a_noarp_link(self):
+        """This covers `lo`, dummies and tunnels."""
         link = ETH0._replace(announces=False)
         assert_that(found("4.all.arp_ignore=8", [WIDE], link=link), none())
 
 
 class SettingsTests(SynchronousTestCase):
-    def test_macvlan(self):
+    def test_macvlan_settings_depend_on_the_host_and_the_vips(self):
         for settings, vips, expected in (
             ("", [ON_LINK], {"rp_filter": 0, "forwarding": 0, "promote_secondaries": 0}),
             ("", [ON_LINK], {"arp_ignore": 1, "arp_filter": 0, "medium_id": -1, "arp_announce": 0}),
@@ -115,7 +114,7 @@ class SettingsTests(SynchronousTestCase):
             wanted = for_macvlan(host(settings), "eth0", addresses(*vips))
             assert_that(wanted, has_entries(expected))
 
-    def test_parent(self):
+    def test_only_insufficient_parent_settings_are_changed(self):
         for settings, expected in (
             ("", {"arp_ignore": 1, "arp_announce": 2}),
             ("4.eth0.arp_ignore=4 4.eth0.arp_announce=2", {"arp_ignore": 1}),
@@ -124,7 +123,7 @@ class SettingsTests(SynchronousTestCase):
         ):
             assert_that(for_parent(host(settings), "eth0", 2), equal_to(expected))
 
-    def test_released_name(self):
+    def test_released_function_still_lists_missing_parent_settings(self):
         self.patch(released, "sysctl", host("4.eth0.arp_ignore=1 4.eth0.proxy_arp=1"))
         assert_that(released.lacking_for_macvlan("eth0"), equal_to({"arp_announce": 2}))
 

@@ -37,7 +37,7 @@ class DeleterTests(SynchronousTestCase):
         done(True, work(*args))
         self.clock.advance(0)
 
-    def test_later_in_a_thread(self):
+    def test_macvlans_are_deleted_after_a_delay_in_a_thread(self):
         self.clock.advance(DELAY / 2)
         assert_that(self.queued, empty())
         self.clock.advance(DELAY / 2)
@@ -46,8 +46,7 @@ class DeleterTests(SynchronousTestCase):
         self.run_thread()
         assert_that(self.deleted, equal_to([7, 8]))
 
-    def test_keep(self):
-        """It cancels a scheduled deletion, and waits for one in progress."""
+    def test_keep_cancels_a_scheduled_deletion_and_awaits_a_running_one(self):
         self.clock.advance(DELAY)
         self.successResultOf(Deferred.fromCoroutine(self.deleter.keep("b")))
         kept = Deferred.fromCoroutine(self.deleter.keep("a"))
@@ -56,13 +55,13 @@ class DeleterTests(SynchronousTestCase):
         self.successResultOf(kept)
         assert_that((self.deleted, self.queued), equal_to(([7], [])))
 
-    def test_taken_by_another_node(self):
+    def test_macvlan_taken_by_another_node_is_not_deleted(self):
         self.taken.update("ab")
         self.clock.advance(DELAY)
         self.run_thread()
         self.deleter.flush()
         assert_that(self.deleted, empty())
 
-    def test_flush(self):
+    def test_flush_deletes_at_once(self):
         self.deleter.flush()
         assert_that((self.deleted, self.clock.getDelayedCalls()), equal_to(([7, 8], [])))

@@ -1,4 +1,4 @@
-"""The life and the settings of a macvlan that already exists, over a scripted kernel."""
+"""The lifecycle and the settings of an existing macvlan, over a scripted kernel."""
 
 import errno
 import struct
@@ -91,8 +91,7 @@ class MacvlanTests(SynchronousTestCase):
     def obstacle(self):
         return self.kernel.setting_obstacle(InterfaceVips("eth0", MACVLAN, ()))
 
-    def test_deletion_is_cancelled(self):
-        """A macvlan is not deleted under an address that has returned."""
+    def test_returning_address_cancels_the_deletion(self):
         self.bench.reactor.getThreadPool = lambda: self.fail("the deletion has begun")
         self.apply(RemoveAddress(FOUR))
         self.put(FOUR)
@@ -100,12 +99,12 @@ class MacvlanTests(SynchronousTestCase):
         self.kernel.stop()
         assert_that(self.deleted, empty())
 
-    def test_deleted_after_last_address(self):
+    def test_macvlan_is_deleted_after_its_last_address(self):
         self.apply(RemoveAddress(FOUR))
         self.kernel.stop()
         assert_that(self.deleted, has_length(1))
 
-    def test_left_alone_after_release(self):
+    def test_settings_are_not_corrected_after_release(self):
         """A peer on the same host may need different settings."""
         self.apply(RemoveAddress(FOUR))
         self.settings += f" {STRICT}"
@@ -113,12 +112,12 @@ class MacvlanTests(SynchronousTestCase):
         self.elapse(DELAY / 2)
         assert_that(self.requests, empty())
 
-    def test_idle(self):
+    def test_intact_macvlan_causes_no_requests(self):
         self.elapse(10)
         assert_that(self.requests, empty())
 
-    def test_damaged(self):
-        """The macvlan is deleted for any lasting damage, but not for a late carrier."""
+    def test_macvlan_is_deleted_only_for_lasting_damage(self):
+        """A late carrier is not damage."""
         for flags, fields in (
             (UP | RUNNING | NO_ARP, {}),
             (UP, {}),
@@ -136,8 +135,7 @@ class MacvlanTests(SynchronousTestCase):
             self.elapse(10)
             assert self.kernel.replacement(MACVLAN.name) is None
 
-    def test_routes_removed(self):
-        """A replacement that does not help is seldom repeated."""
+    def test_replacement_for_missing_routes_is_rate_limited(self):
         wide = Address(MACVLAN.name, "10.0.0.1", 24)
         whole = self.routes | set(routes_of(wide))
         self.routes = whole
@@ -149,8 +147,7 @@ class MacvlanTests(SynchronousTestCase):
             self.elapse(seconds)
             assert_that(self.requests, equal_to([DELETE] * times))
 
-    def test_subnet_route_removed(self):
-        """It is added again, and the macvlan stays."""
+    def test_missing_subnet_route_is_restored_without_a_replacement(self):
         wide = Address(MACVLAN.name, "10.0.0.1", 24)
         self.routes.add(next(routes_of(wide)))
         self.put(wide)
@@ -160,8 +157,8 @@ class MacvlanTests(SynchronousTestCase):
         link = self.kernel.links()[MACVLAN.name]
         assert_that(set(self.requests), equal_to({restore_route(wide, link, None)}))
 
-    def test_reported_change(self):
-        """A change of the macvlan, its parent or "all" is corrected at once; others are ignored."""
+    def test_notified_setting_change_is_corrected_at_once(self):
+        """Only notifications for the macvlan, its parent or "all" count."""
         for number, expected in ((3, []), (NUMBER, [RELAX]), (2, [RELAX]), (-1, [RELAX])):
             self.settings = RIGHT
             self.elapse(0.1)
@@ -173,8 +170,8 @@ class MacvlanTests(SynchronousTestCase):
             self.settings = RIGHT
             self.elapse(60)
 
-    def test_silent_change(self):
-        """It is found within milliseconds just after an event, as with udev, and else in time."""
+    def test_unnotified_setting_change_is_found_by_polling(self):
+        """Polling takes milliseconds just after an event, when udev changes settings."""
         self.report(NUMBER)
         self.elapse(0.1)
         for limit in (0.02, LONGEST * 1.1):
@@ -186,7 +183,7 @@ class MacvlanTests(SynchronousTestCase):
             self.settings = RIGHT
             self.elapse(60)
 
-    def test_follows_parent(self):
+    def test_macvlan_follows_the_mtu_and_vrf_of_its_parent(self):
         self.describe(mtu=9000, vrf=7, table=10)
         self.put(SIX)
         for request in (
@@ -196,8 +193,7 @@ class MacvlanTests(SynchronousTestCase):
         ):
             assert_that(self.requests, has_item(request))
 
-    def test_refused(self):
-        """A setting that the kernel refuses is an obstacle for as long as that lasts."""
+    def test_refused_setting_is_an_obstacle_until_it_is_accepted(self):
         self.settings, self.result = f"{RIGHT} {STRICT}", errno.EPERM
         self.elapse(2 * LONGEST)
         assert_that(self.obstacle(), contains_string("cannot set rp_filter on macvlan"))
@@ -205,8 +201,8 @@ class MacvlanTests(SynchronousTestCase):
         self.elapse(2 * LONGEST)
         assert_that(self.obstacle(), none())
 
-    def test_ipv6_disabled_repeatedly(self):
-        """Replacing the macvlan does not help then, so the setting is named for a while."""
+    def test_repeatedly_disabled_ipv6_is_a_temporary_obstacle(self):
+        """Replacing the macvlan does not help then."""
         self.settings += f" 6.{MACVLAN.name}.disable_ipv6=1"
         for expected in (none(), contains_string(f"{MACVLAN.name}.disable_ipv6")):
             self.put(SIX)
@@ -214,8 +210,7 @@ class MacvlanTests(SynchronousTestCase):
         self.elapse(macvlans.REMEMBERED + 1)
         assert_that(self.obstacle(), none())
 
-    def test_standby_is_told(self):
-        """The settings are also checked on a node without a macvlan."""
+    def test_settings_are_polled_on_a_node_without_a_macvlan(self):
         bench, calls = Bench(), []
         bench.kernel.watch_settings(lambda: calls.append(None))
         bench.reactor.pump([LONGEST] * 3)

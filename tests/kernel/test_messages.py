@@ -1,4 +1,4 @@
-"""Netlink's bytes, against messages written down by hand, and against rubbish."""
+"""Netlink encoding, against handwritten messages and random bytes."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ addresses6 = st.ip_addresses(v=6).map(str)
 
 
 def places() -> st.SearchStrategy[Address]:
-    """Any address on an interface."""
+    """Return a strategy for any address on eth0."""
     return st.one_of(
         st.builds(Address, st.just("eth0"), addresses4, st.integers(0, 32)),
         st.builds(Address, st.just("eth0"), addresses6, st.integers(0, 128)),
@@ -41,7 +41,7 @@ def bytes_of(text: str) -> bytes:
 
 
 def only(data: bytes) -> Message:
-    """The one message of a datagram."""
+    """Return the single message of a datagram."""
     (message,) = messages.split(memoryview(data))
     return message
 
@@ -51,7 +51,7 @@ class RequestTests(SynchronousTestCase):
 
     skip = NOT_LITTLE
 
-    def test_new_ipv4(self) -> None:
+    def test_new_ipv4_address_is_encoded_like_ip_addr_replace(self) -> None:
         """As `ip addr replace 10.0.0.1/24 dev #2 label eth0:x valid_lft 5 preferred_lft 5`."""
         request = rtnetlink.new_address(Address("eth0", "10.0.0.1", 24), 2, 5, "x")
         expected = (
@@ -66,8 +66,7 @@ class RequestTests(SynchronousTestCase):
         )
         assert_that(messages.frame(request, 7).hex(" "), equal_to(bytes_of(expected).hex(" ")))
 
-    def test_new_ipv6(self) -> None:
-        """No detection of duplicates, no route, preferred for 0 s."""
+    def test_new_ipv6_address_has_no_dad_no_route_and_is_deprecated(self) -> None:
         request = rtnetlink.new_address(Address("eth0", "fd00::1", 128), 3, None, "x")
         address = "fd000000 00000000 00000000 00000001"
         expected = (
@@ -77,8 +76,8 @@ class RequestTests(SynchronousTestCase):
         )
         assert_that(messages.frame(request, 1).hex(" "), equal_to(bytes_of(expected).hex(" ")))
 
-    def test_delete(self) -> None:
-        """With the prefix length, or another address could be meant."""
+    def test_deletion_includes_the_prefix_length(self) -> None:
+        """Without it, a different address could match."""
         request = rtnetlink.delete_address(Address("eth0", "10.0.0.1", 32), 2)
         expected = (
             "28000000 1500 0500 ffffffff 00000000 02 20 00 00 02000000"
@@ -87,7 +86,7 @@ class RequestTests(SynchronousTestCase):
         data = messages.frame(request, 0xFFFFFFFF)
         assert_that(data.hex(" "), equal_to(bytes_of(expected).hex(" ")))
 
-    def test_promote(self) -> None:
+    def test_promote_secondaries_is_encoded_as_a_link_setting(self) -> None:
         """As `sysctl net.ipv4.conf.#2.promote_secondaries=1`, without /proc."""
         expected = (
             "34000000 1300 0500 01000000 00000000 0000 0000 02000000 00000000 00000000"
@@ -96,26 +95,23 @@ class RequestTests(SynchronousTestCase):
         data = messages.frame(rtnetlink.promote_secondaries(2), 1)
         assert_that(data.hex(" "), equal_to(bytes_of(expected).hex(" ")))
 
-    def test_lists(self) -> None:
-        """Dumps of everything."""
+    def test_dump_requests_cover_all_links_and_addresses(self) -> None:
         links = "28000000 1200 0103 01000000 00000000" + "00" * 16 + "08001d0008000000"
         assert_that(messages.frame(rtnetlink.all_links(), 1), equal_to(bytes_of(links)))
         addresses = "18000000 1600 0103 01000000 00000000" + "00" * 8
         assert_that(messages.frame(rtnetlink.all_addresses(), 1), equal_to(bytes_of(addresses)))
 
-    def test_loopback(self) -> None:
-        """127.0.0.0/8 is of the scope of the host, as the kernel's own is."""
+    def test_loopback_address_has_host_scope(self) -> None:
         request = rtnetlink.new_address(Address("lo", "127.0.0.9", 8), 1, None, None)
         assert_that(request.payload[3], equal_to(254))
 
 
-class AnswerTests(SynchronousTestCase):
-    """Answers."""
+class ReplyTests(SynchronousTestCase):
+    """Decoding the kernel's messages."""
 
     skip = NOT_LITTLE
 
-    def test_acknowledged(self) -> None:
-        """An error of 0 is none."""
+    def test_error_code_0_is_an_acknowledgement(self) -> None:
         data = bytes_of(
             "24000000 0200 0001 05000000 01000000 00000000 28000000140005050500000001000000"
         )
@@ -123,8 +119,7 @@ class AnswerTests(SynchronousTestCase):
         assert_that((message.kind, message.sequence), equal_to((messages.ERROR, 5)))
         assert_that(messages.verdict(message), equal_to(RequestResult(0)))
 
-    def test_refused(self) -> None:
-        """The kernel's words come with the number, whether or not it repeats the request."""
+    def test_error_text_is_read_with_or_without_the_echoed_request(self) -> None:
         words = "1300 0100 496e76616c696420707265666978 00 00"  # NLMSGERR_ATTR_MSG
         request = "18000000 1400 0505 05000000 01000000"
         for flags, repeated in (("0003", ""), ("0002", "0220000002000000")):
@@ -134,13 +129,11 @@ class AnswerTests(SynchronousTestCase):
             expected = RequestResult(errno.EINVAL, "Invalid prefix")
             assert_that(messages.verdict(only(data)), equal_to(expected))
 
-    def test_without_words(self) -> None:
-        """Then the number speaks."""
+    def test_result_without_a_text_uses_strerror(self) -> None:
         assert_that(str(RequestResult(errno.EPERM)), equal_to("Operation not permitted"))
         assert_that(str(RequestResult(errno.EPERM, "no")), equal_to("no"))
 
-    def test_any_number(self) -> None:
-        """A number is an error that has a text, or the message is damaged."""
+    def test_error_code_outside_the_errno_range_is_malformed(self) -> None:
         for number in (0, -1, -errno.EOPNOTSUPP, -4095, -4096, 1, 2**31 - 1, -(2**31)):
             damaged = not -4096 < number <= 0
             for kind in (messages.ERROR, messages.DONE):
@@ -151,8 +144,7 @@ class AnswerTests(SynchronousTestCase):
                     assert_that(messages.verdict(message), equal_to(RequestResult(-number)))
                     assert_that(str(messages.verdict(message)), instance_of(str))
 
-    def test_address(self) -> None:
-        """As a kernel tells of `10.0.0.1/32 label eth0:x valid_lft 3` on an interface of old."""
+    def test_address_is_decoded_with_label_and_lifetime(self) -> None:
         payload = bytes_of(
             "02 20 00 00 02000000 0800 0100 0a000001 0800 0200 0a000001 0b00 0300 657468303a7800 00"
             "0800 0800 80000000 1400 0600 03000000 03000000 41420000 41420000"
@@ -160,21 +152,20 @@ class AnswerTests(SynchronousTestCase):
         expected = rtnetlink.AddressMessage(2, "10.0.0.1", 32, 0x80, 3, "eth0:x", False)
         assert_that(rtnetlink.read_address(memoryview(payload)), equal_to(expected))
 
-    def test_point_to_point(self) -> None:
-        """The address is the local one, not the neighbour's."""
+    def test_point_to_point_address_is_the_local_one(self) -> None:
         payload = bytes_of("02 20 80 00 02000000 0800 0100 0a000002 0800 0200 0a000001")
         news = rtnetlink.read_address(memoryview(payload))
         assert news is not None
         assert_that((news.ip, news.flags, news.valid), equal_to(("10.0.0.1", 0x80, None)))
 
-    def test_other_families(self) -> None:
-        """MPLS or a bridge: no addresses, no interfaces of ours."""
+    def test_other_address_families_are_ignored(self) -> None:
+        """Examples are MPLS and bridge messages."""
         assert_that(rtnetlink.read_address(memoryview(bytes(8))), equal_to(None))
         assert_that(link_messages.read_link(memoryview(b"\7" + bytes(15))), equal_to(None))
 
 
-class LawTests(SynchronousTestCase):
-    """What holds for all addresses, and for all bytes."""
+class PropertyTests(SynchronousTestCase):
+    """Properties of all addresses and all byte strings."""
 
     @settings(max_examples=examples(300), deadline=None)
     @given(
@@ -183,10 +174,9 @@ class LawTests(SynchronousTestCase):
         st.one_of(st.none(), st.integers(1, 2**32 - 2)),
         st.one_of(st.none(), st.text("abc.:-é", min_size=1, max_size=5)),
     )
-    def test_round_trip(
+    def test_address_survives_encoding_and_decoding(
         self, address: Address, number: int, valid: int | None, label: str | None
     ) -> None:
-        """What is asked for is what is read when the kernel repeats it."""
         label = label if label and label_fits("eth0", label) else None
         request = rtnetlink.new_address(address, number, valid, label)
         news = rtnetlink.read_address(only(messages.frame(request, 1)).payload)
@@ -199,15 +189,13 @@ class LawTests(SynchronousTestCase):
 
     @settings(max_examples=examples(300), deadline=None)
     @given(addresses6)
-    def test_spelling(self, ip: str) -> None:
-        """Addresses are spelled as `ipaddress` does."""
+    def test_ipv6_spelling_matches_ipaddress(self, ip: str) -> None:
         packed = ipaddress.ip_address(ip).packed
         assert_that(rtnetlink.spelling(socket.AF_INET6, packed), equal_to(ip))
 
     @settings(max_examples=examples(300), deadline=None)
     @given(st.lists(st.tuples(st.integers(0, 0xFFFF), st.integers(0, 0xFFFF), st.binary())))
-    def test_framing(self, requests: list[tuple[int, int, bytes]]) -> None:
-        """Any requests, one after another, come out again."""
+    def test_concatenated_requests_are_split_unchanged(self, requests: list[tuple[int, int, bytes]]) -> None:
         data = b"".join(
             messages.frame(Request(*request), number) for number, request in enumerate(requests)
         )
@@ -217,22 +205,19 @@ class LawTests(SynchronousTestCase):
 
     @settings(max_examples=examples(300), deadline=None)
     @given(st.dictionaries(st.integers(0, 0x3FFF), st.binary(max_size=300)))
-    def test_attributes(self, values: dict[int, bytes]) -> None:
-        """Any attributes come out again, also as nested ones."""
+    def test_attributes_survive_encoding_and_decoding(self, values: dict[int, bytes]) -> None:
         data = b"".join(messages.attribute(kind, value) for kind, value in values.items())
         found = messages.attributes(memoryview(data))
         assert_that({kind: bytes(value) for kind, value in found.items()}, equal_to(values))
 
     @settings(max_examples=examples(1000), deadline=None)
     @given(st.binary(max_size=200))
-    def test_rubbish(self, data: bytes) -> None:
-        """Any bytes are read, or refused with one kind of error."""
+    def test_random_bytes_raise_only_malformed_message(self, data: bytes) -> None:
         self.read_all(data)
 
     @settings(max_examples=examples(1000), deadline=None)
     @given(places(), st.data())
-    def test_damaged(self, address: Address, data: st.DataObject) -> None:
-        """So is a message with some bytes changed, or cut off."""
+    def test_corrupted_message_raises_only_malformed_message(self, address: Address, data: st.DataObject) -> None:
         request = rtnetlink.new_address(address, 2, 5, "x")
         kind = data.draw(st.sampled_from([2, 3, 16, 20]))
         whole = bytearray(messages.frame(request._replace(kind=kind), 1))
@@ -240,8 +225,7 @@ class LawTests(SynchronousTestCase):
             whole[data.draw(st.integers(0, len(whole) - 1))] = data.draw(st.integers(0, 255))
         self.read_all(bytes(whole[: data.draw(st.integers(0, len(whole)))]))
 
-    def test_truncated(self) -> None:
-        """An address that ends anywhere too early is refused, and never taken for another."""
+    def test_truncated_address_is_never_read_as_a_different_one(self) -> None:
         for address in (Address("eth0", "10.0.0.1", 32), Address("eth0", "fd00::1", 128)):
             whole = rtnetlink.new_address(address, 2, 5, "x").payload
             for end in range(len(whole)):
@@ -273,8 +257,7 @@ class LawTests(SynchronousTestCase):
                 except MalformedMessage:
                     continue
 
-    def test_impossible_addresses(self) -> None:
-        """What is no address is refused before the kernel is asked."""
+    def test_invalid_address_is_rejected_before_encoding(self) -> None:
         for ip, prefix in (
             ("10.0.0", 8),
             ("", 0),

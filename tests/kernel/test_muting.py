@@ -25,15 +25,14 @@ class MutingTests(SynchronousTestCase):
         self.sock.recv.side_effect = [*replies, BlockingIOError]
         return Muting(lambda: self.sock, {"eth0": ETH0})
 
-    def test_refused(self):
-        """A refusal closes the socket, so that an earlier muting cannot outlast its reason."""
+    def test_refusal_closes_the_socket(self):
+        """An earlier muting then cannot outlast its reason."""
         refusal = struct.pack("=i16x", -errno.EOPNOTSUPP)
         muting = self.muting(frame(Request(ERROR, 0, refusal), 1))
         assert_that(calling(muting.replace).with_args([], []), raises(AddressError))
         assert_that(self.sock.close.call_count, equal_to(1))
 
-    def test_prolonged(self):
-        """The addresses expire, and only the returned descriptor still owns the tables."""
+    def test_prolonged_muting_expires_and_belongs_to_the_returned_descriptor(self):
         muting = self.muting()
         with open(os.devnull) as file:
             self.sock.fileno = file.fileno
@@ -42,21 +41,19 @@ class MutingTests(SynchronousTestCase):
         self.assertIn(attribute(11, (10_000).to_bytes(8, "big")), self.sock.send.call_args[0][0])
         assert_that(self.sock.close.call_count, equal_to(1))
 
-    def test_reused_descriptor(self):
-        """A number that now belongs to a different socket stays open."""
+    def test_reused_descriptor_is_not_closed(self):
         with socket.socket(socket.AF_UNIX) as other:
             close_prolonged(other.fileno())
             os.fstat(other.fileno())
 
-    def test_link_local(self):
-        """An IPv4 link-local address is muted only on its own link."""
+    def test_link_local_address_is_muted_only_on_its_own_link(self):
         self.muting().replace([on("169.254.0.1")], [])
         sent, packed = self.sock.send.call_args[0][0], socket.inet_aton("169.254.0.1")
         self.assertIn(attribute(1, struct.pack("=I", ETH0.number) + packed), sent)
         self.assertNotIn(attribute(1, packed), sent)
 
-    def test_many(self):
-        """Thousands of addresses fit in one datagram, and a missing interface is skipped."""
+    def test_thousands_of_addresses_fit_in_one_datagram(self):
+        """An address on a missing interface is skipped."""
         addresses = [on(f"2001:db8::{n:x}") for n in range(1, 5000)]
         self.muting().replace([*addresses, on("2001:db8::1", interface="gone")], addresses)
         assert_that(self.sock.send.call_count, equal_to(1))

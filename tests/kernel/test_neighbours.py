@@ -1,4 +1,4 @@
-"""Announcements and probes, on the fake sockets of a kernel that was started."""
+"""Announcements and probes, on fake sockets."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ ADDRESS = Address("eth0", "192.0.2.7", 32)
 ADDRESS6 = Address("eth0", "2001:db8::7", 128)
 OWN, OWN6 = (socket.inet_pton(f, ip) for f, ip in ((2, "192.0.2.7"), (10, "2001:db8::7")))
 GATEWAY, GATEWAY6 = b"\xc0\0\2\xfe", bytes.fromhex("fe8000000000000000000000000000fe")
-MAC, STRANGER = MACS["eth0"], bytes.fromhex("02aabbccddee")
+MAC, OTHER_MAC = MACS["eth0"], bytes.fromhex("02aabbccddee")
 
 
 class NeighboursTestCase(SynchronousTestCase):
-    """A kernel that was started, on a host with a gateway on eth0."""
+    """A started `LinuxKernel`, on a host with a gateway on eth0."""
 
     def setUp(self) -> None:
         gateways = {"eth0": ([GATEWAY], [GATEWAY6])}
@@ -46,21 +46,20 @@ class NeighboursTestCase(SynchronousTestCase):
         self.addCleanup(self.finish)
 
     def finish(self) -> None:
-        """Nothing is left behind."""
+        """Stop the kernel layer, and check that no timer is left."""
         self.kernel.stop()
         self.bench.turn()
         assert_that(self.bench.reactor.getDelayedCalls(), empty())
 
     def sent(self) -> list[tuple[str, bytes]]:
-        """The frames that were sent, and where."""
+        """Return the interface and the bytes of each sent frame."""
         return [(interface, frame) for frame, (interface, _) in self.packets.sent]
 
 
 class GatewaysTests(SynchronousTestCase):
     """The gateways of interfaces."""
 
-    def test_remembered(self) -> None:
-        """They are read again after a moment only."""
+    def test_gateways_are_cached_briefly(self) -> None:
         read: list[str] = []
 
         def gateways(interface: str) -> list[bytes]:
@@ -82,12 +81,11 @@ class AnnounceTests(NeighboursTestCase):
     """Announcements."""
 
     def announce(self, *addresses: Address) -> list[tuple[str, bytes]]:
-        """Announce, without waiting; what was sent."""
+        """Announce addresses without waiting, and return the sent frames."""
         self.successResultOf(self.kernel.announce(addresses))
         return self.sent()
 
-    def test_ipv4(self) -> None:
-        """A gratuitous request and reply, and a question to the gateway."""
+    def test_ipv4_sends_gratuitous_arp_and_a_request_to_the_gateway(self) -> None:
         expected = [
             ("eth0", frames.gratuitous_request(MAC, OWN)),
             ("eth0", frames.gratuitous_reply(MAC, OWN)),
@@ -95,8 +93,8 @@ class AnnounceTests(NeighboursTestCase):
         ]
         assert_that(self.announce(ADDRESS), equal_to(expected))
 
-    def test_ipv6(self) -> None:
-        """An advertisement, and a question to the gateway; a router says that it is one."""
+    def test_ipv6_sends_an_advertisement_and_solicits_the_gateway(self) -> None:
+        """A forwarding interface sets the router flag."""
         expected = [
             ("eth0", frames.unsolicited_advertisement(MAC, OWN6, False)),
             ("eth1", frames.unsolicited_advertisement(MACS["eth1"], OWN6, True)),
@@ -105,8 +103,7 @@ class AnnounceTests(NeighboursTestCase):
         other = ADDRESS6._replace(interface="eth1")
         assert_that(self.announce(ADDRESS6, other), equal_to(expected))
 
-    def test_one_kind(self) -> None:
-        """One kind for all, or all kinds: the first for each before the second for any."""
+    def test_frames_are_sent_kind_by_kind(self) -> None:
         other = ADDRESS._replace(ip="192.0.2.8")
         self.successResultOf(self.kernel.announce([ADDRESS, other], AnnouncementKind.REPLY))
         own = (OWN, bytes((192, 0, 2, 8)))
@@ -116,40 +113,38 @@ class AnnounceTests(NeighboursTestCase):
         requests = [("eth0", frames.gratuitous_request(MAC, one)) for one in own]
         assert_that(self.announce(ADDRESS, other)[:4], equal_to(requests + replies))
 
-    def test_infiniband(self) -> None:
-        """The kernel makes the header; the hardware addresses have 20 bytes."""
+    def test_infiniband_frames_use_the_cooked_socket(self) -> None:
+        """The kernel builds the header, because hardware addresses have 20 bytes."""
         sent: list[tuple[str, bytes, int]] = []
 
         def send(sock: int, name: str, to: bytes, ethertype: int, payload: bytes) -> None:
             sent.append((name, to, ethertype))
 
         self.patch(cooked_socket, "send", send)
-        mac, everybody = (
+        mac, broadcast = (
             bytes(range(20)),
             bytes.fromhex("00ffffffff12401bffff" + "00" * 6) + b"\xff" * 4,
         )
-        self.host.set_link(2, Interface("eth0", hardware=32, mac=mac, broadcast=everybody))
+        self.host.set_link(2, Interface("eth0", hardware=32, mac=mac, broadcast=broadcast))
         self.bench.turn()
         group = bytes.fromhex("00ffffffff12601bffff") + bytes(9) + b"\1"
         assert_that(self.announce(ADDRESS, ADDRESS6), empty())
         assert_that(
             sent[:3],
             equal_to(
-                [("eth0", everybody, 0x0806), ("eth0", group, 0x86DD), ("eth0", everybody, 0x0806)]
+                [("eth0", broadcast, 0x0806), ("eth0", group, 0x86DD), ("eth0", broadcast, 0x0806)]
             ),
         )
         assert_that(self.successResultOf(self.kernel.probe(ADDRESS)), equal_to(None))
 
-    def test_nobody_to_tell(self) -> None:
-        """Not where nobody listens: lo, NOARP, no carrier, no such interface."""
+    def test_nothing_is_announced_on_links_without_neighbours(self) -> None:
         self.host.set_link(2, Interface("eth0", UP | RUNNING | NO_ARP))
         self.host.set_link(3, Interface("eth1", UP))
         self.bench.turn()
         addresses = [ADDRESS._replace(interface=name) for name in ("lo", "eth0", "eth1", "eth7")]
         assert_that(self.announce(*addresses), empty())
 
-    def test_full_queue(self) -> None:
-        """What does not fit into a queue is sent later, nothing twice and in order."""
+    def test_frames_are_retried_in_order_after_a_full_queue(self) -> None:
         full = [OSError(errno.ENOBUFS, "full"), OSError(errno.EAGAIN, "not now")]
         for refused in ([], full[:1], full, full * 3):
             self.packets.sent.clear()
@@ -162,8 +157,7 @@ class AnnounceTests(NeighboursTestCase):
             kinds = [frame[12:14].hex() for _, frame in self.sent()]
             assert_that(kinds, equal_to(["0806", "86dd", "0806", "0806", "86dd"]))
 
-    def test_queue_stays_full(self) -> None:
-        """After a second it is an error, and the interface is named."""
+    def test_queue_that_stays_full_fails_with_the_interface_name(self) -> None:
         self.packets.refusals.extend(OSError(errno.ENOBUFS, "full") for _ in range(10_000))
         announced = self.kernel.announce([ADDRESS])
         for _ in range(120):
@@ -173,8 +167,7 @@ class AnnounceTests(NeighboursTestCase):
             str(failure.value), contains_string("eth0: its transmit queue stayed full for 1.0 s")
         )
 
-    def test_one_interface_hangs(self) -> None:
-        """One that takes nothing keeps nobody from being told on the others."""
+    def test_blocked_interface_does_not_hold_up_others(self) -> None:
 
         def sent_to(sock: FakeSocket, data: bytes) -> None:
             if sock.sent[-1][1][0] == "eth0":
@@ -191,15 +184,13 @@ class AnnounceTests(NeighboursTestCase):
         )
         assert_that([name for name, _ in self.sent()], equal_to(["eth1", "eth1"]))
 
-    def test_gone_meanwhile(self) -> None:
-        """A link that goes down, or away, while it is announced on is left out."""
+    def test_frame_for_a_vanishing_link_is_skipped(self) -> None:
         for number in (errno.ENETDOWN, errno.ENODEV, errno.ENXIO):
             self.packets.sent.clear()
             self.packets.refusals.append(OSError(number, "gone"))
             assert_that(self.announce(ADDRESS), has_length(2))
 
-    def test_refused(self) -> None:
-        """Other errors are the caller's."""
+    def test_other_errors_fail_the_announcement(self) -> None:
         self.packets.refusals.append(OSError(errno.EPERM, "Operation not permitted"))
         failure = self.failureResultOf(self.kernel.announce([ADDRESS]), AddressError)
         assert_that(failure.value.errno, equal_to(errno.EPERM))
@@ -209,13 +200,11 @@ class AnnounceTests(NeighboursTestCase):
             contains_string("not a valid IP address"),
         )
 
-    def test_stopped(self) -> None:
-        """A stopped kernel announces nothing."""
+    def test_announcement_fails_after_stop(self) -> None:
         self.kernel.stop()
         self.failureResultOf(self.kernel.announce([ADDRESS]), AddressError)
 
-    def test_reactor(self) -> None:
-        """A thousand announcements on a slow interface leave the reactor its turns."""
+    def test_many_announcements_do_not_block_the_reactor(self) -> None:
         self.packets.sent_to = lambda sock, data: self.bench.pass_time(0.0001)
         announced, _, longest = self.bench.turns(lambda: self.kernel.announce([ADDRESS] * 1000))
         self.successResultOf(announced)
@@ -224,22 +213,22 @@ class AnnounceTests(NeighboursTestCase):
 
 
 def arp(mac: bytes, sender: bytes, operation: int = frames.REPLY) -> bytes:
-    """What somebody says about himself."""
+    """Return an ARP frame in which `mac` claims the address `sender`."""
     return frames.arp(operation, mac, sender, MAC, OWN)
 
 
 def advertisement(mac: bytes, target: bytes, option: int = frames.TARGET_LINK_LAYER) -> bytes:
-    """An ICMPv6 message as a raw socket gives it."""
+    """Return a neighbour advertisement as a raw socket delivers it."""
     head = struct.pack("!BBHI", frames.NEIGHBOUR_ADVERTISEMENT, 0, 0, frames.OVERRIDE)
     return head + target + bytes((option, 1)) + mac
 
 
 def listens(sock: FakeSocket) -> bool:
-    """Whether its filter lets something through."""
+    """Return whether the socket's filter accepts any packets."""
     program = sock.options.get((socket.SOL_SOCKET, SO_ATTACH_FILTER))
     if program is not None:
         return struct.unpack_from("@H", program)[0] > 1
-    # `HostSockets` opens them with one that lets nothing through.
+    # `HostSockets` opens them with a filter that blocks everything.
     nothing = b"\xff" * 32
     return sock.options.get((socket.IPPROTO_ICMPV6, ICMPV6_FILTER), nothing) != nothing
 
@@ -252,14 +241,14 @@ class ProbeTests(NeighboursTestCase):
         self.arp, self.nd = self.host.sock("arp"), self.host.sock("advertisements")
 
     def hear_arp(self, frame: bytes, interface: str = "eth0") -> None:
-        """A frame comes in."""
+        """Deliver an ARP frame."""
         self.arp.queue.append((frame, ([], 0, (interface, 0x0806, 0, 1, frame[6:12]))))
         self.bench.turn()
 
     def hear_nd(
         self, message: bytes, number: int = 2, hops: int = 255, to: bytes = bytes(16)
     ) -> None:
-        """A message comes in."""
+        """Deliver a neighbour discovery message."""
         ancillary = [
             (socket.IPPROTO_IPV6, 50, to + struct.pack("=I", number)),
             (socket.IPPROTO_IPV6, 52, struct.pack("=i", hops)),
@@ -267,23 +256,22 @@ class ProbeTests(NeighboursTestCase):
         self.nd.queue.append((message, (ancillary, 0, ("fe80::1", 0, 0, number))))
         self.bench.turn()
 
-    def asked(self, address: Address = ADDRESS) -> Deferred[str | None]:
-        """A probe that nobody has answered yet."""
+    def pending_probe(self, address: Address = ADDRESS) -> Deferred[str | None]:
+        """Start a probe, and check that it has no result yet."""
         answered = self.kernel.probe(address)
         self.assertNoResult(answered)
         return answered
 
-    def test_question4(self) -> None:
-        """An ARP request of nobody: it changes no neighbour's table."""
-        self.asked()
+    def test_ipv4_probe_has_no_sender_address(self) -> None:
+        """Such a request does not change any neighbour's cache."""
+        self.pending_probe()
         expected = "ffffffffffff" + MAC.hex() + "080600010800060400 01" + MAC.hex() + "00000000"
         expected += "000000000000" + OWN.hex()
         assert_that(self.sent(), equal_to([("eth0", bytes.fromhex(expected.replace(" ", "")))]))
         self.bench.turn(PROBE_LIMIT)
 
-    def test_question6(self) -> None:
-        """A solicitation of nobody, to those that may have such an address, without options."""
-        self.asked(ADDRESS6)
+    def test_ipv6_probe_has_no_source_address_or_options(self) -> None:
+        self.pending_probe(ADDRESS6)
         ((_, frame),) = self.sent()
         assert_that(frame[:14].hex(), equal_to("3333ff000007" + MAC.hex() + "86dd"))
         assert_that(frame[14:22].hex(), equal_to("6c00000000183aff"))
@@ -294,106 +282,99 @@ class ProbeTests(NeighboursTestCase):
         assert_that(frames.checksum(pseudo + frame[54:]), equal_to(0))
         self.bench.turn(PROBE_LIMIT)
 
-    def test_answered(self) -> None:
-        """The first stranger who says that he has it; replies and requests count alike."""
+    def test_probe_returns_the_mac_of_a_host_that_claims_the_address(self) -> None:
         for operation in (frames.REPLY, frames.REQUEST):
-            answered = self.asked()
-            self.hear_arp(arp(STRANGER, OWN, operation))
+            answered = self.pending_probe()
+            self.hear_arp(arp(OTHER_MAC, OWN, operation))
             assert_that(self.successResultOf(answered), equal_to("02:aa:bb:cc:dd:ee"))
-        answered = self.asked(ADDRESS6)
-        self.hear_nd(advertisement(STRANGER, OWN6))
+        answered = self.pending_probe(ADDRESS6)
+        self.hear_nd(advertisement(OTHER_MAC, OWN6))
         assert_that(self.successResultOf(answered), equal_to("02:aa:bb:cc:dd:ee"))
 
-    def test_resolve(self) -> None:
+    def test_resolve_accepts_only_a_reply(self) -> None:
         """Only a reply counts, although a conflict probe meanwhile accepts an announcement."""
-        probed = self.asked()
+        probed = self.pending_probe()
         four = self.kernel.resolve(ADDRESS, "192.0.2.9")
         six = self.kernel.resolve(ADDRESS6, "fe80::9")
-        self.hear_arp(frames.gratuitous_request(STRANGER, OWN))
-        self.hear_arp(frames.gratuitous_reply(STRANGER, OWN))
-        self.hear_arp(frames.request_to(STRANGER, OWN, GATEWAY))
-        self.hear_nd(advertisement(STRANGER, OWN6))
+        self.hear_arp(frames.gratuitous_request(OTHER_MAC, OWN))
+        self.hear_arp(frames.gratuitous_reply(OTHER_MAC, OWN))
+        self.hear_arp(frames.request_to(OTHER_MAC, OWN, GATEWAY))
+        self.hear_nd(advertisement(OTHER_MAC, OWN6))
         self.successResultOf(probed)
         self.assertNoResult(four)
         self.assertNoResult(six)
-        self.hear_arp(frames.arp(frames.REPLY, STRANGER, OWN, MAC, GATEWAY))
-        solicited = bytearray(advertisement(STRANGER, OWN6))
+        self.hear_arp(frames.arp(frames.REPLY, OTHER_MAC, OWN, MAC, GATEWAY))
+        solicited = bytearray(advertisement(OTHER_MAC, OWN6))
         solicited[4] |= frames.SOLICITED >> 24
         self.hear_nd(bytes(solicited))
-        assert_that(set(map(self.successResultOf, (four, six))), equal_to({STRANGER.hex(":")}))
+        assert_that(set(map(self.successResultOf, (four, six))), equal_to({OTHER_MAC.hex(":")}))
 
-    def test_hear_requests(self) -> None:
-        """Broadcast and multicast requests are reported, also without a sender address."""
+    def test_broadcast_and_multicast_requests_are_reported(self) -> None:
         heard: list[tuple[str, bytes, bytes]] = []
         self.kernel.hear_requests(lambda *request: heard.append(request))
         assert_that(listens(self.nd))
-        request = frames.request_to(STRANGER, bytes(4), OWN)
-        solicitation = frames.solicitation_to(STRANGER, GATEWAY6, OWN6)
+        request = frames.request_to(OTHER_MAC, bytes(4), OWN)
+        solicitation = frames.solicitation_to(OTHER_MAC, GATEWAY6, OWN6)
         for _ in range(2):
             self.hear_arp(request)
             self.hear_arp(MAC + request[6:])
-            self.hear_arp(frames.gratuitous_reply(STRANGER, GATEWAY))
+            self.hear_arp(frames.gratuitous_reply(OTHER_MAC, GATEWAY))
             self.hear_nd(solicitation[54:], to=solicitation[38:54])
             self.hear_nd(solicitation[54:], to=OWN6)
             self.kernel.hear_requests(None)
-        assert_that(heard, equal_to([("eth0", STRANGER, OWN), ("eth0", STRANGER, OWN6)]))
+        assert_that(heard, equal_to([("eth0", OTHER_MAC, OWN), ("eth0", OTHER_MAC, OWN6)]))
         assert_that(not listens(self.nd))
 
-    def test_nobody(self) -> None:
-        """None, at the limit."""
-        answered = self.asked()
+    def test_unanswered_probe_returns_none_at_the_time_limit(self) -> None:
+        answered = self.pending_probe()
         self.bench.turn(PROBE_LIMIT - 0.001)
         self.assertNoResult(answered)
         self.bench.turn(0.001)
         assert_that(self.successResultOf(answered), equal_to(None))
-        self.hear_arp(arp(STRANGER, OWN))  # too late
+        self.hear_arp(arp(OTHER_MAC, OWN))  # too late
 
-    def test_no_answers(self) -> None:
-        """This host's own interfaces, other addresses, other interfaces, other probes."""
-        answered, answered6 = self.asked(), self.asked(ADDRESS6)
+    def test_own_and_unrelated_packets_do_not_answer_a_probe(self) -> None:
+        answered, answered6 = self.pending_probe(), self.pending_probe(ADDRESS6)
         self.hear_arp(arp(MACS["eth1"], OWN))
-        self.hear_arp(arp(STRANGER, GATEWAY))
-        self.hear_arp(arp(STRANGER, OWN), "eth1")
-        self.hear_arp(frames.arp(frames.REQUEST, STRANGER, bytes(4), bytes(6), OWN))
+        self.hear_arp(arp(OTHER_MAC, GATEWAY))
+        self.hear_arp(arp(OTHER_MAC, OWN), "eth1")
+        self.hear_arp(frames.arp(frames.REQUEST, OTHER_MAC, bytes(4), bytes(6), OWN))
         self.hear_nd(advertisement(MACS["eth1"], OWN6))
-        self.hear_nd(advertisement(STRANGER, GATEWAY6))
-        self.hear_nd(advertisement(STRANGER, OWN6), number=3)
-        self.hear_nd(advertisement(STRANGER, OWN6), number=77)
-        self.hear_nd(advertisement(STRANGER, OWN6), hops=254)
-        self.hear_nd(advertisement(STRANGER, OWN6, option=1))
+        self.hear_nd(advertisement(OTHER_MAC, GATEWAY6))
+        self.hear_nd(advertisement(OTHER_MAC, OWN6), number=3)
+        self.hear_nd(advertisement(OTHER_MAC, OWN6), number=77)
+        self.hear_nd(advertisement(OTHER_MAC, OWN6), hops=254)
+        self.hear_nd(advertisement(OTHER_MAC, OWN6, option=1))
         self.assertNoResult(answered)
         self.assertNoResult(answered6)
         self.bench.turn(PROBE_LIMIT)
         assert_that(self.successResultOf(answered), equal_to(None))
         assert_that(self.successResultOf(answered6), equal_to(None))
 
-    def test_many(self) -> None:
-        """Many at once, each with its own answer; two may ask for one address."""
+    def test_concurrent_probes_each_get_their_own_result(self) -> None:
         addresses = [Address("eth0", f"10.0.{n}.1", 32) for n in range(200)]
         probes = [self.kernel.probe(address) for address in addresses]
         again = self.kernel.probe(addresses[3])
         for n in range(0, 200, 2):
-            self.hear_arp(arp(STRANGER, bytes((10, 0, n, 1))))
-        self.hear_arp(arp(STRANGER, bytes((10, 0, 3, 1))))
+            self.hear_arp(arp(OTHER_MAC, bytes((10, 0, n, 1))))
+        self.hear_arp(arp(OTHER_MAC, bytes((10, 0, 3, 1))))
         self.bench.turn(PROBE_LIMIT)
         found = [n for n, result in enumerate(map(self.successResultOf, probes)) if result]
         assert_that(found, equal_to(sorted({*range(0, 200, 2), 3})))
         assert_that(self.successResultOf(again), equal_to("02:aa:bb:cc:dd:ee"))
 
-    def test_listening(self) -> None:
-        """The kernel passes nothing on while nobody waits."""
+    def test_sockets_accept_packets_only_while_a_probe_is_pending(self) -> None:
         sockets: list[FakeSocket] = [self.arp, self.nd]
         assert_that([listens(sock) for sock in sockets], equal_to([False, False]))
-        first, _second = self.asked(), self.asked(ADDRESS6)
+        first, _second = self.pending_probe(), self.pending_probe(ADDRESS6)
         assert_that([listens(sock) for sock in sockets], equal_to([True, True]))
-        self.hear_arp(arp(STRANGER, OWN))
+        self.hear_arp(arp(OTHER_MAC, OWN))
         self.successResultOf(first)
         assert_that([listens(sock) for sock in sockets], equal_to([True, True]))
         self.bench.turn(PROBE_LIMIT)
         assert_that([listens(sock) for sock in sockets], equal_to([False, False]))
 
-    def test_nobody_to_ask(self) -> None:
-        """None at once: lo, no carrier, no such interface."""
+    def test_probe_returns_none_at_once_on_links_without_neighbours(self) -> None:
         self.host.set_link(3, Interface("eth1", UP))
         self.bench.turn()
         for name in ("lo", "eth1", "eth7"):
@@ -401,23 +382,20 @@ class ProbeTests(NeighboursTestCase):
             assert_that(self.successResultOf(answered), equal_to(None))
         assert_that(self.sent(), empty())
 
-    def test_refused(self) -> None:
-        """A kernel that does not send fails the probe, and nobody waits."""
+    def test_send_error_fails_the_probe_and_stops_listening(self) -> None:
         self.packets.refusals.append(OSError(errno.EPERM, "Operation not permitted"))
         self.failureResultOf(self.kernel.probe(ADDRESS), AddressError)
         assert_that(listens(self.arp), equal_to(False))
         bad = self.kernel.probe(Address("eth0", "192.0.2", 32))
         self.failureResultOf(bad, AddressError)
 
-    def test_cancelled(self) -> None:
-        """A probe that nobody wants any more waits no more."""
-        answered = self.asked()
+    def test_cancelled_probe_stops_listening(self) -> None:
+        answered = self.pending_probe()
         answered.cancel()
         self.failureResultOf(answered, CancelledError)
         assert_that(listens(self.arp), equal_to(False))
 
-    def test_started_again(self) -> None:
-        """A start that failed half-way leaves nothing behind: the next one's probes are heard."""
+    def test_probes_work_after_a_failed_start(self) -> None:
         bench = Bench()
         bench.host.unopenable["news"] = OSError(errno.ENOMEM, "Cannot allocate memory")
         self.failureResultOf(bench.kernel.start(), AddressError)
@@ -428,43 +406,39 @@ class ProbeTests(NeighboursTestCase):
         assert_that(listens(bench.host.sock("arp")), equal_to(True))
         bench.kernel.stop()
 
-    def test_stopped(self) -> None:
-        """Nobody answers any more."""
-        answered = self.asked()
+    def test_stop_ends_pending_probes_with_none(self) -> None:
+        answered = self.pending_probe()
         self.kernel.stop()
         assert_that(self.successResultOf(answered), equal_to(None))
 
 
 class ParseTests(SynchronousTestCase):
-    """What neighbours, or strangers, send."""
+    """Parsing packets from other hosts."""
 
-    def test_arp(self) -> None:
-        """Ethernet and IPv4 only, of any length that holds it."""
-        frame = arp(STRANGER, OWN)
-        assert_that(probe.read_arp(frame + bytes(18)), equal_to((STRANGER, OWN)))
+    def test_only_complete_ethernet_ipv4_arp_is_parsed(self) -> None:
+        frame = arp(OTHER_MAC, OWN)
+        assert_that(probe.read_arp(frame + bytes(18)), equal_to((OTHER_MAC, OWN)))
         assert_that(probe.read_arp(frame[:-1]), equal_to(None))
         for at in (15, 17, 18, 19):
             damaged = bytearray(frame)
             damaged[at] ^= 1
             assert_that(probe.read_arp(bytes(damaged)), equal_to(None))
 
-    def test_advertisement(self) -> None:
-        """The target and its MAC, wherever that option stands."""
-        message = advertisement(STRANGER, OWN6)
-        assert_that(probe.read_advertisement(message), equal_to((STRANGER, OWN6)))
+    def test_advertisement_yields_target_and_mac_in_any_option_order(self) -> None:
+        message = advertisement(OTHER_MAC, OWN6)
+        assert_that(probe.read_advertisement(message), equal_to((OTHER_MAC, OWN6)))
         moved = message[:24] + bytes((14, 2)) + bytes(14) + message[24:]
-        assert_that(probe.read_advertisement(moved), equal_to((STRANGER, OWN6)))
+        assert_that(probe.read_advertisement(moved), equal_to((OTHER_MAC, OWN6)))
         for broken in (message[:-1], b"\x87" + message[1:], message[:25] + b"\0" + message[26:]):
             assert_that(probe.read_advertisement(broken), equal_to(None))
 
     @settings(max_examples=examples(500), deadline=None)
     @given(st.binary(max_size=120))
-    @example(advertisement(STRANGER, OWN6)[:24] + b"\2\0")
-    def test_rubbish(self, data: bytes) -> None:
-        """Any bytes are read, or are nothing."""
+    @example(advertisement(OTHER_MAC, OWN6)[:24] + b"\2\0")
+    def test_random_bytes_are_parsed_or_ignored(self, data: bytes) -> None:
         for read in (probe.read_arp, probe.read_advertisement):
             for content in (data, b"\x88\0" + data):
-                said = read(content)
-                if said is not None:
-                    assert_that([*map(len, said)], not_(contains_exactly(0, 0)))
-                    assert_that(len(said[0]), equal_to(6))
+                parsed = read(content)
+                if parsed is not None:
+                    assert_that([*map(len, parsed)], not_(contains_exactly(0, 0)))
+                    assert_that(len(parsed[0]), equal_to(6))

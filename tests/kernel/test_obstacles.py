@@ -35,7 +35,7 @@ class ObstacleTests(SynchronousTestCase):
         address = Address(macvlan.name if macvlan else "eth0", ip, 32)
         return obstacles([AddAddress(address, macvlan=macvlan)], self.table, ours).get(address, "")
 
-    def test_ipv6(self):
+    def test_missing_or_disabled_ipv6_blocks_ipv6_addresses(self):
         assert_that(self.reason(V6), contains_string("eth0 has no IPv6"))
         self.disable_ipv6(eth0=1)
         assert_that(self.reason(V6), contains_string("conf.eth0.disable_ipv6"))
@@ -43,12 +43,11 @@ class ObstacleTests(SynchronousTestCase):
         self.disable_ipv6(eth0=0, default=1)
         assert_that(self.reason(V6), equal_to(""))
 
-    def test_hidden_sysctls(self):
+    def test_hidden_sysctls_are_no_obstacle(self):
         (self.root / "4" / "eth0" / "forwarding").unlink()
         assert_that(self.reason(V6), equal_to(""))
 
-    def test_ipv6_on_a_macvlan(self):
-        """A new one has the default settings, and not those of its parent."""
+    def test_new_macvlan_uses_the_default_ipv6_setting_not_its_parents(self):
         self.disable_ipv6(eth0=1, default=0)
         assert_that(self.reason(V6, MACVLAN), equal_to(""))
         self.disable_ipv6(eth0=0, default=1)
@@ -57,7 +56,7 @@ class ObstacleTests(SynchronousTestCase):
         self.disable_ipv6(**{MACVLAN.name: 0})
         assert_that(self.reason(V6, MACVLAN), equal_to(""))
 
-    def test_virtual_mac(self):
+    def test_unsuitable_parent_or_taken_name_blocks_a_virtual_mac(self):
         for links, reason in (
             ({"eth0": ETH0._replace(mac=bytes(6))}, "not an Ethernet"),
             ({"eth0": ETH0._replace(mac=b"\x01" * 20)}, "not an Ethernet"),
@@ -69,13 +68,12 @@ class ObstacleTests(SynchronousTestCase):
             assert_that(self.reason(V4, MACVLAN), contains_string(reason))
             assert_that(self.reason(V4), equal_to(""))
 
-    def test_missing_interface(self):
-        """That is a fault of its own."""
+    def test_missing_interface_is_not_reported_here(self):
+        """The link monitor reports it."""
         self.table.links = {}
         assert_that(self.reason(V6, MACVLAN), equal_to(""))
 
-    def test_other_prefix(self):
-        """Only an address that flip would not remove is in the way."""
+    def test_only_an_unmanaged_address_with_another_prefix_conflicts(self):
         self.disable_ipv6(eth0=0)
         there = Address("eth0", V6, 64)
         self.table.other_prefix, self.table.addresses = lambda address: there, {there: Assigned()}

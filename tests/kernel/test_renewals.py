@@ -1,4 +1,4 @@
-"""Lifetimes that are renewed again and again: packed once, and looked at when something changes."""
+"""Repeated renewals are encoded once, and planned again only after a change."""
 
 from __future__ import annotations
 
@@ -34,18 +34,16 @@ class RenewalTests(ChangesTestCase):
         return self.successResultOf(self.kernel.apply(self.renewal))
 
     def lifetimes(self) -> list[int]:
-        """What the kernel counts down."""
+        """Return the lifetimes in the kernel."""
         return [self.host.addresses[place].valid for place in PLACES]
 
-    def test_renewed(self) -> None:
-        """Both have the new lifetime, and of that the kernel says nothing."""
+    def test_lifetimes_are_renewed_without_acknowledgements(self) -> None:
         assert_that(self.renew(), equal_to([None, None]))
         assert_that(self.lifetimes(), equal_to([9, 9]))
         asked = {flags & (ACK | REQUEST) for _, flags, _ in self.host.requests}
         assert_that(asked, equal_to({REQUEST}))
 
-    def test_packed_once(self) -> None:
-        """The second time there is nothing to think about."""
+    def test_repeated_renewal_reuses_the_encoded_requests(self) -> None:
         self.renew()
         packed = self.renewal.packed[9]
         for place in PLACES:
@@ -54,20 +52,18 @@ class RenewalTests(ChangesTestCase):
         assert_that(self.lifetimes(), equal_to([9, 9]))
         assert_that(self.renewal.packed[9], same_instance(packed))
 
-    def test_refused(self) -> None:
-        """What the kernel refuses is told, and the others are renewed."""
+    def test_refused_renewal_does_not_affect_the_others(self) -> None:
         self.renew()
         self.host.refuse[PLACE[1]] = errno.EPERM, ""
         self.host.addresses[PLACE6] = Entry(valid=1)
-        error, well = self.renew()
+        error, other = self.renew()
         assert error is not None
-        assert_that([error.errno, well], equal_to([errno.EPERM, None]))
+        assert_that([error.errno, other], equal_to([errno.EPERM, None]))
         assert_that(self.lifetimes()[1], equal_to(9))
         self.host.refuse.clear()
         assert_that(self.renew(), equal_to([None, None]))
 
-    def test_removed_by_somebody(self) -> None:
-        """What is not there any more is put as if for the first time: others hear of it."""
+    def test_removed_address_is_added_again_and_notified(self) -> None:
         self.renew()
         self.host.remove(PLACE)
         self.bench.turn()
@@ -76,8 +72,7 @@ class RenewalTests(ChangesTestCase):
         expected = [("vanished", str(ADDRESS)), ("appeared", str(ADDRESS))]
         assert_that(self.bench.observer.heard[-2:], equal_to(expected))
 
-    def test_another_interface(self) -> None:
-        """An interface that went and came back has another number."""
+    def test_renewal_uses_the_new_index_of_a_recreated_interface(self) -> None:
         self.renew()
         self.host.remove_link(2)
         self.host.set_link(7, Interface("eth0"))
@@ -85,16 +80,14 @@ class RenewalTests(ChangesTestCase):
         numbers = {number for number, _, _ in self.host.addresses}
         assert_that(numbers, equal_to({7}))
 
-    def test_scope(self) -> None:
-        """Whoever puts it anew with another scope: that is mended."""
+    def test_renewal_corrects_an_externally_changed_scope(self) -> None:
         self.renew()
         self.host.remove(PLACE)
         self.host.put(PLACE, Entry(valid=9, label=b"eth0"))
         self.renew()
         assert_that(self.host.addresses[PLACE].scope, not_(equal_to(0)))
 
-    def test_answers_lost(self) -> None:
-        """When the kernel's complaints may be lost all are asked for one by one."""
+    def test_lost_replies_cause_acknowledged_renewals(self) -> None:
         self.renew()
         self.host.sock("requests").queue.append(OSError(errno.ENOBUFS, "No buffer space available"))
         self.host.requests.clear()
@@ -102,8 +95,7 @@ class RenewalTests(ChangesTestCase):
         acknowledged = [flags for kind, flags, _ in self.host.requests if flags & ACK]
         assert_that(len(acknowledged) >= len(self.renewal), equal_to(True))
 
-    def test_another_question(self) -> None:
-        """A late answer to something else is no complaint."""
+    def test_late_reply_to_another_request_is_ignored(self) -> None:
         self.renew()
         late = struct.pack("=i", -errno.EPERM) + HEADER.pack(16, NEW_ADDRESS, 5, 77, 0)
         self.host.sock("requests").queue.append((message(ERROR, late, 77, 0x100), (0, 0)))
@@ -111,8 +103,7 @@ class RenewalTests(ChangesTestCase):
         assert_that(self.renew(), equal_to([None, None]))
         assert_that(self.host.requests, has_length(2))
 
-    def test_in_time(self) -> None:
-        """What the kernel is told late lasts for as much less, as when it is put."""
+    def test_lifetime_shrinks_as_the_deadline_approaches(self) -> None:
         self.renewal = Renewal(AddAddress(address, 9, by=9.5) for address in (ADDRESS, ADDRESS6))
         self.renew()
         self.bench.turn(0.4)
@@ -122,27 +113,25 @@ class RenewalTests(ChangesTestCase):
         assert_that(self.renew(), equal_to([None, None]))
         assert_that(self.lifetimes(), equal_to([8, 8]))
 
-    def test_stood_still(self) -> None:
-        """What was told too late, for this process stood still meanwhile, is told anew."""
+    def test_renewal_is_repeated_with_a_shorter_lifetime_after_a_stall(self) -> None:
         self.renewal = Renewal(AddAddress(address, 9, by=9.5) for address in (ADDRESS, ADDRESS6))
         self.renew()
         send, late = self.host.sock("requests").sent_to, [5.0]
 
-        def stand_still(sock: FakeSocket, data: bytes) -> None:
+        def stall(sock: FakeSocket, data: bytes) -> None:
             send(sock, data)
             self.bench.pass_time(late.pop() if late else 0.0)
 
-        self.host.sock("requests").sent_to = stand_still
+        self.host.sock("requests").sent_to = stall
         renewed = self.kernel.apply(self.renewal)
         self.bench.turn()
         assert_that(self.successResultOf(renewed), equal_to([None, None]))
         assert_that(self.lifetimes(), equal_to([4, 4]))
 
-    def test_in_order(self) -> None:
-        """What is removed while it is renewed stays away."""
+    def test_address_removed_behind_a_queued_renewal_stays_removed(self) -> None:
         answered = self.host.answers
         self.host.answers = lambda datagram: []
-        before = self.kernel.apply([AddAddress(OTHER)])  # the kernel takes its time over this
+        before = self.kernel.apply([AddAddress(OTHER)])  # its reply is delayed
         renewed, removed = (
             self.kernel.apply(self.renewal),
             self.kernel.apply([RemoveAddress(ADDRESS)]),
@@ -154,8 +143,7 @@ class RenewalTests(ChangesTestCase):
         assert_that(self.kernel.addresses().keys(), equal_to({OTHER, ADDRESS6}))
         assert_that(PLACE in self.host.addresses, equal_to(False))
 
-    def test_closed(self) -> None:
-        """A kernel that is asked no more renews nothing."""
+    def test_renewal_fails_after_stop(self) -> None:
         self.renew()
         self.kernel.stop()
         assert_that([error is None for error in self.renew()], equal_to([False, False]))

@@ -1,4 +1,4 @@
-"""Routes and rules as Linux is asked for them; tests/network has what it makes of that."""
+"""Netlink requests for routes and rules; tests/network covers their effect on a real kernel."""
 
 from __future__ import annotations
 
@@ -25,32 +25,31 @@ from tests.kernel.test_changes import ChangesTestCase
 FOUR = Route("10.9.0.0/16", "eth0", "10.0.0.254", "10.0.0.1", table=1000)
 SIX = Route("::/0", "eth1", "fe80::1", "fd00::1", metric=1)
 RULE = Rule("10.0.0.1/32", "10.9.0.0/16", 100, 7)
-ADD, ONCE = 0x405, 0x605  # the flags of what is put beside another one, or not
+ADD, ONCE = 0x405, 0x605  # request flags without and with NLM_F_EXCL
 
 
 class RoutesTests(ChangesTestCase):
-    """A kernel that was started."""
+    """The routing interface of a started `LinuxKernel`."""
 
     def setUp(self) -> None:
         super().setUp()
-        self.told = 0
-        self.routing = self.kernel.routing(self.hear)
+        self.notifications = 0
+        self.routing = self.kernel.routing(self.count_notification)
         self.addCleanup(self.routing.close)
 
     def finish(self) -> None:
         self.routing.close()
         super().finish()
 
-    def hear(self) -> None:
-        self.told += 1
+    def count_notification(self) -> None:
+        self.notifications += 1
 
     def change(self, *changes: Reroute, ends: tuple[int, ...]) -> list[bool | AddressError]:
-        """What becomes of changes that end so."""
+        """Apply changes that the kernel answers with the errnos `ends`, and return the results."""
         self.host.routed.extend(ends)
         return self.successResultOf(self.routing.change(changes))
 
-    def test_route(self) -> None:
-        """It is marked, and put before another one to the same destination; IPv6 has none such."""
+    def test_route_is_marked_and_prepended_for_ipv4_but_exclusive_for_ipv6(self) -> None:
         ended = self.change(Reroute(FOUR, True), Reroute(SIX, True), ends=(0, errno.EEXIST))
         assert_that(ended, contains_exactly(True, instance_of(AddressError)))
         (kind, flags, payload), (_, flags6, payload6) = self.host.requests
@@ -67,8 +66,7 @@ class RoutesTests(ChangesTestCase):
         assert_that(parse(payload[12:]), equal_to(wanted))
         assert_that(parse(payload6[12:]), has_entries({4: struct.pack("=I", 3), 6: b"\1\0\0\0"}))
 
-    def test_rule(self) -> None:
-        """It is marked, too."""
+    def test_rule_is_marked_and_removed_with_the_same_payload(self) -> None:
         self.change(Reroute(RULE, True), Reroute(RULE, False), ends=(0, 0))
         (kind, flags, payload), (kind_of_removal, _, removed) = self.host.requests
         assert_that([kind, flags, kind_of_removal], equal_to([NEW_RULE, ADD, DELETE_RULE]))
@@ -84,35 +82,30 @@ class RoutesTests(ChangesTestCase):
         }
         assert_that(parse(payload[12:]), equal_to(wanted))
 
-    def test_removed(self) -> None:
-        """What is gone is gone, however the kernel says that; a refusal is told."""
+    def test_removing_an_absent_entry_succeeds_but_a_refusal_fails(self) -> None:
         ends = (errno.ESRCH, errno.ENOENT, errno.EPERM)
         changes = [Reroute(FOUR, False), Reroute(RULE, False), Reroute(SIX, False)]
         ended = self.change(*changes, ends=ends)
         assert_that(ended, contains_exactly(False, False, instance_of(AddressError)))
         assert_that(self.host.requests[0][0], equal_to(DELETE_ROUTE))
 
-    def test_many(self) -> None:
-        """They are sent in batches."""
+    def test_more_changes_than_one_batch_all_succeed(self) -> None:
         assert_that(self.change(*[Reroute(RULE, True)] * 60, ends=(0,) * 60), equal_to([True] * 60))
 
-    def test_news(self) -> None:
-        """Whoever removes one, it is told; so it is when such news are lost."""
+    def test_removal_and_lost_notifications_call_the_observer(self) -> None:
         self.host.tell(DELETE_RULE, b"")
         self.bench.turn()
-        assert_that(self.told, equal_to(1))
+        assert_that(self.notifications, equal_to(1))
         self.host.lose_news()
         self.bench.turn()
-        assert_that(self.told, equal_to(2))
+        assert_that(self.notifications, equal_to(2))
 
-    def test_no_socket(self) -> None:
-        """Why there is none is said."""
+    def test_subscription_failure_names_the_cause(self) -> None:
         self.host.unopenable["news"] = OSError(errno.EMFILE, "Too many open files")
         reason = "Cannot subscribe to route notifications: Too many open files"
-        assert_that(calling(self.kernel.routing).with_args(self.hear), raises(AddressError, reason))
+        assert_that(calling(self.kernel.routing).with_args(self.count_notification), raises(AddressError, reason))
 
-    def test_stopped(self) -> None:
-        """A kernel that is not asked any more says so of each."""
+    def test_every_change_fails_after_stop(self) -> None:
         self.kernel.stop()
         ended = self.change(Reroute(FOUR, True), Reroute(RULE, True), ends=())
         assert_that(ended, contains_exactly(*[instance_of(AddressError)] * 2))

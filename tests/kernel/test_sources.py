@@ -48,21 +48,21 @@ class SourceTests(ChangesTestCase):
         for place in OWN:
             self.host.remove(place)
 
-    def test_only_address(self):
-        """A link-local address is no source for other networks; each IP version is separate."""
+    def test_vip_is_a_source_without_a_host_address_of_its_ip_version(self):
+        """A link-local address is no source for other networks."""
         self.host.put((2, pack("fe80::1"), 64), Entry(scope=253))
         self.acquire()
         self.assert_sources([True, True])
         self.host.put(OWN[1])
         self.assert_sources([True, False])
 
-    def test_lost_address(self):
+    def test_vip_becomes_a_source_only_after_the_grace_period(self):
         self.lose_own()
         self.acquire()
         self.assert_sources([False, False], after=PATIENCE - 1)
         self.assert_sources([True, True], after=1)
 
-    def test_link_down(self):
+    def test_grace_period_starts_when_the_link_comes_up(self):
         """DHCP gets its time after the link has come up, however long that was down."""
         self.host.set_link(2, Interface("eth0", flags=0))
         self.lose_own()
@@ -74,8 +74,7 @@ class SourceTests(ChangesTestCase):
         self.assert_sources([False, False], after=PATIENCE - 1)
         self.assert_sources([True, True], after=1)
 
-    def test_any_history(self):
-        """A VIP is a source exactly if the host's address has been absent for `PATIENCE`."""
+    def test_vip_is_a_source_exactly_after_a_long_absence_of_the_host_address(self):
         rng, absent = Random(0), [PATIENCE, PATIENCE]  # seconds; None: it is present
         self.acquire()
         for _ in range(200):
@@ -86,7 +85,7 @@ class SourceTests(ChangesTestCase):
             absent = [None if one is None else one + seconds for one in absent]
             self.assert_sources([(one or 0) >= PATIENCE for one in absent], after=seconds)
 
-    def test_restart_while_waiting(self):
+    def test_restart_begins_a_new_grace_period(self):
         self.host.put(PLACE, Entry(scope=HOST))
         self.host.put(PLACE6, Entry(preferred=0))
         self.acquire()
@@ -116,8 +115,8 @@ class SourceTests(ChangesTestCase):
         hidden = [there[PLACE].scope == HOST, there[PLACE6].preferred == 0]
         assert_that(hidden, equal_to([expected, expected]))
 
-    def test_unnumbered_link(self):
-        """The host's address on a dummy stays the source, also through a network restart."""
+    def test_host_address_on_a_dummy_stays_the_source(self):
+        """This also holds through a network restart."""
         self.share()
         self.acquire()
         self.assert_hidden(True, after=PATIENCE)
@@ -134,7 +133,7 @@ class SourceTests(ChangesTestCase):
         self.kernel.expect_vips({"10.9.0.1", "fd09::1"})
         self.assert_hidden(False)
 
-    def test_what_is_shared(self):
+    def test_only_global_host_addresses_on_a_noarp_link_are_shared(self):
         dummy = ETH0._replace(number=7, name="lo", announces=False)
         own = AddressMessage(7, "10.9.0.1", 32, 0, None, "lo", False, UNIVERSE)
         for link, news, expected in (
@@ -153,15 +152,14 @@ class SourceTests(ChangesTestCase):
             rule.add(news)
             assert_that(rule.has_shared(ETH0, 4), equal_to(expected), str((link, news)))
 
-    def test_alias(self):
-        """A label does not make the host's /32 a VIP."""
+    def test_label_does_not_make_a_host_address_a_vip(self):
         rule = SourceRule(lambda: None)
         rule.supervise(self.bench.reactor)
         rule.link_there(ETH0)
         rule.add(AddressMessage(ETH0.number, "10.0.0.200", 32, 0, None, "eth0:0", False))
         assert_that(rule.needs_vip(ETH0.number, 4), equal_to(False))
 
-    def test_restart_beside_a_vip_with_a_prefix(self):
+    def test_restart_beside_a_vip_with_a_prefix_has_no_grace_period(self):
         """That VIP explains the deprecation, so nothing is awaited once it is released."""
         self.host.put(PLACE6, Entry(preferred=0))
         self.host.put((2, pack("fd00::7"), 64))
@@ -182,18 +180,18 @@ class SourceTests(ChangesTestCase):
         assert_that(list(self.host.addresses), equal_to(places))
         assert_that(self.kernel.misplaced(), empty())
 
-    def test_unmarked_leftover(self):
+    def test_unmarked_leftover_does_not_count_as_a_host_address(self):
         for place in (PLACE, PLACE6):
             self.host.put(place)
         self.acquire()
         self.assert_sources([True, True])
 
-    def test_link_local(self):
+    def test_link_local_vip_is_never_a_source(self):
         self.apply(AddAddress(Address("eth0", "fe80::7", 128)))
         assert_that(self.host.addresses[2, pack("fe80::7"), 128].preferred, equal_to(0))
 
-    def test_virtual_mac(self):
-        """A macvlan never has an address of its own, so its parent decides."""
+    def test_parent_decides_whether_a_macvlan_needs_a_source(self):
+        """A macvlan never has an address of its own."""
         rule = SourceRule(lambda: None)
         rule.supervise(self.bench.reactor)
         rule.link_there(ETH0)
@@ -202,12 +200,12 @@ class SourceTests(ChangesTestCase):
         rule.add(AddressMessage(ETH0.number, "10.0.0.200", 24, 0, None, "eth0", False, UNIVERSE))
         assert_that(rule.needs_vip(9, 4), equal_to(False))
 
-    def test_dummy(self):
+    def test_vip_on_a_dummy_is_never_a_source(self):
         self.host.set_link(2, Interface("eth0", flags=UP | RUNNING | NO_ARP))
         self.acquire()
         self.assert_sources([False, False])
 
-    def test_no_anchor(self):
+    def test_no_anchor_is_used_without_a_host_address(self):
         """Linux would select the anchor, an address in 127.0.0.0/8."""
         self.patch(plans, "promotes", lambda name: False)
         self.patch(linux, "is_promoting", lambda name: False)
@@ -216,8 +214,8 @@ class SourceTests(ChangesTestCase):
         obstacle = self.kernel.anchor_obstacle("eth0", "127.128.0.1")
         assert_that(obstacle, contains_string("no address of its own"))
 
-    def test_interface_being_deleted(self):
-        """Its sysctls are gone before Linux reports it, which is no reason for an alarm."""
+    def test_interface_being_deleted_is_no_obstacle(self):
+        """Its sysctls are gone before Linux reports the deletion."""
         self.patch(scope, "CONF", self.mktemp())
         self.host.put(OWN[0])
         self.bench.turn()

@@ -11,9 +11,9 @@ SUBNETS = Subnets([on("10.0.0.9", 24), on("10.0.0.8", 16), on("fd00::9", 64), on
 
 
 class GroupTests(SynchronousTestCase):
-    def test_one_interface(self):
+    def test_group_on_one_interface_is_detected(self):
         assert_that(SUBNETS.interface(["10.0.0.1/24", "fd00::1"]), equal_to("eth0"))
 
-    def test_two_interfaces(self):
+    def test_group_that_spans_two_interfaces_is_refused(self):
         error = self.assertRaises(InterfaceUndetected, SUBNETS.interface, ["10.0.0.1", "::5"])
         assert_that(error.details, contains_string("10.0.0.1 on eth0 and ::5 on eth1"))

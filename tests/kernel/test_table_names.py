@@ -16,13 +16,12 @@ class TableNameTests(SynchronousTestCase):
             (root / name).write_bytes(content)
         return [table_number(name, (root / "etc", root / "share")) for name in names.split()]
 
-    def test_lines(self):
+    def test_comments_and_invalid_lines_are_skipped(self):
         text = b"# caf\xe9\n#1 off\n 10\ta # remark\r\n0x100 b\n0 unspec\n4294967296 big\n7\nc"
         found = self.numbers("a b off unspec big c", {"etc/rt_tables": text})
         assert_that(found, equal_to([10, 256, None, None, None, None]))
 
-    def test_directories(self):
-        """A file in /etc hides the one of the same name, and only *.conf files count."""
+    def test_etc_overrides_share_and_only_conf_files_count(self):
         files = {
             "share/rt_tables": b"1 a",
             "share/rt_tables.d/one.conf": b"2 b",

@@ -1,4 +1,4 @@
-"""What is known of the kernel's addresses and interfaces, and what observers are told of it."""
+"""The table of the kernel's addresses and interfaces, and the notifications of its observers."""
 
 from __future__ import annotations
 
@@ -41,8 +41,7 @@ ADDRESS = Address("eth0", "10.0.0.1", 32)
 class StartTests(SynchronousTestCase):
     """Starting and stopping."""
 
-    def test_known(self) -> None:
-        """What is there at start is known, and no news."""
+    def test_initial_state_is_loaded_without_notifications(self) -> None:
         bench = Bench()
         bench.host.put(PLACE, Entry(60, 60, 0, b"eth0:flip", PROTOCOL))
         self.successResultOf(bench.kernel.start())
@@ -59,8 +58,8 @@ class StartTests(SynchronousTestCase):
         assert_that(bench.observer.heard, empty())
         bench.kernel.stop()
 
-    def test_capabilities(self) -> None:
-        """A missing capability is named, no socket is left open, and it is known what is there."""
+    def test_missing_capability_fails_the_start_but_loads_the_table(self) -> None:
+        """No socket is left open."""
         bench = Bench()
         bench.host.put(PLACE)
         bench.kernel._missing = lambda: ("CAP_NET_RAW",)
@@ -71,8 +70,7 @@ class StartTests(SynchronousTestCase):
         assert_that([sock for sock in opened if not sock.closed], empty())
         assert_that(list(bench.kernel.addresses()), equal_to([ADDRESS]))
 
-    def test_no_sockets(self) -> None:
-        """Whatever cannot be opened, it is said and the others are closed."""
+    def test_failure_to_open_a_socket_closes_the_others(self) -> None:
         for kind in ("requests", "news", "packets", "arp", "advertisements"):
             bench = Bench()
             bench.host.unopenable[kind] = OSError(errno.EMFILE, "Too many open files")
@@ -83,15 +81,13 @@ class StartTests(SynchronousTestCase):
             assert_that([sock for sock in opened if not sock.closed], empty())
             assert_that(bench.reactor.readers, empty())
 
-    def test_no_ipv6(self) -> None:
-        """A kernel without IPv6 will do."""
+    def test_start_succeeds_without_ipv6(self) -> None:
         bench = Bench()
         bench.host.unopenable["advertisements"] = OSError(errno.EAFNOSUPPORT, "no IPv6")
         self.successResultOf(bench.kernel.start())
         bench.kernel.stop()
 
-    def test_refused(self) -> None:
-        """A kernel that does not list fails the start."""
+    def test_refused_dump_fails_the_start(self) -> None:
         bench = Bench()
 
         def answers(datagram: bytes) -> list[bytes]:
@@ -103,8 +99,7 @@ class StartTests(SynchronousTestCase):
         assert_that(failure.value.errno, equal_to(errno.EPERM))
         assert_that(bench.reactor.readers, empty())
 
-    def test_news_lost_meanwhile(self) -> None:
-        """What was lost while all was listed for the first time is known all the same."""
+    def test_notifications_lost_during_the_first_dump_are_recovered(self) -> None:
         bench = Bench()
 
         def answers(datagram: bytes) -> list[bytes]:
@@ -120,8 +115,7 @@ class StartTests(SynchronousTestCase):
         assert_that(list(bench.kernel.addresses()), equal_to([ADDRESS]))
         bench.kernel.stop()
 
-    def test_stopped(self) -> None:
-        """Then nothing is heard, told or done any more; what waits has failed."""
+    def test_stop_fails_pending_changes_and_ends_notifications(self) -> None:
         bench = Bench()
         self.successResultOf(bench.kernel.start())
         bench.host.answers = lambda datagram: []
@@ -137,8 +131,8 @@ class StartTests(SynchronousTestCase):
         assert_that(bench.reactor.getDelayedCalls(), empty())
 
 
-class NewsTestCase(SynchronousTestCase):
-    """A kernel that was started."""
+class NotificationTestCase(SynchronousTestCase):
+    """A started `LinuxKernel` with an observer."""
 
     def setUp(self) -> None:
         self.bench = Bench()
@@ -148,8 +142,8 @@ class NewsTestCase(SynchronousTestCase):
         self.successResultOf(self.kernel.start())
         self.addCleanup(self.kernel.stop)
 
-    def assert_true(self) -> None:
-        """What flip knows is what is there."""
+    def assert_table_matches(self) -> None:
+        """Check that flip's table matches the scripted kernel."""
         there = {self.host.address(place) for place in self.host.addresses}
         assert_that(set(self.kernel.addresses()), equal_to(there))
         names = {link.name: number for number, link in self.host.links.items()}
@@ -157,11 +151,10 @@ class NewsTestCase(SynchronousTestCase):
         assert_that(known, equal_to(names))
 
 
-class NewsTests(NewsTestCase):
-    """What the kernel tells."""
+class NotificationTests(NotificationTestCase):
+    """Address notifications."""
 
-    def test_others(self) -> None:
-        """What others do is told."""
+    def test_external_changes_are_notified(self) -> None:
         self.host.put(PLACE)
         self.bench.turn()
         self.host.remove(PLACE)
@@ -169,15 +162,13 @@ class NewsTests(NewsTestCase):
         text = "10.0.0.1/32 on eth0"
         assert_that(self.heard, equal_to([("appeared", text), ("vanished", text)]))
 
-    def test_oneself(self) -> None:
-        """What flip does is told, too, but not from inside of doing it."""
+    def test_own_changes_are_notified_in_a_later_turn(self) -> None:
         self.successResultOf(self.kernel.apply([AddAddress(ADDRESS)]))
         assert_that(self.heard, empty())
         self.bench.turn()
         assert_that(self.heard, equal_to([("appeared", "10.0.0.1/32 on eth0")]))
 
-    def test_renewed(self) -> None:
-        """A renewed lifetime is known, but no news."""
+    def test_renewal_updates_the_table_without_a_notification(self) -> None:
         self.host.put(PLACE, Entry(5))
         self.bench.turn()
         self.host.put(PLACE, Entry(9))
@@ -185,8 +176,7 @@ class NewsTests(NewsTestCase):
         assert_that(self.heard, has_length(1))
         assert_that(self.kernel.addresses()[ADDRESS].until, equal_to(9.0))
 
-    def test_there_and_back(self) -> None:
-        """What changed and changed back before anybody was told is no news."""
+    def test_change_that_is_reverted_within_a_turn_is_not_notified(self) -> None:
         self.host.put(PLACE)
         self.bench.turn()
         self.heard.clear()
@@ -195,19 +185,17 @@ class NewsTests(NewsTestCase):
         self.bench.turn()
         assert_that(self.heard, empty())
 
-    def test_stale_news(self) -> None:
-        """A removal that flip has undone already, before it read of it, is not believed."""
+    def test_stale_removal_notification_is_ignored(self) -> None:
         self.host.put(PLACE)
         self.bench.turn()
         self.heard.clear()
-        self.host.remove(PLACE)  # the news of it wait in the socket
+        self.host.remove(PLACE)  # its notification waits in the socket
         self.successResultOf(self.kernel.apply([AddAddress(ADDRESS)]))
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
         self.bench.turn()
         assert_that(self.heard, empty())
 
-    def test_observer_fails(self) -> None:
-        """An observer that raises is logged, and the others hear."""
+    def test_failing_observer_is_logged_and_others_are_notified(self) -> None:
         self.bench.observer.appeared = lambda *_: 1 / 0  # type: ignore[method-assign,assignment]
         other = type(self.bench.observer)()
         self.kernel.observe(other)
@@ -217,11 +205,10 @@ class NewsTests(NewsTestCase):
         assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
 
 
-class LinkTests(NewsTestCase):
+class LinkTests(NotificationTestCase):
     """Interfaces."""
 
-    def test_carrier(self) -> None:
-        """Administratively down, and without a carrier: both are down."""
+    def test_link_is_up_only_if_enabled_and_with_carrier(self) -> None:
         for flags, up in ((UP, False), (UP | RUNNING, True), (RUNNING, False)):
             self.host.set_link(2, Interface("eth0", flags))
             self.bench.turn()
@@ -231,8 +218,7 @@ class LinkTests(NewsTestCase):
         self.bench.turn()
         assert_that(self.heard, empty())
 
-    def test_neighbours(self) -> None:
-        """Only Ethernet that does ARP has neighbours to tell."""
+    def test_only_links_with_arp_neighbours_announce(self) -> None:
         for number, link in enumerate(
             [
                 Interface("veth0"),
@@ -248,8 +234,7 @@ class LinkTests(NewsTestCase):
         announcing = {name for name, link in self.kernel.links().items() if link.announces}
         assert_that(announcing, equal_to({"eth0", "eth1", "veth0"}))
 
-    def test_vanished(self) -> None:
-        """With an interface goes what is on it, also where nobody told of that."""
+    def test_deleted_interface_takes_its_addresses_along(self) -> None:
         self.host.put(PLACE)
         self.bench.turn()
         payload = self.host.describe_link(2)
@@ -259,38 +244,35 @@ class LinkTests(NewsTestCase):
         self.bench.turn()
         expected = [("link", "eth0", None), ("vanished", "10.0.0.1/32 on eth0")]
         assert_that(self.heard, equal_to(expected))
-        self.assert_true()
+        self.assert_table_matches()
 
-    def test_returned(self) -> None:
-        """One that comes back has another number, and nothing on it."""
+    def test_recreated_interface_has_a_new_index_and_no_addresses(self) -> None:
         self.host.put(PLACE)
         self.host.remove_link(2)
         self.host.set_link(7, Interface("eth0"))
         self.bench.turn()
-        self.assert_true()
+        self.assert_table_matches()
         assert_that(self.heard, equal_to([("link", "eth0", True)]))
         self.host.put((7, *PLACE[1:]))
         self.bench.turn()
-        self.assert_true()
+        self.assert_table_matches()
 
-    def test_replaced_before_its_end(self) -> None:
-        """The news of an end may come after those of the next one with the name."""
+    def test_late_deletion_notice_does_not_remove_the_successor(self) -> None:
         old = self.host.describe_link(2)
         self.host.put(PLACE)
         del self.host.links[2], self.host.addresses[PLACE]
         self.host.set_link(7, Interface("eth0"))
         self.host.tell(DELETE_LINK, old)
         self.bench.turn()
-        self.assert_true()
+        self.assert_table_matches()
 
-    def test_renamed(self) -> None:
-        """What is on an interface is on it under its new name."""
+    def test_addresses_follow_a_renamed_interface(self) -> None:
         self.host.put(PLACE)
         self.bench.turn()
         self.heard.clear()
         self.host.set_link(2, Interface("lan"))
         self.bench.turn()
-        self.assert_true()
+        self.assert_table_matches()
         expected = (
             ("link", "eth0", None),
             ("link", "lan", True),
@@ -299,15 +281,13 @@ class LinkTests(NewsTestCase):
         )
         assert_that(self.heard, has_items(*expected))
 
-    def test_taken_from_a_bridge(self) -> None:
-        """A bridge's "deleted" is about its port: the interface is still there."""
+    def test_removal_from_a_bridge_does_not_delete_the_interface(self) -> None:
         self.host.tell(DELETE_LINK, self.host.describe_link(2, family=7))
         self.bench.turn()
-        self.assert_true()
+        self.assert_table_matches()
         assert_that(self.heard, empty())
 
-    def test_address_of_an_unknown_interface(self) -> None:
-        """An address whose interface has not been heard of waits for it."""
+    def test_address_of_an_unknown_interface_waits_for_it(self) -> None:
         self.host.links[8] = Interface("eth8")
         place: Place = (8, PLACE[1], 32)
         self.host.put(place)
@@ -315,14 +295,13 @@ class LinkTests(NewsTestCase):
         assert_that(self.kernel.addresses(), empty())
         self.host.set_link(8, Interface("eth8"))
         self.bench.turn()
-        self.assert_true()
+        self.assert_table_matches()
 
 
-class OverrunTests(NewsTestCase):
-    """News that were lost."""
+class OverrunTests(NotificationTestCase):
+    """Lost notifications."""
 
-    def test_listed_again(self) -> None:
-        """What changed meanwhile is told, and nothing else."""
+    def test_overrun_notifies_only_the_differences(self) -> None:
         stays, goes, comes = [(2, bytes((10, 0, 0, n)), 32) for n in (1, 2, 3)]
         self.host.put(stays)
         self.host.put(goes)
@@ -333,7 +312,7 @@ class OverrunTests(NewsTestCase):
         self.host.set_link(3, Interface("eth1", UP, mac=MACS["eth1"]))
         self.host.lose_news()
         self.bench.turn()
-        self.assert_true()
+        self.assert_table_matches()
         expected = {
             ("vanished", "10.0.0.2/32 on eth0"),
             ("appeared", "10.0.0.3/32 on eth0"),
@@ -342,10 +321,9 @@ class OverrunTests(NewsTestCase):
         assert_that(set(self.heard), equal_to(expected))
         assert_that(self.heard, has_length(3))
 
-    def test_error_alone(self) -> None:
-        """A kernel that had no memory to tell news says so with nothing to read beside it.
-
-        Twisted's reactor takes that for the end of the socket, of any of them.
+    def test_socket_error_without_data_is_survived(self) -> None:
+        """A kernel that is out of memory reports an error with nothing to read, which Twisted's
+        reactor treats as a lost connection.
         """
         for kind in ("news", "requests"):
             self.host.addresses[PLACE] = Entry()
@@ -360,19 +338,17 @@ class OverrunTests(NewsTestCase):
             )
             self.host.put(PLACE)
             self.bench.turn()
-            self.assert_true()
+            self.assert_table_matches()
 
-    def test_older_news(self) -> None:
-        """What the queue held before it ran over does not bring back what is gone."""
+    def test_notifications_from_before_an_overrun_are_discarded(self) -> None:
         self.host.put(PLACE)
         self.host.remove(PLACE)
         self.host.lose_news(kept=1)
         self.bench.turn()
-        self.assert_true()
+        self.assert_table_matches()
         assert_that(self.heard, empty())
 
-    def test_news_during_a_listing(self) -> None:
-        """What happens while all is listed is not lost, and not undone by an older list."""
+    def test_changes_during_a_dump_are_not_undone_by_it(self) -> None:
         self.host.put(PLACE)
         self.bench.turn()
         self.heard.clear()
@@ -380,19 +356,18 @@ class OverrunTests(NewsTestCase):
 
         def answers(datagram: bytes) -> list[bytes]:
             if datagram[4:6] == struct.pack("=H", NEW_ADDRESS) and PLACE in self.host.addresses:
-                self.host.remove(PLACE)  # it was written into the list already
+                self.host.remove(PLACE)  # already in the dump
                 self.host.put(other)
             return [datagram]
 
         self.host.answers = answers
         self.host.lose_news()
         self.bench.turn()
-        self.assert_true()
+        self.assert_table_matches()
         expected = {("vanished", "10.0.0.1/32 on eth0"), ("appeared", "10.0.0.1/32 on eth1")}
         assert_that(set(self.heard), equal_to(expected))
 
-    def test_lost_again(self) -> None:
-        """News that are lost while all is listed are looked for again."""
+    def test_overrun_during_a_dump_causes_another_dump(self) -> None:
         lost = [False]
 
         def answers(datagram: bytes) -> list[bytes]:
@@ -405,11 +380,10 @@ class OverrunTests(NewsTestCase):
         self.host.answers = answers
         self.host.lose_news()
         self.bench.turn()
-        self.assert_true()
+        self.assert_table_matches()
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
 
-    def test_other_lists(self) -> None:
-        """Entries that answer somebody else's question, or an older one, are none."""
+    def test_dump_entries_with_a_wrong_sequence_are_ignored(self) -> None:
 
         def answers(datagram: bytes) -> list[bytes]:
             number = struct.unpack_from("=8xI", datagram)[0]
@@ -419,10 +393,9 @@ class OverrunTests(NewsTestCase):
         self.host.answers = answers
         self.host.lose_news()
         self.bench.turn()
-        self.assert_true()
+        self.assert_table_matches()
 
-    def test_interrupted(self) -> None:
-        """A list that changed while it was read is read again."""
+    def test_interrupted_dump_is_repeated(self) -> None:
         self.host.interruptions = 3
         self.host.requests.clear()
         self.host.lose_news()
@@ -434,10 +407,9 @@ class OverrunTests(NewsTestCase):
         assert_that(kinds, equal_to([GET_LINK] * 4 + [GET_ADDRESS]))
         self.host.put(PLACE)
         self.bench.turn()
-        self.assert_true()
+        self.assert_table_matches()
 
-    def test_cannot_be_listed(self) -> None:
-        """Then it is tried again every second, and the news go on."""
+    def test_failed_dump_is_retried_while_notifications_continue(self) -> None:
         real = self.host.answers
 
         def answers(datagram: bytes) -> list[bytes]:
@@ -455,18 +427,16 @@ class OverrunTests(NewsTestCase):
         assert_that(self.kernel.addresses(), has_length(1))
         self.host.answers = real
         self.bench.turn(1)
-        self.assert_true()
+        self.assert_table_matches()
 
-    def test_malformed(self) -> None:
-        """News that cannot be parsed are as good as lost."""
+    def test_malformed_notification_causes_a_dump(self) -> None:
         self.host.addresses[PLACE] = Entry()
         self.host.tell(NEW_ADDRESS, b"\2\x20\0\0\2\0\0\0\xff\xff")
         self.bench.turn()
-        self.assert_true()
+        self.assert_table_matches()
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
 
-    def test_not_the_kernel(self) -> None:
-        """News of a process are none."""
+    def test_notification_from_a_process_is_ignored(self) -> None:
         self.host.addresses[PLACE] = Entry()
         datagram = message(NEW_ADDRESS, self.host.describe(PLACE))
         self.host.sock("news").queue.append((datagram, (4711, 1)))
@@ -475,8 +445,7 @@ class OverrunTests(NewsTestCase):
 
     @settings(max_examples=60, deadline=None)
     @given(st.lists(st.binary(max_size=120), max_size=5))
-    def test_rubbish(self, datagrams: list[bytes]) -> None:
-        """Whatever comes in, flip knows what is there in the end."""
+    def test_table_recovers_from_random_datagrams(self, datagrams: list[bytes]) -> None:
         bench = Bench()
         self.successResultOf(bench.kernel.start())
         bench.host.put(PLACE)
@@ -489,7 +458,7 @@ class OverrunTests(NewsTestCase):
 
 
 class HistoryTests(SynchronousTestCase):
-    """Any history."""
+    """Random sequences of changes."""
 
     STEPS = st.lists(
         st.tuples(
@@ -502,8 +471,7 @@ class HistoryTests(SynchronousTestCase):
 
     @settings(max_examples=examples(150), deadline=None)
     @given(STEPS)
-    def test_told(self, steps: list[tuple[str, int, int]]) -> None:
-        """In the end, what is known is what is there, and so is what was told."""
+    def test_table_and_notifications_match_the_kernel_after_any_history(self, steps: list[tuple[str, int, int]]) -> None:
         bench = Bench()
         host = bench.host
         self.successResultOf(bench.kernel.start())
@@ -527,16 +495,16 @@ class HistoryTests(SynchronousTestCase):
             elif what == "apply":
                 bench.kernel.apply([AddAddress(Address(name, f"10.0.0.{host_number}", 32), 9)])
         bench.turn()
-        told: set[object] = set()
+        notified: set[object] = set()
         for kind, item, *_ in bench.observer.heard:
             if kind == "appeared":
-                assert item not in told, f"{item} appeared twice"
-                told.add(item)
+                assert item not in notified, f"{item} appeared twice"
+                notified.add(item)
             elif kind == "vanished":
-                told.remove(item)
+                notified.remove(item)
         there = {str(host.address(place)) for place in host.addresses}
         assert_that({str(address) for address in bench.kernel.addresses()}, equal_to(there))
-        assert_that(told, equal_to(there))
+        assert_that(notified, equal_to(there))
         known = {name: (link.number, link.up) for name, link in bench.kernel.links().items()}
         links = {link.name: (n, bool(link.flags & RUNNING)) for n, link in host.links.items()}
         assert_that(known, equal_to(links))
@@ -548,8 +516,7 @@ class HistoryTests(SynchronousTestCase):
 class NameTests(SynchronousTestCase):
     """Names of any bytes."""
 
-    def test_not_utf8(self) -> None:
-        """An interface may have any name."""
+    def test_interface_name_need_not_be_utf8(self) -> None:
         bench = Bench()
         self.successResultOf(bench.kernel.start())
         name = os.fsdecode(b"\xff\xfe0")

@@ -11,8 +11,7 @@ from flip.process.host_shutdown import INTERVAL, HostShutdownWatch, host_is_stop
 
 
 class HostShutdownTests(SynchronousTestCase):
-    def test_query(self):
-        """systemd's answer decides; without one, the file that forbids logins does."""
+    def test_systemd_decides_with_the_nologin_file_as_fallback(self):
         no_login = Path(self.mktemp())
         queries = (["echo", "stopping"], ["echo", "starting"], ["false"], ["/absent"])
         found = [host_is_stopping(query, no_login) for query in queries]
@@ -21,15 +20,13 @@ class HostShutdownTests(SynchronousTestCase):
         found = [host_is_stopping(query, no_login) for query in queries]
         assert_that(found, equal_to([True, False, True, True]))
 
-    def test_late_shutdown(self):
-        """A shutdown that begins after the stop is detected, once."""
+    def test_shutdown_that_begins_later_is_detected_once(self):
         clock, answers, detected = Clock(), iter([False, False, True]), []
         HostShutdownWatch(clock, lambda: succeed(next(answers)), lambda: detected.append(1)).start()
         clock.pump([INTERVAL] * 5)
         assert_that(detected, equal_to([1]))
 
-    def test_stop(self):
-        """An answer that arrives after `stop` schedules nothing."""
+    def test_answer_after_stop_schedules_nothing(self):
         clock, answer = Clock(), Deferred()
         watch = HostShutdownWatch(clock, lambda: answer, self.fail)
         watch.start()

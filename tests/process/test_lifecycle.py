@@ -23,8 +23,7 @@ class OrderedServiceTests(SynchronousTestCase):
             Component(name, **steps | (middle if name == "b" else {})).setServiceParent(service)
         return service
 
-    def test_order(self):
-        """A child stops only after the next one has finished stopping."""
+    def test_children_stop_one_at_a_time_in_reverse_order(self):
         slow = Deferred()
         service = self.service(stop=lambda: slow)
         service.startService()
@@ -35,15 +34,13 @@ class OrderedServiceTests(SynchronousTestCase):
         self.successResultOf(stopped)
         assert_that(self.calls[4:], equal_to(["stop a"]))
 
-    def test_failed_start(self):
-        """A failed start stops the children that have started, and no others."""
+    def test_failed_start_stops_only_the_started_children(self):
         service = self.service(start=fail)
         assert_that(calling(service.startService), raises(OSError))
         assert_that(self.calls, equal_to(["start a", "stop a"]))
         assert_that(service.running, equal_to(False))
 
-    def test_failed_stop(self):
-        """An error while stopping is logged, and the remaining children still stop."""
+    def test_failed_stop_is_logged_and_the_other_children_still_stop(self):
         service = self.service(stop=fail)
         service.startService()
         self.successResultOf(service.stopService())

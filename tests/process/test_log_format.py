@@ -1,4 +1,4 @@
-"""Tests for `flip.process.log_format`, with what passes on its lines."""
+"""Tests for `flip.process.log_format`, through the real log output."""
 
 from __future__ import annotations
 
@@ -25,19 +25,19 @@ class LinesTests(SynchronousTestCase):
         stdio: Any = SimpleNamespace(stdout=io.StringIO(), stderr=io.StringIO())
         beginner = LogBeginner(publisher, io.StringIO(), stdio, warnings)
         self.patch(warnings, "showwarning", warnings.showwarning)
-        self.there, here = os.pipe()
-        self.addCleanup(os.close, self.there)
-        file = io.TextIOWrapper(os.fdopen(here, "wb"))
+        self.read_end, write_end = os.pipe()
+        self.addCleanup(os.close, self.read_end)
+        file = io.TextIOWrapper(os.fdopen(write_end, "wb"))
         self.addCleanup(file.close)
         self.patch(sys, "stdout", file)
-        found = os.fstat(here)
+        found = os.fstat(write_end)
         self.journal = f"{found.st_dev}:{found.st_ino}"
         self.log = Logger("test", observer=publisher)
         self.output = Output(beginner)
         self.begin = lambda: beginner.beginLoggingTo([textFileLogObserver(sys.stdout)])
 
-    def said(self, journal: str) -> list[str]:
-        """The lines that arrive of a warning, and of an error with a traceback."""
+    def logged_lines(self, journal: str) -> list[str]:
+        """Log a warning and a failure with a traceback, and return the output lines."""
         self.patch(os, "environ", {"JOURNAL_STREAM": journal})
         self.output.intercept()
         self.begin()
@@ -48,23 +48,20 @@ class LinesTests(SynchronousTestCase):
         except ZeroDivisionError:
             self.log.failure("a bug")
         self.output.finish()
-        return os.read(self.there, 65536).decode().splitlines()
+        return os.read(self.read_end, 65536).decode().splitlines()
 
-    def test_journal(self) -> None:
-        """Each line, also of a traceback, has a severity; the journal adds the time itself."""
-        warning, *error = self.said(self.journal)
+    def test_every_journald_line_has_a_severity_and_no_timestamp(self) -> None:
+        warning, *error = self.logged_lines(self.journal)
         assert_that(warning, equal_to("<4>a \\ud800 is odd"))
         assert_that({line[:3] for line in error}, equal_to({"<2>"}))
         assert_that(len(error) > 2, equal_to(True))
 
-    def test_no_journal(self) -> None:
-        """Who only inherits the variable writes what it always did."""
-        assert_that(self.said("1:2")[0], contains_string("[test#warn] a \\ud800 is odd"))
+    def test_inherited_journal_stream_variable_keeps_the_plain_format(self) -> None:
+        assert_that(self.logged_lines("1:2")[0], contains_string("[test#warn] a \\ud800 is odd"))
 
-    def test_json(self) -> None:
-        """An object a line, whatever is in it."""
+    def test_json_format_writes_one_object_per_line(self) -> None:
         self.output.json = True
-        warning, error = map(json.loads, self.said(""))
+        warning, error = map(json.loads, self.logged_lines(""))
         assert_that(warning.pop("time") > 1e9, equal_to(True))
         expected = {"level": "warn", "module": "test", "text": "a \ud800 is odd"}
         assert_that(warning, equal_to(expected))

@@ -51,11 +51,10 @@ class LogNoiseTests(SynchronousTestCase):
         assert_that(text, contains_string("starting flip"))
         assert_that(text, contains_string(SIGNALLED))
 
-    def test_text(self) -> None:
+    def test_text_log_omits_routine_messages(self) -> None:
         self.assert_quiet(self.run_node("-n"))
 
-    def test_json(self) -> None:
-        """The signal is the only thing that Twisted itself logs."""
+    def test_json_log_has_only_the_signal_from_twisted(self) -> None:
         self.node.configuration["log_format"] = "json"
         text = self.run_node("-n")
         self.assert_quiet(text)
@@ -64,17 +63,17 @@ class LogNoiseTests(SynchronousTestCase):
         assert_that(foreign, has_item(SIGNALLED))
         assert_that([one for one in foreign if one != SIGNALLED], empty())
 
-    def test_logfile(self) -> None:
+    def test_logfile_omits_routine_messages(self) -> None:
         path = self.node.root / "twistd.log"
         self.run_node("-n", f"--logfile={path}")
         self.assert_quiet(path.read_text())
 
-    def test_twist(self) -> None:
+    def test_log_under_twist_omits_routine_messages(self) -> None:
         """``twist`` wraps its observer, so this also covers observers that flip does not know."""
         self.assert_quiet(self.run_node("--log-format=text", program="twist"))
 
-    def test_debug(self) -> None:
-        """Nothing is dropped at debug level, which also shows that `NOISE` is up to date."""
+    def test_debug_level_keeps_routine_messages(self) -> None:
+        """This also shows that `NOISE` is up to date."""
         self.node.configuration["log_level"] = "debug"
         text = self.run_node("-n")
         assert_that([one for one in NOISE if one not in text], empty(), text)

@@ -1,4 +1,4 @@
-"""The thread between the log and whatever takes it."""
+"""The thread between the logger and its destination."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.process.output import Output
 from flip.process.spool import LIMIT
 
-LONG = 30.0  # seconds that nothing here takes
+LONG = 30.0  # seconds; a timeout that is never reached
 CONTROLS = "{x}\x1b[2J\x9b\r\0"
 
 
 class OutputTests(SynchronousTestCase):
-    """Whatever twistd gives to its log beginner."""
+    """The observers that twistd can pass to its log beginner."""
 
     def setUp(self) -> None:
         self.publisher = LogPublisher()
@@ -51,66 +51,63 @@ class OutputTests(SynchronousTestCase):
         self.output = Output(self.beginner)
 
     def begin(self, make: Callable[[], ILogObserver]) -> None:
-        """What twistd does, in its order."""
+        """Start logging in the same order as twistd."""
         self.output.intercept()
         self.beginner.beginLoggingTo([make()])
         self.output.start()
 
     def standard_output(self, encoding: str) -> int:
-        """Make standard output a pipe; returns the end to read from."""
-        there, here = os.pipe()
-        self.addCleanup(os.close, there)
-        file = io.TextIOWrapper(os.fdopen(here, "wb"), encoding=encoding)
+        """Make standard output a pipe, and return its read end."""
+        read_end, write_end = os.pipe()
+        self.addCleanup(os.close, read_end)
+        file = io.TextIOWrapper(os.fdopen(write_end, "wb"), encoding=encoding)
         self.addCleanup(file.close)
         self.patch(sys, "stdout", file)
-        return there
+        return read_end
 
-    def test_file(self) -> None:
-        """``--logfile``: the same lines as ever, also when a sign is no text at all."""
+    def test_logfile_keeps_the_format_and_escapes_surrogates(self) -> None:
         path = Path(self.mktemp()).resolve()
         self.begin(lambda: textFileLogObserver(LogFile.fromFullPath(str(path))))
         self.log.info("grün, and {odd}", odd="\udcff")
         self.output.finish()
         assert_that(path.read_text(), contains_string("[test#info] grün, and \\udcff\n"))
 
-    def said(self, encoding: str) -> str:
-        """What arrives of a line with signs that not every locale has."""
-        there = self.standard_output(encoding)
+    def written(self, encoding: str) -> str:
+        """Log a line with non-ASCII characters, and return the output."""
+        read_end = self.standard_output(encoding)
         self.begin(lambda: textFileLogObserver(sys.stdout))
         self.log.info("ü →")
         self.output.finish()
-        return os.read(there, 4096).decode(encoding)
+        return os.read(read_end, 4096).decode(encoding)
 
-    def test_latin(self) -> None:
-        """What a locale has no signs for is escaped: no line vanishes for it."""
-        assert_that(self.said("latin-1"), contains_string("ü \\u2192"))
+    def test_latin_1_output_escapes_other_characters(self) -> None:
+        assert_that(self.written("latin-1"), contains_string("ü \\u2192"))
 
-    def test_ascii(self) -> None:
-        """The locale C, where Python does not take it for UTF-8."""
-        assert_that(self.said("ascii"), contains_string("\\xfc \\u2192"))
+    def test_ascii_output_escapes_other_characters(self) -> None:
+        """This is the C locale, if Python does not coerce it to UTF-8."""
+        assert_that(self.written("ascii"), contains_string("\\xfc \\u2192"))
 
-    def test_full_pipe(self) -> None:
-        """A reader that stands still stops nobody, and is told later how much it has missed."""
-        there = self.standard_output("utf-8")
+    def test_full_pipe_does_not_block_and_dropped_lines_are_counted(self) -> None:
+        read_end = self.standard_output("utf-8")
         self.begin(lambda: textFileLogObserver(sys.stdout))
         for number in range(3 * LIMIT):
             self.log.info("line {number}", number=number)
         text = b""
         while b"log lines were dropped" not in text:
-            text += os.read(there, 1 << 16)
+            text += os.read(read_end, 1 << 16)
         lines = text.decode().splitlines()
-        told = int(lines[-1].partition("#warn] ")[2].split()[0])
-        assert_that(told + len(lines) - 1, equal_to(3 * LIMIT))
+        dropped = int(lines[-1].partition("#warn] ")[2].split()[0])
+        assert_that(dropped + len(lines) - 1, equal_to(3 * LIMIT))
         self.output.finish()
 
-    def test_other_observers(self) -> None:
-        """``--syslog``, ``--logger`` and twist: they may take for ever, and even fail."""
+    def test_slow_or_failing_observer_does_not_block_logging(self) -> None:
+        """Such observers come from ``--syslog``, ``--logger`` and twist."""
         events: list[Any] = []
-        goes_on = threading.Event()
-        self.addCleanup(goes_on.set)
+        unblocked = threading.Event()
+        self.addCleanup(unblocked.set)
 
         def observe(event: Any) -> None:
-            goes_on.wait(LONG)
+            unblocked.wait(LONG)
             if event["log_format"] == "fails":
                 raise KeyError
             events.append(event)
@@ -120,7 +117,7 @@ class OutputTests(SynchronousTestCase):
         for text in ("one", "fails", "\udcff"):
             self.log.info(text)
         assert_that(events, has_length(0))
-        goes_on.set()
+        unblocked.set()
         self.output.finish()
         assert_that([event["log_format"] for event in events], equal_to(["one", "\\udcff"]))
 
@@ -134,13 +131,13 @@ class OutputTests(SynchronousTestCase):
         assert_that(text.count(r"{x}\x1b[2J\x9b\r\x00"), equal_to(3), text)
         assert_that(text.replace("\n", "").replace("\t", "").isprintable(), repr(text))
 
-    def test_controls_in_stream(self) -> None:
-        there = self.standard_output("utf-8")
+    def test_control_characters_are_escaped_in_a_stream(self) -> None:
+        read_end = self.standard_output("utf-8")
         self.begin(lambda: textFileLogObserver(sys.stdout))
         self.log_controls()
-        self.assert_escaped(os.read(there, 4096).decode())
+        self.assert_escaped(os.read(read_end, 4096).decode())
 
-    def test_controls_in_syslog(self) -> None:
+    def test_control_characters_are_escaped_in_syslog(self) -> None:
         lines = []
         self.patch(SyslogObserver, "openlog", lambda *_: None)
         self.patch(SyslogObserver, "syslog", lambda _, priority, line: lines.append(line))
@@ -148,8 +145,7 @@ class OutputTests(SynchronousTestCase):
         self.log_controls()
         self.assert_escaped("\n".join(lines))
 
-    def test_noise_in_syslog(self) -> None:
-        """Only the known routine messages are dropped, and only at info level."""
+    def test_syslog_drops_only_known_routine_messages_at_info_level(self) -> None:
         lines = []
         self.patch(SyslogObserver, "openlog", lambda *_: None)
         self.patch(SyslogObserver, "syslog", lambda _, priority, line: lines.append(line))
@@ -178,24 +174,24 @@ class OutputTests(SynchronousTestCase):
         texts = [line.partition("] ")[2] for line in lines]
         assert_that(texts, equal_to([text for _, text in kept]))
 
-    def test_controls_in_other_observers(self) -> None:
+    def test_control_characters_are_escaped_for_other_observers(self) -> None:
         file = io.StringIO()
         self.begin(lambda: FilteringLogObserver(textFileLogObserver(file), []))
         self.log_controls()
         self.assert_escaped(file.getvalue())
 
-    def test_controls_in_json(self) -> None:
+    def test_json_preserves_control_characters(self) -> None:
         """JSON has its own escapes, so programs get the exact text."""
-        there = self.standard_output("utf-8")
+        read_end = self.standard_output("utf-8")
         self.output.json = True
         self.begin(lambda: textFileLogObserver(sys.stdout))
         self.log_controls()
-        line = os.read(there, 4096).decode().split("\n")[0]
+        line = os.read(read_end, 4096).decode().split("\n")[0]
         assert_that(line.isprintable())
         assert_that(json.loads(line)["text"], equal_to(f"{CONTROLS} {CONTROLS}"))
 
-    def test_twist(self) -> None:
-        """It starts the services before the log."""
+    def test_output_may_start_before_logging_begins(self) -> None:
+        """twist starts the services before the log."""
         path = Path(self.mktemp()).resolve()
         self.output.intercept()
         self.output.start()

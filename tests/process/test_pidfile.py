@@ -1,4 +1,4 @@
-"""Numbers of processes that have ended, and were given to others."""
+"""Stale pidfiles, whose PID may have been reused."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ NODE = ("twistd", "--pidfile=x", "flip", "--id", "flip1")
 
 
 class PidfileTests(SynchronousTestCase):
-    """When a pidfile may stay."""
 
     if not pidfile.PROC.joinpath("self/cmdline").exists():
         skip = "needs /proc"
@@ -25,12 +24,12 @@ class PidfileTests(SynchronousTestCase):
         self.path = Path(self.mktemp())
 
     def process(self, *words: str) -> int:
-        """Start something that looks like this; returns its pid."""
+        """Start a process with these command line arguments, and return its PID."""
         wait = [sys.executable, "-IS", "-c", "print(flush=True); input()", *words]
         started = subprocess.Popen(wait, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self.addCleanup(started.communicate, b"\n")
         assert started.stdout is not None
-        started.stdout.readline()  # before that its words may be missing
+        started.stdout.readline()  # its command line may be empty until then
         return started.pid
 
     def stays(self, content: object, node: str | None = "flip1") -> bool:
@@ -38,21 +37,19 @@ class PidfileTests(SynchronousTestCase):
         pidfile.clear(self.path, node)
         return self.path.exists()
 
-    def test_node(self) -> None:
-        """This node runs: twistd has to refuse another one."""
+    def test_pidfile_of_this_running_node_is_kept(self) -> None:
+        """twistd must then refuse a second instance."""
         pid = self.process(*NODE)
         assert_that([self.stays(pid), self.stays(pid, None)], equal_to([True, True]))
 
-    def test_others(self) -> None:
-        """The number is somebody else's now: another program's, another node's, or our own."""
+    def test_pidfile_with_a_reused_pid_is_removed(self) -> None:
         others = (self.process("sleep"), self.process(*NODE[:-1], "flip2"), os.getpid(), 1)
         assert_that([self.stays(pid) for pid in others], equal_to([False] * len(others)))
 
-    def test_power_cut(self) -> None:
-        """A file that never got its content says nothing."""
+    def test_empty_pidfile_after_a_power_failure_is_removed(self) -> None:
         assert_that([self.stays(""), self.stays("\0\0\0")], equal_to([False, False]))
 
-    def test_no_pidfile(self) -> None:
-        """What is no pidfile at all is not touched: a word was forgotten on the command line."""
+    def test_file_that_is_not_a_pidfile_is_kept(self) -> None:
+        """A mistake on the command line can name the wrong file."""
         assert_that(self.stays('{"key": 1}'), equal_to(True))
         pidfile.clear(Path("nowhere"), None)

@@ -67,14 +67,14 @@ class DispatchTests(SynchronousTestCase):
         self.addCleanup(self.reactor.waker.connectionLost, None)
         dispatch_without_log_context(self.reactor)
 
-    def test_no_log_context(self):
+    def test_dispatch_sets_no_log_context(self):
         """This fails if a version of Twisted lacks the internals that the dispatch needs."""
         seen = []
         self.reactor.addReader(Readable(self, lambda: seen.append(context.get(log.ILogContext))))
         self.reactor.doIteration(None)
         assert_that(seen, equal_to([context.get(log.ILogContext)]))
 
-    def test_removed_by_an_earlier_event(self):
+    def test_reader_removed_by_an_earlier_event_is_skipped(self):
         removed = []
         for _ in range(2):
             self.reactor.addReader(Readable(self, lambda: removed.append(self.reactor.removeAll())))

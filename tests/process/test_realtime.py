@@ -1,4 +1,4 @@
-"""Tests for `flip.process.realtime`, without asking the kernel for anything."""
+"""Tests for `flip.process.realtime`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from flip.process import realtime
 
 
 class PrecedeTests(SynchronousTestCase):
-    """The share of a busy host's processor, with a real process."""
+    """The CPU share on a busy host, with a real process."""
 
     SCRIPT = (
         "import os; from flip import realtime; realtime.precede({pid})\n"
@@ -27,7 +27,7 @@ class PrecedeTests(SynchronousTestCase):
     )
 
     def shares(self, pid: str) -> list[str]:
-        """What a process has that asks for more, and a hook of it."""
+        """Return the autogroup nice values of a process that raises its share, and of its hook."""
         if not os.path.exists("/proc/self/autogroup"):
             self.skipTest("needs Linux with autogroup")
         ran = subprocess.run(
@@ -37,55 +37,47 @@ class PrecedeTests(SynchronousTestCase):
         )  # fmt: skip
         return ran.stdout.split()
 
-    def test_share(self) -> None:
-        """The process has more of it, where it may; what it starts in another session has not."""
+    def test_cpu_share_is_raised_but_not_for_child_sessions(self) -> None:
         expected = str(realtime.PREFERENCE) if realtime._capable() else "0"
         for pid in ("", "os.getpid()"):
             assert_that(self.shares(pid), equal_to([expected, "0"]))
 
-    def test_terminal(self) -> None:
-        """Whoever sits at a terminal keeps the host as it was."""
+    def test_cpu_share_is_unchanged_on_a_terminal(self) -> None:
         self.patch(realtime, "TERMINAL", os.devnull)
         self.patch(os, "getpid", lambda: self.fail("it asks for more"))
         realtime.precede()
 
 
 class EnterTests(SynchronousTestCase):
-    """What is asked of the kernel, and what is said when it refuses."""
+    """The scheduling request, and the messages when the kernel refuses it."""
 
     def setUp(self) -> None:
-        self.asked: list[tuple[int, int, int]] = []
+        self.requests: list[tuple[int, int, int]] = []
         self.refusal: OSError | None = None
         self.patch(os, "sched_setscheduler", self.set)
 
     def set(self, pid: int, policy: int, param: Any) -> None:
         if self.refusal is not None:
             raise self.refusal
-        self.asked.append((pid, policy, param.sched_priority))
+        self.requests.append((pid, policy, param.sched_priority))
 
-    def test_entered(self) -> None:
-        """Round robin, that no child inherits."""
+    def test_policy_is_round_robin_and_not_inherited(self) -> None:
         assert_that(realtime.enter(10), none())
         policy = os.SCHED_RR | os.SCHED_RESET_ON_FORK
-        assert_that(self.asked, equal_to([(0, policy, 10)]))
+        assert_that(self.requests, equal_to([(0, policy, 10)]))
 
-    def test_not_asked(self) -> None:
-        """Without a priority nothing is done."""
+    def test_priority_0_requests_nothing(self) -> None:
         assert_that([realtime.enter(0), realtime.complaint(0)], equal_to([None, None]))
-        assert_that(self.asked, equal_to([]))
+        assert_that(self.requests, equal_to([]))
 
-    def test_checked(self) -> None:
-        """A check leaves the process as it was.
-
-        Another thread tries it: with RLIMIT_RTPRIO alone there is no way back.
-        """
+    def test_check_runs_in_another_thread(self) -> None:
+        """With RLIMIT_RTPRIO alone, the main thread could not restore its policy."""
         threads: list[threading.Thread] = []
         self.patch(os, "sched_setscheduler", lambda *_: threads.append(threading.current_thread()))
         assert_that(realtime.complaint(10), none())
         assert_that([thread is threading.main_thread() for thread in threads], equal_to([False]))
 
-    def test_not_permitted(self) -> None:
-        """What is missing is named, with the limit that there is."""
+    def test_missing_permission_is_reported_with_the_current_limit(self) -> None:
         self.refusal = PermissionError(errno.EPERM, "Operation not permitted")
         self.patch(realtime, "_capable", lambda: False)
         self.patch(resource, "getrlimit", lambda which: (3, 3))
@@ -96,33 +88,28 @@ class EnterTests(SynchronousTestCase):
         assert_that(realtime.enter(10), equal_to(expected))
         assert_that(realtime.complaint(10), equal_to(expected))
 
-    def test_no_budget(self) -> None:
-        """With the capability it is the cgroup."""
+    def test_refusal_despite_the_capability_points_to_the_cgroup(self) -> None:
         self.refusal = PermissionError(errno.EPERM, "Operation not permitted")
         self.patch(realtime, "_capable", lambda: True)
         assert_that(str(realtime.enter(10)), contains_string("cpu.rt_runtime_us"))
 
-    def test_container(self) -> None:
-        """The limit is high enough, and it is refused all the same."""
+    def test_refusal_despite_a_sufficient_limit_is_explained(self) -> None:
         self.refusal = PermissionError(errno.EPERM, "Operation not permitted")
         self.patch(realtime, "_capable", lambda: False)
         for limit in (10, resource.RLIM_INFINITY):
             self.patch(resource, "getrlimit", lambda which, limit=limit: (limit, limit))
             assert_that(str(realtime.enter(10)), contains_string("permits it, but"))
 
-    def test_no_proc(self) -> None:
-        """Without /proc nobody knows of capabilities, and nothing breaks."""
+    def test_refusal_is_reported_without_proc(self) -> None:
         self.refusal = PermissionError(errno.EPERM, "Operation not permitted")
         self.patch(builtins, "open", _no_file)
         assert_that(str(realtime.enter(10)), contains_string("RLIMIT_RTPRIO"))
 
-    def test_refused(self) -> None:
-        """Any other error is told."""
+    def test_other_errors_are_reported(self) -> None:
         self.refusal = OSError(errno.EINVAL, "Invalid argument")
         assert_that(str(realtime.enter(10)), contains_string("Invalid argument"))
 
-    def test_other_systems(self) -> None:
-        """A system that has it not says so."""
+    def test_unsupported_platform_is_reported(self) -> None:
         self.patch(realtime, "os", object())
         self.patch(sys, "platform", "freebsd14")
         assert_that(str(realtime.enter(10)), contains_string("freebsd14 has no"))

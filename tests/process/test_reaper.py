@@ -1,4 +1,4 @@
-"""Processes whose parents have ended, and that come to flip."""
+"""Reaping the orphaned processes that flip inherits."""
 
 from __future__ import annotations
 
@@ -49,10 +49,8 @@ reactor.run()
 
 
 class OrphanTests(SynchronousTestCase):
-    """Who reaps what."""
 
-    def test_reaped(self) -> None:
-        """All of them are gone in the end, and each hook's status has reached who waited for it."""
+    def test_orphans_are_reaped_without_stealing_hook_statuses(self) -> None:
         if not sys.platform.startswith("linux"):
             self.skipTest("needs PR_SET_CHILD_SUBREAPER")
         ran = subprocess.run(
@@ -64,14 +62,13 @@ class OrphanTests(SynchronousTestCase):
         )
         assert_that(json.loads(ran.stdout), equal_to([*range(1, 9)]))
 
-    def test_first_process(self) -> None:
-        """Only the first process looks."""
-        looks: list[None] = []
-        self.patch(reaper, "reap", lambda: looks.append(None))
+    def test_only_pid_1_reaps_orphans(self) -> None:
+        reaps: list[None] = []
+        self.patch(reaper, "reap", lambda: reaps.append(None))
         clock = Clock()
         reaper.adopt(clock)
         assert_that(clock.getDelayedCalls(), empty())
         self.patch(os, "getpid", lambda: reaper.FIRST)
         reaper.adopt(clock)
         clock.pump([reaper.PAUSE] * 3)
-        assert_that(len(looks), equal_to(3))
+        assert_that(len(reaps), equal_to(3))

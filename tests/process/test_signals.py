@@ -1,4 +1,4 @@
-"""Which signals end a node, and how."""
+"""Tests for `flip.process.signals`."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from flip.process.signals import CRASHES, HARMLESS, SAME_WISH, Signals
 IGNORED_BY_PYTHON = {Signal.SIGPIPE, Signal.SIGXFSZ}
 
 
-class OnceStopped:
-    """A reactor that notes who stopped it."""
+class FakeReactor:
+    """A reactor that records the signal that stopped it."""
 
     def __init__(self) -> None:
         self.stopped_by: list[int] = []
@@ -34,7 +34,7 @@ class OnceStopped:
         self.calls.append((call, args))
 
     def run(self) -> None:
-        """It replaces Python's own handlers, and that of SIGTERM always."""
+        """Install the SIGTERM handler as Twisted does, and run the startup calls."""
         signal.signal(signal.SIGTERM, self.sigTerm)
         for call, args in self.calls:
             call(*args)
@@ -55,14 +55,14 @@ class OnceStopped:
 
 
 class Terminal(StringIO):
-    """A standard input that is one."""
+    """A standard input that is a terminal."""
 
     def isatty(self) -> bool:
         return True
 
 
 class SignalTests(SynchronousTestCase):
-    """One process, whose signals are only played."""
+    """Signal handling, with simulated signals."""
 
     def setUp(self) -> None:
         self.handlers: dict[int, Any] = dict.fromkeys(signal.valid_signals(), signal.SIG_DFL)
@@ -75,8 +75,8 @@ class SignalTests(SynchronousTestCase):
         self.patch(os, "_exit", self.exits.append)
         self.at_exit: list[tuple[Any, ...]] = []
         self.patch(atexit, "register", lambda *call: self.at_exit.append(call))
-        self.said: list[str] = []
-        self.patch(signals._log, "warn", lambda text, name: self.said.append(name))
+        self.reported: list[str] = []
+        self.patch(signals._log, "warn", lambda text, name: self.reported.append(name))
         self.now = 0.0
         self.patch(time, "monotonic", lambda: self.now)
         self.patch(os, "kill", lambda pid, number: self.send(number))
@@ -84,14 +84,14 @@ class SignalTests(SynchronousTestCase):
         self.reactor.run()
 
     def listen(self) -> None:
-        self.reactor = OnceStopped()
-        Signals(self.reactor, Output(), lambda: self.said.append("reload")).listen()
+        self.reactor = FakeReactor()
+        Signals(self.reactor, Output(), lambda: self.reported.append("reload")).listen()
 
     def send(self, number: int) -> None:
         self.handlers[number](number, None)
 
-    def test_all(self) -> None:
-        """None is left that would kill the node, but for crashes and what cannot be caught."""
+    def test_every_catchable_fatal_signal_is_handled(self) -> None:
+        """Signals that indicate a crash are exempt."""
         kill = {
             number
             for number, handler in self.handlers.items()
@@ -99,8 +99,8 @@ class SignalTests(SynchronousTestCase):
         }
         assert_that(kill, equal_to({Signal.SIGKILL, Signal.SIGSTOP}))
 
-    def test_too_early(self) -> None:
-        """Who is to end while it still starts lets go first of what an earlier life left."""
+    def test_signal_during_startup_is_deferred_until_the_reactor_runs(self) -> None:
+        """The node must first release the leftovers of an earlier run."""
         for number in (signal.SIGTERM, signal.SIGINT):
             self.handlers[number] = signal.SIG_DFL
             self.listen()
@@ -109,22 +109,20 @@ class SignalTests(SynchronousTestCase):
             self.reactor.run()
             assert_that(self.reactor.stopped_by, equal_to([number]))
 
-    def test_debugger(self) -> None:
-        """Ctrl-C is that of `twistd --debug`."""
+    def test_sigint_handler_of_twistd_debug_is_kept(self) -> None:
         self.listen()
         self.handlers[signal.SIGINT] = self.fail
         self.reactor.run()
         assert_that(self.handlers[signal.SIGINT], equal_to(self.fail))
 
-    def test_terminate_again(self) -> None:
-        """SIGTERM may come as often as it likes: the node goes on to leave in order."""
+    def test_repeated_sigterm_does_not_interrupt_the_graceful_stop(self) -> None:
         for self.now in (0.0, 0.1, 5.0):
             self.send(signal.SIGTERM)
         assert_that(self.reactor.stopped_by, equal_to([signal.SIGTERM]))
         assert_that(self.exits, empty())
 
-    def test_interrupt_again(self) -> None:
-        """A second Ctrl-C means now, unless both are one: wrappers pass it on as well."""
+    def test_second_sigint_exits_at_once_unless_it_follows_immediately(self) -> None:
+        """Wrappers forward Ctrl-C, so one key press can arrive twice."""
         for self.now in (0.0, SAME_WISH / 2):
             self.send(signal.SIGINT)
         assert_that(self.exits, empty())
@@ -133,8 +131,7 @@ class SignalTests(SynchronousTestCase):
         assert_that(self.reactor.stopped_by, equal_to([signal.SIGINT]))
         assert_that(self.exits, equal_to([130]))
 
-    def test_others(self) -> None:
-        """What would kill a process makes the node leave; its status tells by what."""
+    def test_other_fatal_signals_stop_gracefully_and_set_the_exit_status(self) -> None:
         for number in (signal.SIGQUIT, signal.SIGALRM, signal.SIGXCPU, signal.SIGRTMIN + 3):
             self.setUp()
             self.send(number)
@@ -142,26 +139,24 @@ class SignalTests(SynchronousTestCase):
             assert_that(self.reactor.stopped_by, equal_to([0]))
             assert_that(self.at_exit, equal_to([(os._exit, 128 + number)]))
 
-    def test_ignored(self) -> None:
-        """What other programs take for a question, and Ctrl-Z, are answered by a line."""
+    def test_user_signals_and_sigtstp_are_only_logged(self) -> None:
         for number in (signal.SIGUSR1, signal.SIGUSR2, signal.SIGTSTP):
             self.send(number)
-        assert_that(self.said, equal_to(["SIGUSR1", "SIGUSR2", "SIGTSTP"]))
+        assert_that(self.reported, equal_to(["SIGUSR1", "SIGUSR2", "SIGTSTP"]))
         assert_that(self.reactor.stopped_by, empty())
 
-    def test_hangup(self) -> None:
-        """SIGHUP ends a node whose terminal is gone; any other takes its configuration anew."""
+    def test_sighup_reloads_but_stops_a_node_on_a_terminal(self) -> None:
         self.send(signal.SIGHUP)
         assert_that(self.reactor.stopped_by, empty())
-        assert_that(self.said, equal_to(["reload"]))
+        assert_that(self.reported, equal_to(["reload"]))
         self.patch(sys, "stdin", Terminal())
         self.handlers[signal.SIGHUP] = signal.SIG_DFL
         self.listen()
         self.send(signal.SIGHUP)
         assert_that(self.reactor.stopped_by, equal_to([0]))
 
-    def test_not_ours(self) -> None:
-        """What somebody ignores, as nohup does, or handles, as a debugger, stays as it is."""
+    def test_ignored_or_already_handled_signals_are_left_alone(self) -> None:
+        """Examples are nohup and debuggers."""
         for number in (signal.SIGHUP, signal.SIGINT):
             self.handlers[number] = signal.SIG_IGN
         self.handlers[signal.SIGUSR2] = self.fail

@@ -1,4 +1,4 @@
-"""Files and pipes that take a log, and what others do to them meanwhile."""
+"""Log files and pipes, and external changes to them."""
 
 from __future__ import annotations
 
@@ -23,20 +23,19 @@ class SinkTestCase(SynchronousTestCase):
         self.leaving = threading.Event()
 
     def contents(self) -> dict[str, str]:
-        """All files, by name."""
+        """Return the contents of all files, by name."""
         return {path.name: path.read_text() for path in self.directory.iterdir()}
 
 
 class StreamTests(SinkTestCase):
-    """Standard output, whatever it is."""
+    """Standard output as a file, a pipe or a device."""
 
     def opened(self) -> SharedStream:
         fd = os.open(self.path, os.O_WRONLY | os.O_CREAT)  # as a shell's > does
         self.addCleanup(os.close, fd)
         return SharedStream(fd, self.leaving)
 
-    def test_renamed(self) -> None:
-        """After a rename the signal opens a file of the old name; without one nothing changes."""
+    def test_renew_reopens_the_file_only_after_a_rename(self) -> None:
         stream = self.opened()
         self.path.chmod(0o644)
         stream.write(b"one\n")
@@ -50,40 +49,36 @@ class StreamTests(SinkTestCase):
         assert_that(self.contents(), equal_to({"log.1": "one\ntwo\n", "log": "three\nfour\n"}))
         assert_that(self.path.stat().st_mode & 0o777, equal_to(0o644))
 
-    def test_cut_short(self) -> None:
-        """Who copies a file and empties it finds no hole in front of the next line."""
+    def test_truncated_file_has_no_hole_before_the_next_line(self) -> None:
         stream = self.opened()
         stream.write(b"one\n")
         os.truncate(self.path, 0)
         stream.write(b"two\n")
         assert_that(self.contents(), equal_to({"log": "two\n"}))
 
-    def test_no_place(self) -> None:
-        """Where no new file can be made, the old one has to do."""
+    def test_old_file_is_used_if_reopening_fails(self) -> None:
         stream = self.opened()
         moved = self.directory.with_name("moved")
         self.directory.rename(moved)
         stream.renew()
         stream.write(b"one\n")
-        told, line = (moved / "log").read_text().splitlines()
-        assert_that(told, starts_with(f"cannot reopen {self.path}"))
+        error, line = (moved / "log").read_text().splitlines()
+        assert_that(error, starts_with(f"cannot reopen {self.path}"))
         assert_that(line, equal_to("one"))
 
-    def test_others_do_not_block(self) -> None:
-        """A pipe that somebody has made non-blocking gets everything, and stays as it is."""
-        there, here = os.pipe()
-        self.addCleanup(os.close, here)
-        os.set_blocking(here, False)
+    def test_non_blocking_pipe_gets_all_data_and_stays_non_blocking(self) -> None:
+        read_end, write_end = os.pipe()
+        self.addCleanup(os.close, write_end)
+        os.set_blocking(write_end, False)
         data = os.urandom(1 << 20)
-        writer = threading.Thread(target=SharedStream(here, self.leaving).write, args=(data,))
+        writer = threading.Thread(target=SharedStream(write_end, self.leaving).write, args=(data,))
         writer.start()
-        with open(there, "rb") as file:
+        with open(read_end, "rb") as file:
             assert_that(file.read(len(data)) == data, equal_to(True))
         writer.join()
-        assert_that(os.get_blocking(here), equal_to(False))
+        assert_that(os.get_blocking(write_end), equal_to(False))
 
-    def test_full_disk(self) -> None:
-        """It is tried again until there is room; at the end of the process it is given up."""
+    def test_write_to_a_full_disk_is_retried_until_shutdown(self) -> None:
         if not os.path.exists("/dev/full"):
             self.skipTest("needs /dev/full")
         fd = os.open("/dev/full", os.O_WRONLY)
@@ -100,8 +95,7 @@ class StreamTests(SinkTestCase):
 class LogFileTests(SinkTestCase):
     """The file of ``--logfile``."""
 
-    def test_rotates(self) -> None:
-        """It rotates by itself when it is long, and at the signal, as twistd has always done."""
+    def test_file_rotates_by_size_and_on_renew(self) -> None:
         log = LogFile(self.path, 8, None, self.leaving)
         for line in (b"one\n", b"two\n", b"three\n"):
             log.write(line)
@@ -113,15 +107,13 @@ class LogFileTests(SinkTestCase):
             equal_to({"log.2": "one\ntwo\n", "log.1": "three\n", "log": "four\n"}),
         )
 
-    def test_kept(self) -> None:
-        """No more old ones are kept than was asked for."""
+    def test_number_of_rotated_files_is_limited(self) -> None:
         log = LogFile(self.path, 1, 2, self.leaving)
         for line in (b"1", b"2", b"3", b"4"):
             log.write(line)
         assert_that(self.contents(), equal_to({"log.2": "2", "log.1": "3", "log": "4"}))
 
-    def test_moved_by_others(self) -> None:
-        """logrotate has renamed it, and perhaps made a new one: then that does all the rotation."""
+    def test_external_rotation_disables_the_built_in_one(self) -> None:
         log = LogFile(self.path, 5, None, self.leaving)
         log.write(b"one\n")
         self.path.rename(self.directory / "log.1")
@@ -133,16 +125,14 @@ class LogFileTests(SinkTestCase):
         assert_that(self.contents(), equal_to(expected))
         assert_that(self.path.stat().st_mode & 0o777, equal_to(0o640))
 
-    def test_device(self) -> None:
-        """`--logfile=/dev/null`: a device is not renamed, whatever signal comes."""
+    def test_device_is_never_rotated(self) -> None:
         self.path.symlink_to(os.devnull)
         log = LogFile(self.path, 1, None, self.leaving)
         log.renew()
         log.write(b"1")
         assert_that(os.listdir(self.directory), equal_to(["log"]))
 
-    def test_not_our_directory(self) -> None:
-        """Where nothing can be renamed the file grows, and nothing is lost."""
+    def test_file_keeps_growing_if_it_cannot_be_renamed(self) -> None:
         log = LogFile(self.path, 1, None, self.leaving)
         self.patch(Path, "rename", _refuse)
         for line in (b"1", b"2", b"3"):

@@ -1,4 +1,4 @@
-"""A thread that may wait for ever, and those who must not wait for it."""
+"""Tests for `flip.process.spool`, whose writers never wait for a blocked reader."""
 
 from __future__ import annotations
 
@@ -10,66 +10,62 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.process.spool import LIMIT, Spool
 
-LONG = 30.0  # seconds that nothing here takes
+LONG = 30.0  # seconds; a timeout that is never reached
 SHORT = 0.05
 
 
 class SpoolTests(SynchronousTestCase):
-    """What a reader gets that now and then stands still."""
+    """Delivery to a reader that can block."""
 
     def setUp(self) -> None:
-        self.got: list[str] = []
-        self.reads, self.stands_still = threading.Event(), threading.Event()
+        self.delivered: list[str] = []
+        self.reads, self.blocked = threading.Event(), threading.Event()
         self.reads.set()
         self.addCleanup(self.reads.set)
         self.spool = Spool(self.deliver, lambda count, seconds: f"{count} lost")
 
     def deliver(self, items: Sequence[str]) -> None:
         if not self.reads.is_set():
-            self.stands_still.set()
+            self.blocked.set()
         self.reads.wait(LONG)
-        self.got += items
+        self.delivered += items
 
-    def stand_still(self) -> None:
-        """The reader has taken one item, and does not come back."""
+    def block_reader(self) -> None:
+        """Make the reader block on one item."""
         self.reads.clear()
         self.spool.put("last")
-        assert_that(self.stands_still.wait(LONG), equal_to(True))
+        assert_that(self.blocked.wait(LONG), equal_to(True))
 
-    def test_order(self) -> None:
-        """Everything arrives in order, also what was said before the thread began."""
-        said = [str(number) for number in range(1000)]
-        for number, one in enumerate(said):
+    def test_items_arrive_in_order_including_those_before_the_start(self) -> None:
+        items = [str(number) for number in range(1000)]
+        for number, one in enumerate(items):
             if number == 10:
                 self.spool.start()
             self.spool.put(one)
         self.spool.finish(LONG)
-        assert_that(self.got, equal_to(said))
+        assert_that(self.delivered, equal_to(items))
 
-    def test_full(self) -> None:
-        """Who writes never waits; what did not fit is counted, in its place."""
+    def test_overflow_does_not_block_and_is_counted_in_place(self) -> None:
         self.spool.start()
-        self.stand_still()
-        said = [str(number) for number in range(LIMIT + 3)]
-        for one in said:
+        self.block_reader()
+        items = [str(number) for number in range(LIMIT + 3)]
+        for one in items:
             self.spool.put(one)
-        assert_that(self.got, empty())
+        assert_that(self.delivered, empty())
         self.reads.set()
         self.spool.finish(LONG)
         self.spool.put("afterwards")
-        assert_that(self.got, equal_to(["last", *said[:LIMIT], "3 lost", "afterwards"]))
+        assert_that(self.delivered, equal_to(["last", *items[:LIMIT], "3 lost", "afterwards"]))
 
-    def test_dead_reader(self) -> None:
-        """Nobody waits for ever for who reads no more, and only once in all."""
+    def test_blocked_reader_delays_the_shutdown_only_once(self) -> None:
         self.spool.start()
-        self.stand_still()
+        self.block_reader()
         self.spool.finish(SHORT)
-        for _ in range(1000):  # each of which would wait
+        for _ in range(1000):  # none of these may wait
             self.spool.put("more")
-        assert_that(self.got, empty())
+        assert_that(self.delivered, empty())
 
-    def test_never_started(self) -> None:
-        """What is said before a start that fails is not lost."""
+    def test_finish_delivers_items_if_the_thread_never_started(self) -> None:
         self.spool.put("cannot start")
         self.spool.finish(LONG)
-        assert_that(self.got, equal_to(["cannot start"]))
+        assert_that(self.delivered, equal_to(["cannot start"]))

@@ -22,34 +22,28 @@ class LinkTests(SynchronousTestCase):
         self.receiver.bind(f"\0{name}")
         self.link = SystemdLink({"NOTIFY_SOCKET": f"@{name}"})
 
-    def test_fields(self):
-        """A value cannot inject another field."""
+    def test_value_cannot_inject_another_field(self):
         self.link.notify(STATUS="a\nREADY=1\0", WATCHDOG="1")
         assert_that(self.receiver.recv(8192), equal_to(b"STATUS=a READY=1\\x00\nWATCHDOG=1\n"))
 
-    def test_long_value(self):
-        """A message stays within systemd's limit."""
+    def test_long_value_is_truncated_to_the_systemd_limit(self):
         self.link.notify(STATUS="\U0001f600" * 5000)
         assert_that(len(self.receiver.recv(65536)), less_than(4096))
 
-    def test_full_queue(self):
-        """A receiver that does not read causes an error instead of blocking the event loop."""
+    def test_full_queue_returns_an_error_instead_of_blocking(self):
         errors = (self.link.notify(WATCHDOG="1") for _ in range(100_000))
         assert_that(next(filter(None, errors)), instance_of(BlockingIOError))
 
-    def test_without_systemd(self):
-        """Without the variables, nothing is sent and nothing fails."""
+    def test_notify_does_nothing_without_systemd(self):
         assert_that(SystemdLink({}).notify(READY="1"), none())
 
-    def test_environment(self):
-        """The protocol's variables are removed, and kept in a copy."""
+    def test_systemd_variables_are_removed_and_kept_in_a_copy(self):
         original = {"NOTIFY_SOCKET": "/a", "WATCHDOG_USEC": "1", "WATCHDOG_PID": "1", "A": "b"}
         environ = dict(original)
         link = SystemdLink(environ)
         assert_that((environ, link.original_environment), equal_to(({"A": "b"}, original)))
 
-    def test_watchdog(self):
-        """Only a valid limit for this process counts."""
+    def test_watchdog_needs_a_valid_limit_for_this_process(self):
         for microseconds, pid, expected in (
             ("15000000", str(os.getpid()), 15),
             ("15000000", "", 15),
