@@ -28,7 +28,7 @@ from tests.configuration import system
 from tests.kernel.fake import FakeKernel
 
 ADDRESS = Hook("address", ())
-WELL = ""
+SUCCESS = ""
 
 
 def addressing(**settings: Any) -> Addressing:
@@ -84,25 +84,25 @@ class ProviderCase(SynchronousTestCase):
         self.clock = Clock()
         self.clock.advance(1000)
         self.kernel = FakeKernel(self.clock)
-        self.keeping = ManagedAddresses()
+        self.managed = ManagedAddresses()
         by_name = {one.name: one for one in self.systems}
         self.lifetimes = Lifetimes(by_name, random.Random(0))
         self.notes: list[tuple[str, str]] = []
-        self.troubles: list[str | None] = []
+        self.problems: list[str | None] = []
         self.lost: list[Point] = []
         self.restored: list[ManagedPoint] = []
-        self.together = 0  # batches of results
+        self.write_batches = 0
         self.announcer = Announcer(
             self.clock,
             self.kernel,
             by_name,
-            lambda address: self.keeping.lasts(address, self.clock.seconds()),
+            lambda address: self.managed.lasts(address, self.clock.seconds()),
             lambda address: False,
         )
         self.provider = AddressProvider(
             self.clock,
             self.kernel,
-            self.keeping,
+            self.managed,
             self.lifetimes,
             self.announcer,
             self.recorded,
@@ -111,19 +111,19 @@ class ProviderCase(SynchronousTestCase):
         self.maintainer = AddressMaintainer(
             self.clock,
             self.kernel,
-            self.keeping,
+            self.managed,
             self.lifetimes,
             restored=self.restored.extend,
             lost=self.lost.extend,
-            trouble=self.troubles.append,
+            trouble=self.problems.append,
         )
         self.renewals = RenewalScheduler(
-            self.clock, by_name, self.keeping, self.lifetimes, self.maintainer
+            self.clock, by_name, self.managed, self.lifetimes, self.maintainer
         )
         self.repair = Repair(
             self.clock,
             self.kernel,
-            self.keeping,
+            self.managed,
             self.maintainer,
             restored=self.restored.extend,
             note=lambda kind, text: self.notes.append((kind, text)),
@@ -133,7 +133,7 @@ class ProviderCase(SynchronousTestCase):
 
     @contextmanager
     def _together(self) -> Iterator[None]:
-        self.together += 1
+        self.write_batches += 1
         yield
 
     def run_call(self, event: str, datum: str, *members: str, **config: Any) -> str:
@@ -156,8 +156,8 @@ def outcome_of(done: Deferred[HookResult]) -> str:
     failures: list[str] = []
     results: list[HookResult] = []
     done.addCallbacks(results.append, lambda failure: failures.append(_reason(failure)))
-    assert results or failures, "it has not ended"
-    return failures[0] if failures else WELL
+    assert results or failures, "the call has not finished"
+    return failures[0] if failures else SUCCESS
 
 
 def _reason(failure: Any) -> str:

@@ -2,9 +2,10 @@
 
 import json
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_item, none
+from hamcrest import all_of, assert_that, contains_string, empty, equal_to, has_item, none
 
 from flip.addresses.detection import GRACE
+from flip.alarms import AlarmCode
 from flip.config.sections.routes import companions
 from flip.journal.journal import Held
 from flip.kernel.interface import Assigned
@@ -35,10 +36,12 @@ class DetectionTests(AddressesCase):
     def vips(self):
         return {one for one, assigned in self.kernel.addresses().items() if assigned.marked}
 
-    def assert_refused(self, reason):
+    def assert_refused(self, *details):
+        """Check that no VIP is held, and that the reason and the alarm name the details."""
+        reason = all_of(*map(contains_string, details))
         assert_that(self.vips(), empty())
-        assert_that(self.reconciler.eligibility.reasons("ip"), contains_string(reason))
-        assert_that(self.troubles, has_item(contains_string(reason)))
+        assert_that(self.reconciler.eligibility.reasons("ip"), reason)
+        assert_that(self.raised(AlarmCode.INTERFACE_UNDETECTED), has_item(reason))
 
     def test_interface_is_detected_per_vip(self):
         self.start(HOST, on("fd00:1::200", 64, "eth1"), data=(ONE, FAR))
@@ -46,7 +49,7 @@ class DetectionTests(AddressesCase):
 
     def test_node_is_ineligible_until_the_subnet_appears(self):
         self.start()
-        self.assert_refused(f"no interface has a subnet that contains {ONE}")
+        self.assert_refused("no interface", ONE)
         assert_that(self.reconciler.eligibility.ailment("ip"), equal_to(ExclusionCause.UNDETECTED))
         self.kernel.add(ELSEWHERE)
         self.settle(1)
@@ -56,14 +59,14 @@ class DetectionTests(AddressesCase):
     def test_several_matching_interfaces_are_refused(self):
         """The more specific subnet has no precedence."""
         self.start(HOST, on("10.1.0.200", 8, "eth1"))
-        self.assert_refused(f"eth0 and eth1 each have a subnet that contains {ONE}")
+        self.assert_refused("eth0 and eth1", "each", ONE)
 
     def test_vips_do_not_count_as_subnets(self):
         """Neither the VIP itself nor an address that flip has added shows the subnet."""
         self.kernel.add(on("10.0.0.9", 24), Assigned(label="other", marked=True))
         self.start(on(ONE, 24, "eth1"))
         self.kernel.take(on("10.0.0.9", 24))
-        self.assert_refused("no interface has")
+        self.assert_refused("no interface", ONE)
 
     def test_keepalived_macvlan_is_ignored(self):
         mac = bytes.fromhex("00005e000133")
@@ -77,10 +80,10 @@ class DetectionTests(AddressesCase):
         self.settle(GRACE / 2)
         self.kernel.add(HOST)
         self.settle(GRACE)
-        assert_that(any(self.troubles), equal_to(False))
+        assert_that(any(message for _, message in self.alarms), equal_to(False))
         self.kernel.take(HOST)
         self.settle(GRACE + 1)
-        self.assert_refused("no interface has")
+        self.assert_refused("no interface", ONE)
 
     def test_vip_and_routes_follow_the_subnet(self):
         self.start(HOST, routes=["default via 10.0.0.254"])
@@ -105,7 +108,7 @@ class DetectionTests(AddressesCase):
     def test_route_needs_dev_if_vips_span_interfaces(self):
         present = HOST, on("fd00:1::200", 64, "eth1")
         self.start(*present, data=(ONE, FAR), routes=["default via 10.0.0.254"])
-        self.assert_refused("the route to 0.0.0.0/0 needs dev")
+        self.assert_refused("0.0.0.0/0", "dev")
 
     def set_link(self, name, **state):
         """Change a link; by default, bring it up."""
@@ -127,7 +130,7 @@ class DetectionTests(AddressesCase):
             self.assert_serves_on("eth0")
         self.set_link("eth1")  # a different subnet may be the right one
         self.settle(GRACE + 1)
-        self.assert_refused("eth0 and eth1 each have")
+        self.assert_refused("eth0 and eth1", "each")
 
     def test_flapping_spare_does_not_disturb_the_owner(self):
         """A spare in the same subnet does not disturb the owner, but it cannot acquire again."""
@@ -136,17 +139,17 @@ class DetectionTests(AddressesCase):
         for up in (True, False, True):
             self.set_link("eth1", up=up)
             self.assert_serves_on("eth0")
-        assert_that(any(self.troubles), equal_to(False))
+        assert_that(any(message for _, message in self.alarms), equal_to(False))
         self.reconciler.eligibility.add(ExclusionCause.KERNEL, ("ip",))
         self.settle(GRACE + 1)
-        self.assert_refused("eth0 and eth1 each have")
+        self.assert_refused("eth0 and eth1", "each")
 
     def test_held_vip_does_not_decide_between_different_subnets(self):
         self.start(HOST)
         self.kernel.add(ELSEWHERE)
         self.kernel.add(ELSEWHERE._replace(prefix=16))
         self.settle(GRACE + 1)
-        self.assert_refused("eth0 and eth1 each have")
+        self.assert_refused("eth0 and eth1", "each")
 
     def test_only_match_is_reported_down_until_another_comes_up(self):
         self.set_link("eth1", up=False)
@@ -159,7 +162,7 @@ class DetectionTests(AddressesCase):
         for name in ("eth0", "eth1"):
             self.set_link(name, up=False)
         self.start(HOST, ELSEWHERE)
-        self.assert_refused("but none is usable")
+        self.assert_refused("none", "usable")
         self.set_link("eth1")
         self.assert_serves_on("eth1")
 

@@ -6,7 +6,7 @@ from errno import EACCES
 
 from hamcrest import assert_that, empty, equal_to
 from twisted.internet.task import Clock
-from twisted.dry_run.unittest import SynchronousTestCase
+from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.dry_run import AddressDryRun
 from flip.errors import HookFailed
@@ -26,9 +26,11 @@ class DryRunTests(SynchronousTestCase):
 
     def test_dry_run_adds_and_removes_one_dummy_address_per_ip_version(self) -> None:
         self.successResultOf(self.dry_run.run("ip", "pair"))
-        puts = [change for change in self.kernel.news() if isinstance(change, AddAddress)]
-        assert_that([put.valid for put in puts], equal_to([1, 1]))
-        assert_that([put.address.ip for put in puts], equal_to(["100::f11b", "127.241.102.108"]))
+        additions = [change for change in self.kernel.news() if isinstance(change, AddAddress)]
+        assert_that([added.valid for added in additions], equal_to([1, 1]))
+        assert_that(
+            [added.address.ip for added in additions], equal_to(["100::f11b", "127.241.102.108"])
+        )
         assert_that(self.kernel.ips(), empty())
 
     def test_dry_run_fails_if_the_kernel_refuses_one_ip_version(self) -> None:

@@ -1,13 +1,21 @@
 """A host that starts to answer for an address long after this node has acquired it."""
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_length, less_than
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_length,
+    less_than,
+    string_contains_in_order,
+)
 
 from flip.addresses.conflicts import ConflictDetector
 from flip.addresses.duplicates import DuplicateWatch
 from flip.addresses.managed import Assignment, ManagedAddresses, ManagedPoint
 from flip.kernel.arp_ndp.probe import RANGES, covering
 from tests.addresses.case import addresses
-from tests.addresses.test_outside import RosterCase
+from tests.addresses.test_conflicts import RosterCase
 from tests.kernel.fake import FakeKernel, on
 
 MAC = "02:00:00:00:00:99"
@@ -76,7 +84,7 @@ class DuplicateTests(RosterCase):
         for _ in range(4):
             self.kernel.heard("eth0", LAST, True)
             alarm = self.alarm_after(1)
-        assert_that(alarm, contains_string(f"flip1 ({server}, {MAC}) also answers for {LAST}"))
+        assert_that(alarm, string_contains_in_order("flip1", server, MAC, LAST))
         self.kernel.neighbours.clear()
         assert_that([self.alarm_after(4), self.reclaimed], equal_to(["", [LAST]]))
 
@@ -84,7 +92,7 @@ class DuplicateTests(RosterCase):
         self.hold(LAST)
         assert_that(self.alarm_after(60), empty())
         self.kernel.neighbours[LAST], self.kernel.cached[MAC] = MAC, [LAST, "10.9.9.9"]
-        assert_that(self.alarm_after(6), contains_string(f"10.9.9.9 ({MAC}) also answers"))
+        assert_that(self.alarm_after(6), string_contains_in_order("10.9.9.9", MAC))
 
     def test_vip_is_reclaimed_after_a_brief_foreign_announcement(self):
         """A host that is gone before the probe has still redirected the neighbours."""

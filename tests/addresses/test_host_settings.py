@@ -44,7 +44,10 @@ class EligibilityTests(AddressesCase):
         """The next run is ineligible even before it has looked at the settings."""
         self.kernel.silent = True
         self.build()
-        links, memory = self.addresses.remembering()["links"], LinksMemory(obstacles=(("ip", REASON),))
+        links, memory = (
+            self.addresses.remembering()["links"],
+            LinksMemory(obstacles=(("ip", REASON),)),
+        )
         links.resume(memory)
         assert_that((self.reasons(), links.memory()), equal_to((REASON, memory)))
         links.switch({})

@@ -44,7 +44,7 @@ class CopyTests(ProviderCase):
     def test_vip_leaves_its_former_interface(self):
         two_links(self.kernel)
         self.run_call("alive", "fe80::1")
-        self.keeping.forget(("ip", "fe80::1"))
+        self.managed.forget(("ip", "fe80::1"))
         self.run_call("alive", "fe80::1", interface="eth1")
         assert_that(self.kernel.places("fe80::1"), contains_exactly(THERE))
 

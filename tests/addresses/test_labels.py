@@ -42,7 +42,7 @@ class UnlabelledTests(ProviderCase):
         self.kernel.link("eth1", self.kernel.links()["eth0"]._replace(name="eth1", number=3))
         self.run_call("alive", VIP, label=False)
         self.kernel.add(on(VIP), Assigned())
-        self.keeping.forget(("ip", VIP))
+        self.managed.forget(("ip", VIP))
         self.run_call("alive", VIP, label=False, interface="eth1")
         assert_that(list(self.kernel.places(VIP)), equal_to([on(VIP, interface="eth1")]))
 

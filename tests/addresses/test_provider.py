@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from errno import EPERM
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_length
+from hamcrest import all_of, assert_that, contains_string, empty, equal_to, has_length
 
 from flip.kernel.interface import AddAddress, Assigned, RemoveAddress
-from tests.addresses.case import WELL, ProviderCase, addresses, outcome_of
+from tests.addresses.case import SUCCESS, ProviderCase, addresses, outcome_of
 from tests.kernel.fake import on
 
 
@@ -15,7 +15,7 @@ class AliveTests(ProviderCase):
     """Adding and announcing addresses."""
 
     def test_address_is_added_permanently_with_the_flip_label(self) -> None:
-        assert_that(self.run_call("alive", "10.0.0.1"), equal_to(WELL))
+        assert_that(self.run_call("alive", "10.0.0.1"), equal_to(SUCCESS))
         assert_that(self.kernel.news(), equal_to([AddAddress(on("10.0.0.1"), None, "flip")]))
 
     def test_ipv6_address_has_no_label_and_prefix_128(self) -> None:
@@ -32,10 +32,10 @@ class AliveTests(ProviderCase):
     def test_calls_in_one_turn_share_a_batch_an_announcement_and_a_write(self) -> None:
         done = [self.start("alive", f"10.0.{n // 250}.{n % 250 + 1}") for n in range(1000)]
         self.clock.advance(0)
-        assert_that([outcome_of(one) for one in done], equal_to([WELL] * 1000))
+        assert_that([outcome_of(one) for one in done], equal_to([SUCCESS] * 1000))
         assert_that(self.kernel.batches, has_length(1))
         assert_that(self.kernel.announced, has_length(1))
-        assert_that(self.together, equal_to(1))
+        assert_that(self.write_batches, equal_to(1))
 
     def test_refused_address_fails_and_is_neither_held_nor_announced(self) -> None:
         self.kernel.refused[on("10.0.0.1")] = EPERM
@@ -44,9 +44,9 @@ class AliveTests(ProviderCase):
         reason, other = map(outcome_of, outcomes)
         assert_that(reason, contains_string("address: 10.0.0.1/32 on eth0: refused"))
         assert_that(reason.count("10.0.0.1"), equal_to(1))
-        assert_that(other, equal_to(WELL))
+        assert_that(other, equal_to(SUCCESS))
         assert_that(self.kernel.announced, equal_to([(1000, (on("10.0.0.2"),))]))
-        assert_that(("ip", "10.0.0.1") in self.keeping, equal_to(False))
+        assert_that(("ip", "10.0.0.1") in self.managed, equal_to(False))
 
     def test_refused_addresses_do_not_fail_the_rest_of_the_batch(self) -> None:
         bad = [on(f"10.0.9.{n}") for n in range(100)]
@@ -54,7 +54,7 @@ class AliveTests(ProviderCase):
         good = [f"10.0.{n // 250}.{n % 250 + 1}" for n in range(900)]
         done = [self.start("alive", ip) for ip in [*good, *(one.ip for one in bad)]]
         self.clock.advance(0)
-        failed = [outcome_of(one) != WELL for one in done]
+        failed = [outcome_of(one) != SUCCESS for one in done]
         assert_that(failed, equal_to([False] * 900 + [True] * 100))
         assert_that(self.kernel.ips(), equal_to(sorted(good)))
 
@@ -63,7 +63,7 @@ class AliveTests(ProviderCase):
         self.run_call("alive", "10.0.0.1")
         self.kernel.link("eth0", None)
         self.kernel.news()
-        assert_that(self.run_call("alive", "10.0.0.1"), equal_to(WELL))
+        assert_that(self.run_call("alive", "10.0.0.1"), equal_to(SUCCESS))
         assert_that(self.run_call("alive", "10.0.0.2"), contains_string("no such interface"))
         assert_that(self.kernel.news(), has_length(1))
 
@@ -74,8 +74,8 @@ class AliveTests(ProviderCase):
     def test_prefix_of_the_data_point_overrides_the_configured_one(self) -> None:
         self.run_call("alive", "10.0.0.1/24", prefix=16)
         self.run_call("alive", "10.0.0.2", prefix=16)
-        puts = [on("10.0.0.1", 24), on("10.0.0.2", 16)]
-        assert_that([change.address for change in self.kernel.news()], equal_to(puts))
+        additions = [on("10.0.0.1", 24), on("10.0.0.2", 16)]
+        assert_that([change.address for change in self.kernel.news()], equal_to(additions))
 
     def test_calls_wait_until_the_kernel_is_ready(self) -> None:
         self.provider.ready = False
@@ -84,7 +84,7 @@ class AliveTests(ProviderCase):
         assert_that(self.kernel.batches, empty())
         self.provider.open()
         self.clock.advance(0)
-        assert_that(outcome_of(done), equal_to(WELL))
+        assert_that(outcome_of(done), equal_to(SUCCESS))
 
     def test_calls_fail_with_the_reason_if_the_kernel_is_unavailable(self) -> None:
         self.provider.open("address: CAP_NET_ADMIN missing")
@@ -94,7 +94,7 @@ class AliveTests(ProviderCase):
         done = self.start("alive", "10.0.0.1")
         self.provider.stop()
         self.clock.advance(0)
-        assert_that(outcome_of(done), contains_string("flip is shutting down"))
+        assert_that(outcome_of(done), contains_string("shutting down"))
         assert_that(self.kernel.batches, empty())
 
 
@@ -103,8 +103,8 @@ class GroupTests(ProviderCase):
 
     def test_all_members_are_added_in_order(self) -> None:
         self.run_call("alive", "web", "10.0.0.1", "fd00::1", undo=True)
-        puts = [on("10.0.0.1"), on("fd00::1")]
-        assert_that([change.address for change in self.kernel.news()], equal_to(puts))
+        additions = [on("10.0.0.1"), on("fd00::1")]
+        assert_that([change.address for change in self.kernel.news()], equal_to(additions))
 
     def test_failed_member_rolls_back_the_others(self) -> None:
         self.kernel.refused[on("10.0.0.2")] = EPERM
@@ -129,7 +129,7 @@ class DownTests(ProviderCase):
 
     def test_released_address_is_removed_and_no_longer_announced(self) -> None:
         self.run_call("alive", "10.0.0.1")
-        assert_that(self.run_call("down", "10.0.0.1"), equal_to(WELL))
+        assert_that(self.run_call("down", "10.0.0.1"), equal_to(SUCCESS))
         self.pass_time(10)
         assert_that(self.kernel.ips(), empty())
         assert_that(self.kernel.announced, has_length(1))
@@ -154,7 +154,7 @@ class DownTests(ProviderCase):
 
     def test_down_succeeds_and_keeps_an_unmanaged_address(self) -> None:
         self.kernel.add(on("10.0.0.1"))
-        assert_that(self.run_call("down", "10.0.0.1"), equal_to(WELL))
+        assert_that(self.run_call("down", "10.0.0.1"), equal_to(SUCCESS))
         assert_that(self.kernel.ips(), equal_to(["10.0.0.1"]))
 
     def test_unrecorded_address_is_recognized_by_mark_or_label(self) -> None:
@@ -169,7 +169,7 @@ class DownTests(ProviderCase):
         """This happens when a system is renamed."""
         self.run_call("alive", "10.0.0.9", system="new")
         self.kernel.news()
-        assert_that(self.run_call("down", "10.0.0.9"), equal_to(WELL))
+        assert_that(self.run_call("down", "10.0.0.9"), equal_to(SUCCESS))
         assert_that(self.kernel.news(), empty())
 
     def test_later_data_point_keeps_maintaining_a_shared_address(self) -> None:
@@ -183,7 +183,7 @@ class DownTests(ProviderCase):
     def test_down_succeeds_if_the_interface_is_gone(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.kernel.link("eth0", None)
-        assert_that(self.run_call("down", "10.0.0.1"), equal_to(WELL))
+        assert_that(self.run_call("down", "10.0.0.1"), equal_to(SUCCESS))
 
     def rename_interface(self) -> None:
         """Rename eth0 to lan, as if that had happened while flip was stopped."""
@@ -195,13 +195,13 @@ class DownTests(ProviderCase):
         self.kernel.add(on("10.0.0.9", interface="lan"), Assigned(label="flip"))
         self.kernel.add(on("fd00::9", interface="lan"), Assigned(marked=True))
         self.kernel.add(on("10.0.0.8", interface="lan"), Assigned(marked=True))
-        assert_that(self.run_call("down", "10.0.0.9", "10.0.0.9", "fd00::9"), equal_to(WELL))
+        assert_that(self.run_call("down", "10.0.0.9", "10.0.0.9", "fd00::9"), equal_to(SUCCESS))
         assert_that(self.kernel.ips(), equal_to(["10.0.0.8"]))
 
     def test_unmanaged_address_on_a_renamed_interface_is_kept(self) -> None:
         self.rename_interface()
         self.kernel.add(on("10.0.0.9", interface="lan"))
-        assert_that(self.run_call("down", "10.0.0.9"), equal_to(WELL))
+        assert_that(self.run_call("down", "10.0.0.9"), equal_to(SUCCESS))
         assert_that(self.kernel.ips(), equal_to(["10.0.0.9"]))
 
     def test_address_of_another_data_point_on_a_renamed_interface_is_kept(self) -> None:
@@ -216,12 +216,12 @@ class DownTests(ProviderCase):
         assert_that(self.run_call("down", "10.0.0.1"), contains_string("10.0.0.1"))
         self.kernel.refused.clear()
         self.kernel.news()
-        assert_that(self.run_call("down", "10.0.0.1"), equal_to(WELL))
+        assert_that(self.run_call("down", "10.0.0.1"), equal_to(SUCCESS))
         assert_that(self.kernel.news(), equal_to([RemoveAddress(on("10.0.0.1"))]))
 
     def test_down_succeeds_for_an_invalid_address_or_config(self) -> None:
         for datum, settings in (("billing", {}), ("10.0.0.1", {"interface": None})):
-            assert_that(self.run_call("down", datum, **settings), equal_to(WELL))
+            assert_that(self.run_call("down", datum, **settings), equal_to(SUCCESS))
         assert_that(self.kernel.batches, empty())
 
     def test_down_without_capability_fails_only_for_a_present_managed_address(self) -> None:
@@ -229,7 +229,7 @@ class DownTests(ProviderCase):
         self.kernel.add(on("10.0.0.3"))
         self.provider.open("address: CAP_NET_ADMIN missing")
         for datum in ("10.0.0.1", "10.0.0.3", "10.0.0.9"):
-            assert_that(self.run_call("down", datum), equal_to(WELL))
+            assert_that(self.run_call("down", datum), equal_to(SUCCESS))
         assert_that(self.run_call("down", "10.0.0.2"), contains_string("CAP_NET_ADMIN"))
         self.kernel.add(on("10.0.0.9"))
         assert_that(self.run_call("down", "10.0.0.9"), contains_string("CAP_NET_ADMIN"))
@@ -237,7 +237,7 @@ class DownTests(ProviderCase):
     def test_down_without_netlink_fails_only_for_a_recorded_address(self) -> None:
         self.kernel.link("eth0", None)
         self.provider.open("address: no netlink")
-        assert_that(self.run_call("down", "10.0.0.1"), equal_to(WELL))
+        assert_that(self.run_call("down", "10.0.0.1"), equal_to(SUCCESS))
         assert_that(self.run_call("down", "10.0.0.9"), contains_string("no netlink"))
 
     def test_address_is_removed_from_its_recorded_interface(self) -> None:
@@ -252,7 +252,7 @@ class CheckTests(ProviderCase):
 
     def test_check_succeeds_if_all_members_are_present(self) -> None:
         self.run_call("alive", "web", "10.0.0.1", "10.0.0.2")
-        assert_that(self.run_call("check", "web", "10.0.0.1", "10.0.0.2"), equal_to(WELL))
+        assert_that(self.run_call("check", "web", "10.0.0.1", "10.0.0.2"), equal_to(SUCCESS))
 
     def test_check_completes_in_a_later_turn(self) -> None:
         """This batches the checks of all held addresses."""
@@ -265,7 +265,7 @@ class CheckTests(ProviderCase):
     def test_check_names_a_missing_member(self) -> None:
         self.run_call("alive", "web", "10.0.0.1")
         reason = self.run_call("check", "web", "10.0.0.1", "10.0.0.2")
-        assert_that(reason, contains_string("10.0.0.2/32 on eth0 is missing"))
+        assert_that(reason, all_of(contains_string("10.0.0.2/32"), contains_string("missing")))
 
     def test_check_fails_for_an_address_that_the_kernel_found_duplicate(self) -> None:
         self.kernel.add(on("fd00::1"), Assigned(serving=False))

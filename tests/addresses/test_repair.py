@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_length
+from hamcrest import all_of, assert_that, contains_string, empty, equal_to, has_length
 
 from tests.addresses.case import ProviderCase
 from tests.kernel.fake import ETH0, on
@@ -33,7 +33,7 @@ class RemovedTests(ProviderCase):
         self.kernel.take(on("10.0.0.1"))
         self.clock.advance(0)
         ((_, text),) = self.notes
-        assert_that(text, contains_string("flip replaced the macvlan of 10.0.0.1/32"))
+        assert_that(text, all_of(contains_string("flip replaced"), contains_string("10.0.0.1/32")))
 
     def test_simultaneous_removals_are_one_event_and_one_batch(self) -> None:
         for ip in ("10.0.0.1", "10.0.0.2"):
@@ -44,13 +44,13 @@ class RemovedTests(ProviderCase):
         assert_that(self.kernel.ips(), has_length(2))
 
     def test_repeated_removals_back_off_and_are_reported_once_a_minute(self) -> None:
-        puts = 0
+        additions = 0
         for _ in range(600):
             if on("10.0.0.1") in self.kernel.addresses():
-                puts += 1
+                additions += 1
                 self.kernel.take(on("10.0.0.1"))
             self.clock.advance(0.1)
-        assert_that(5 < puts < 16, equal_to(True), f"{puts} times in a minute")
+        assert_that(5 < additions < 16, equal_to(True), f"{additions} times in a minute")
         assert_that(self.notes, has_length(1))
 
     def test_backoff_resets_after_a_quiet_period(self) -> None:

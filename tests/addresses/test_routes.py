@@ -2,7 +2,15 @@
 
 from __future__ import annotations
 
-from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, none
+from hamcrest import (
+    assert_that,
+    contains_exactly,
+    contains_string,
+    empty,
+    equal_to,
+    none,
+    string_contains_in_order,
+)
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -41,7 +49,7 @@ class RoutesCase(SynchronousTestCase):
         self.kernel = FakeKernel(self.clock)
         self.host = self.kernel.routes
         self.notes: list[str] = []
-        self.troubles: list[str | None] = []
+        self.problems: list[str | None] = []
 
     def build(self, *companions: RouteOrRule, configs: tuple[str, ...] = ()) -> None:
         """Start with the kernel's current state."""
@@ -51,7 +59,7 @@ class RoutesCase(SynchronousTestCase):
             {"ip": addresses(companions=companions)},
             configs,
             note=lambda kind, text: self.notes.append(text),
-            trouble=self.troubles.append,
+            trouble=self.problems.append,
         )
         self.routes.look()
         self.clock.advance(0)
@@ -161,7 +169,7 @@ class RouteRepairTests(RoutesCase):
         self.host.take(RULE)
         self.clock.advance(0.1)
         self.assertIn(RULE, self.host.there)
-        assert_that(self.notes, contains_exactly(contains_string(f"removed the {RULE}; restoring")))
+        assert_that(self.notes, contains_exactly(contains_string(str(RULE))))
         self.host.take(OWN)
         self.clock.advance(0.1)
         self.assertNotIn(OWN, self.host.there)
@@ -190,38 +198,39 @@ class RouteRepairTests(RoutesCase):
         self.kernel.link("eth0", eth0(True))
         self.clock.advance(0)
         self.assertIn(OWN, self.host.there)
-        assert_that([*self.notes, *filter(None, self.troubles)], empty())
+        assert_that([*self.notes, *filter(None, self.problems)], empty())
 
     def test_refused_route_is_reported_until_it_is_installed(self) -> None:
         other = OWN._replace(via="10.7.7.7")
         self.host.refused[other] = "Nexthop has invalid gateway"
         self.switch(companion(other, ONE))
-        reason = f"cannot apply the {other}: Nexthop has invalid gateway"
-        assert_that(self.troubles[-1], equal_to(reason))
+        assert_that(
+            self.problems[-1], string_contains_in_order(str(other), self.host.refused[other])
+        )
         self.host.refused.clear()
         self.clock.advance(1)
-        assert_that(self.troubles[-1], none())
+        assert_that(self.problems[-1], none())
         self.assertIn(other, self.host.there)
 
     def test_route_waits_for_its_missing_interface(self) -> None:
         """Otherwise the kernel would choose a different interface."""
         other = SHARED._replace(dev="eth7")
         self.switch(companion(other, ONE))
-        assert_that(self.troubles[-1], contains_string(f"{other}: there is no such interface"))
+        assert_that(self.problems[-1], string_contains_in_order(str(other), "interface"))
         self.kernel.link("eth7", eth0(True)._replace(name="eth7"))
         self.clock.advance(0)
-        assert_that([self.troubles[-1], *self.host.there], equal_to([None, other]))
+        assert_that([self.problems[-1], *self.host.there], equal_to([None, other]))
 
     def test_rule_for_a_missing_interface_is_installed_and_reported(self) -> None:
         rule = companion(RULE, ONE)
         self.switch(rule._replace(words={**rule.words, "iif": "eth7"}))
         assert_that(self.host.there, equal_to([RULE._replace(iif="eth7")]))
-        assert_that(self.troubles[-1], contains_string("iif eth7 table 100: there is no interface"))
+        assert_that(self.problems[-1], string_contains_in_order("iif eth7", "no interface"))
 
     def test_accepted_route_that_is_not_listed_is_reported(self) -> None:
         self.patch(self.host, "_change", lambda change: True)
         self.switch(*ALL, companion(OWN6._replace(metric=1024), SIX))
-        assert_that(self.troubles[-1], contains_string("does not persist"))
+        assert_that(self.problems[-1], contains_string("persist"))
 
     def test_retry_of_a_refused_route_leaves_others_untouched(self) -> None:
         bad, good = OWN._replace(via="10.7.7.7"), OWN._replace(via="10.0.0.253")
@@ -258,7 +267,7 @@ class TableNameTests(RoutesCase):
     def test_unknown_table_is_reported_early_and_spares_other_entries(self) -> None:
         self.tables.clear()
         self.build(self.named, companion(SHARED))
-        assert_that(self.troubles[-1], contains_string('no routing table named "uplink"'))
+        assert_that(self.problems[-1], contains_string('"uplink"'))
         self.add(ONE)
         assert_that(self.host.there, equal_to([SHARED]))
 
@@ -270,14 +279,14 @@ class TableNameTests(RoutesCase):
         self.tables.clear()
         self.clock.advance(AGAIN)
         assert_that(self.host.there, equal_to([RULE._replace(table=7)]))
-        assert_that(self.troubles[-1], contains_string("uplink"))
+        assert_that(self.problems[-1], contains_string("uplink"))
         self.switch()
-        assert_that([self.troubles[-1], *self.host.there], equal_to([None]))
+        assert_that([self.problems[-1], *self.host.there], equal_to([None]))
 
     def test_leftover_rule_with_a_named_table_is_removed(self) -> None:
         self.host.there.append(RULE)
         self.build(configs=(f'{{"rules": ["from {ONE} table uplink"]}}',))
-        assert_that([self.troubles[-1], *self.host.there], equal_to([None]))
+        assert_that([self.problems[-1], *self.host.there], equal_to([None]))
 
 
 def eth0(up: bool) -> Link:

@@ -7,7 +7,7 @@ import random
 from pathlib import Path
 from typing import Any
 
-from hamcrest import assert_that, contains_string, empty, equal_to
+from hamcrest import all_of, assert_that, contains_string, empty, equal_to
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.addresses.ordering import RECHECK
 from flip.addresses.provider import HookDispatcher
 from flip.addresses.service import RETRY, AddressService
+from flip.alarms import AlarmCode
 from flip.config import System
 from flip.config.values import RouteOrRule
 from flip.journal.journal import Held
@@ -80,7 +81,7 @@ class AddressesCase(SynchronousTestCase):
         self.journal = open_journal(directory, self.clock)
         self.addCleanup(self.journal.close)
         self.notes: list[str] = []
-        self.troubles: list[str | None] = []
+        self.alarms: list[tuple[AlarmCode, str | None]] = []
         provided = {one.name: one for one in self.systems if one.provider is not None}
         self.addresses = AddressService(
             self.clock,
@@ -91,7 +92,7 @@ class AddressesCase(SynchronousTestCase):
             together=self.journal.batch,
             note=lambda kind, text: self.notes.append(kind),
             ended=lambda kind, text: self.notes.append(kind),
-            trouble=lambda code, message, subject="": self.troubles.append(message),
+            trouble=lambda code, message, subject="": self.alarms.append((code, message)),
         )
         hooks = {
             one.name: dict.fromkeys(("alive", "down", "verify"), ADDRESS)
@@ -124,6 +125,10 @@ class AddressesCase(SynchronousTestCase):
     def settle(self, seconds: float = 0.2) -> None:
         """Advance the clock so that the node finishes its pending work."""
         self.clock.pump([0.01] * round(seconds / 0.01))
+
+    def raised(self, code: AlarmCode) -> list[str]:
+        """Return the messages with which an alarm has been raised."""
+        return [message for one, message in self.alarms if one is code and message]
 
     def claims(self, name: str = "ip") -> dict[str, str]:
         """Return the phases that this node claims, by data point."""
@@ -182,12 +187,14 @@ class LifecycleTests(AddressesCase):
     def test_node_is_ineligible_until_it_has_the_capabilities(self) -> None:
         self.kernel.lacks = "CAP_NET_RAW missing"
         self.build()
-        assert_that(self.troubles, has_item(contains_string("CAP_NET_RAW")))
+        assert_that(
+            self.raised(AlarmCode.KERNEL_UNAVAILABLE), has_item(contains_string("CAP_NET_RAW"))
+        )
         assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
         assert_that(self.claims(), empty())
         self.kernel.lacks = None
         self.settle(RETRY + 0.3)
-        assert_that(self.troubles[-1], equal_to(None))
+        assert_that(self.alarms[-1], equal_to((AlarmCode.KERNEL_UNAVAILABLE, None)))
         assert_that(list(self.claims().values()), equal_to(["HELD"]))
 
     def test_address_conflict_is_an_event_and_shown_in_status(self) -> None:
@@ -280,7 +287,9 @@ class WaitTests(AddressesCase):
         self.settle(4.0)
         assert_that(self.kernel.ips(), equal_to([mine]))
         reason = self.reconciler.cluster_view.obstacle("ip", rest[0])
-        assert_that(str(reason), contains_string("flip1 is down"))
+        assert_that(
+            str(reason), all_of(contains_string("flip1"), contains_string("wait_for_lease"))
+        )
         self.settle(0.3)
         assert_that(self.kernel.ips(), equal_to([ONE, TWO, THREE]))
 
@@ -339,7 +348,7 @@ class OrderRepairTests(AddressesCase):
         self.kernel.order_changed()
         for seconds in (0, RECHECK):
             self.clock.advance(seconds)
-            assert_that([put.address for put in self.kernel.news()], equal_to([held[0]]))
+            assert_that([added.address for added in self.kernel.news()], equal_to([held[0]]))
         self.kernel.out_of_order = []
         self.clock.advance(RECHECK)
         assert_that(self.kernel.news(), empty())
@@ -351,7 +360,7 @@ class SharedLeaseTests(AddressesCase):
         self.clock.pump([0.5] * 10)
         self.kernel.news()
         self.clock.pump([0.5] * 4)
-        return {put.anchor is not None for put in self.kernel.news()}
+        return {added.anchor is not None for added in self.kernel.news()}
 
     def test_sharing_is_suspended_while_it_would_silence_vips(self) -> None:
         self.build(kernel_lease=3.0, shared_lease=True)
@@ -359,6 +368,6 @@ class SharedLeaseTests(AddressesCase):
         assert_that(self.anchored(), equal_to({True}))
         self.kernel.sharing_obstacle = lambda vips: "no ARP"
         assert_that(self.anchored(), equal_to({False}))
-        assert_that(self.troubles, has_item(contains_string("not in effect because no ARP")))
+        assert_that(self.raised(AlarmCode.LEASE_NOT_SHARED), has_item(contains_string("no ARP")))
         self.kernel.sharing_obstacle = lambda vips: None
         assert_that(self.anchored(), equal_to({True}))

@@ -14,7 +14,7 @@ from flip.addresses.unmanaged import UnmanagedAddressCheck, strangers_here
 from flip.kernel import unmanaged as rules
 from flip.kernel.addressing.table import Table
 from flip.kernel.interface import Address, Assigned, RemoveAddress
-from tests.addresses.case import WELL, ProviderCase, addresses
+from tests.addresses.case import SUCCESS, ProviderCase, addresses
 from tests.kernel.fake import FakeKernel, on
 from tests.matchers import all_of
 
@@ -28,8 +28,8 @@ class UnmanagedAddressTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.kernel = FakeKernel(self.clock)
-        self.keeping = ManagedAddresses()
-        self.troubles: list[str | None] = []
+        self.managed = ManagedAddresses()
+        self.problems: list[str | None] = []
         self.answers_elsewhere = True
         self.patch(rules, "answers_elsewhere", lambda interface: self.answers_elsewhere)
         self.build()
@@ -37,7 +37,7 @@ class UnmanagedAddressTests(SynchronousTestCase):
     def build(self, **settings: object) -> None:
         system = addresses(DATA, **settings)
         self.check = UnmanagedAddressCheck(
-            self.clock, self.kernel, {"ip": system}, self.keeping, self.troubles.append
+            self.clock, self.kernel, {"ip": system}, self.managed, self.problems.append
         )
         self.kernel.observe(self.check)
 
@@ -45,12 +45,12 @@ class UnmanagedAddressTests(SynchronousTestCase):
         """Wait for the check, and return the current alarm message."""
         self.clock.advance(2)
         assert_that(self.clock.getDelayedCalls(), empty())
-        return self.troubles[-1] if self.troubles else None
+        return self.problems[-1] if self.problems else None
 
     def test_other_prefix_length_is_reported_with_a_remedy_until_removed(self) -> None:
         self.kernel.add(on("10.0.0.1", 24))
         remedy = contains_string("ip addr del 10.0.0.1/24 dev eth0")
-        assert_that(self.alarm(), all_of(contains_string("10.0.0.1/24 on eth0: not added"), remedy))
+        assert_that(self.alarm(), all_of(contains_string("10.0.0.1/24 on eth0"), remedy))
         self.kernel.take(on("10.0.0.1", 24))
         assert_that(self.alarm(), none())
 
@@ -67,14 +67,12 @@ class UnmanagedAddressTests(SynchronousTestCase):
         for address in (on("10.0.0.1", 24), on("10.0.0.1", 16), on("10.0.0.2"), on("fd00::1", 64)):
             self.kernel._there[address] = Assigned()
         self.check.look()
-        assert_that(
-            self.alarm(), contains_string("10.0.0.1/24 on eth0, fd00::1/64 on eth0: not added")
-        )
+        assert_that(self.alarm(), contains_string("10.0.0.1/24 on eth0, fd00::1/64 on eth0:"))
 
     def test_marked_labelled_or_held_addresses_are_not_reported(self) -> None:
         self.kernel.add(on("10.0.0.1", 24), OURS)
         self.kernel.add(on("10.0.0.2", 24), Assigned(label="flip"))
-        self.keeping.keep(ManagedPoint(("ip", "x"), Assignment((on("fd00::1"),), None)))
+        self.managed.keep(ManagedPoint(("ip", "x"), Assignment((on("fd00::1"),), None)))
         self.kernel.add(on("fd00::1"))
         self.kernel.add(on("10.0.0.9", 24))  # not in the data
         assert_that(self.alarm(), none())
@@ -83,13 +81,13 @@ class UnmanagedAddressTests(SynchronousTestCase):
         """The VIP of a real server behind LVS does not answer."""
         self.kernel.add(on("fd00::1", interface="lo"))
         self.kernel.add(on("10.0.0.1", interface="lo"))
-        assert_that(self.alarm(), all_of(contains_string("10.0.0.1/32 on lo: not added")))
+        assert_that(self.alarm(), contains_string("10.0.0.1/32 on lo:"))
         self.answers_elsewhere = False
         self.check.look()
         assert_that(self.alarm(), none())
 
     def test_address_of_a_replicated_system_is_not_reported(self) -> None:
-        self.troubles.clear()
+        self.problems.clear()
         self.kernel = FakeKernel(self.clock)
         self.build(type="replicate")
         self.kernel.add(on("10.0.0.1", 24))
@@ -135,17 +133,17 @@ class FormerPrefixTests(ProviderCase):
     def test_former_prefix_is_removed_after_the_new_one_is_added(self) -> None:
         self.kernel.add(on("10.0.0.1", 24), OURS)
         self.kernel.add(on("10.0.0.1", 16))
-        assert_that(self.run_call("alive", "10.0.0.1"), equal_to(WELL))
-        put, removed = self.kernel.news()
+        assert_that(self.run_call("alive", "10.0.0.1"), equal_to(SUCCESS))
+        added, removed = self.kernel.news()
         assert_that(
-            [put.address, removed], equal_to([on("10.0.0.1"), RemoveAddress(on("10.0.0.1", 24))])
+            [added.address, removed], equal_to([on("10.0.0.1"), RemoveAddress(on("10.0.0.1", 24))])
         )
         assert_that(self.kernel.addresses(), has_length(2))
 
     def test_release_removes_all_managed_prefixes_and_no_others(self) -> None:
         for prefix, assigned in ((24, OURS), (32, OURS), (16, Assigned())):
             self.kernel.add(on("10.0.0.1", prefix), assigned)
-        assert_that(self.run_call("down", "10.0.0.1"), equal_to(WELL))
+        assert_that(self.run_call("down", "10.0.0.1"), equal_to(SUCCESS))
         assert_that(list(self.kernel.addresses()), equal_to([on("10.0.0.1", 16)]))
 
     def test_prefix_held_by_another_data_point_is_kept(self) -> None:

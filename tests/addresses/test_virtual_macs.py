@@ -39,8 +39,8 @@ class VirtualMacTests(AddressesCase):
 
     def assert_restored(self) -> None:
         self.settle()
-        puts = [(put.address, put.macvlan) for put in self.kernel.news()]
-        assert_that(sorted(puts), equal_to([(address, MACVLAN) for address in HELD]))
+        additions = [(added.address, added.macvlan) for added in self.kernel.news()]
+        assert_that(sorted(additions), equal_to([(address, MACVLAN) for address in HELD]))
 
     def test_route_uses_the_macvlan_until_the_parent_has_a_source(self) -> None:
         assert_that([route.dev for route in self.kernel.routes.there], equal_to([NAME]))
@@ -129,11 +129,11 @@ class VirtualMacTests(AddressesCase):
         dry_run = AddressDryRun(self.kernel, lambda system, datum: ((ONE,), json.dumps(CONFIG)))
         self.successResultOf(dry_run.run("ip", ONE))
         self.settle()
-        (put,) = (change for change in self.kernel.news() if isinstance(change, AddAddress))
+        (added,) = (change for change in self.kernel.news() if isinstance(change, AddAddress))
         assert_that(
-            (put.macvlan.parent, put.macvlan.name), equal_to(("eth0", put.address.interface))
+            (added.macvlan.parent, added.macvlan.name), equal_to(("eth0", added.address.interface))
         )
-        assert_that(put.macvlan.mac, is_not(MACVLAN.mac))
+        assert_that(added.macvlan.mac, is_not(MACVLAN.mac))
 
 
 class ExpiryTests(SynchronousTestCase):

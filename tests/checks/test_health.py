@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_length
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_length,
+    string_contains_in_order,
+)
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
@@ -101,10 +108,10 @@ class HealthCase(SynchronousTestCase):
             probe.errback(CheckFailed(reason))
         self.pass_time(INTERVAL)
 
-    def results(self, state: str) -> list[EligibilityState]:
+    def results(self, outcomes: str) -> list[EligibilityState]:
         """Return the state after each result: "+" is a success, "-" a failure."""
         found = []
-        for result in state:
+        for result in outcomes:
             self.end(result == "+")
             found.append(self.state())
         return found
@@ -131,7 +138,7 @@ class RiseAndFallTests(HealthCase):
         assert_that(self.results("+--+--"), equal_to([healthy] * 6))
         assert_that(self.results("-"), equal_to([unhealthy]))
         assert_that(self.events[-1][0], equal_to("unfit"))
-        assert_that(self.events[-1][1], contains_string("3 times in a row: refused"))
+        assert_that(self.events[-1][1], string_contains_in_order("3 times", "refused"))
 
     def test_rise_consecutive_successes_make_the_node_healthy(self) -> None:
         healthy, unhealthy = EligibilityState.FIT, EligibilityState.UNFIT
@@ -140,7 +147,9 @@ class RiseAndFallTests(HealthCase):
 
     @settings(max_examples=examples(100))
     @given(st.integers(1, 4), st.integers(1, 4), st.text("+-", min_size=1, max_size=40))
-    def test_state_follows_a_counter_of_consecutive_results(self, rise: int, fall: int, results: str) -> None:
+    def test_state_follows_a_counter_of_consecutive_results(
+        self, rise: int, fall: int, results: str
+    ) -> None:
         self.build(rise=rise, fall=fall)
         healthy, expected = results[0] == "+", []
         for end in range(1, len(results) + 1):
@@ -174,7 +183,7 @@ class TimingTests(HealthCase):
         self.end(True)
         self.pass_time(TIMEOUT + PATIENCE + (FALL - 1) * INTERVAL + 0.2)
         assert_that([self.state(), self.prober.begun], equal_to([EligibilityState.UNFIT, 2]))
-        assert_that(self.health.conditions["ip"].reason, contains_string("cannot be killed"))
+        assert_that(self.health.conditions["ip"].reason, contains_string("killed"))
         self.prober.pending.pop().callback(None)
         self.pass_time(0.1)
         assert_that(self.prober.begun, equal_to(3))

@@ -55,7 +55,7 @@ class LinkTests(SynchronousTestCase):
         assert_that((self.states.known, self.clock.getDelayedCalls()), equal_to((False, [])))
 
     def test_probe_closes_its_source(self):
-        result = LinkProbe(self.source, "eth2").result()
+        result = LinkProbe(self.source, "eth2").look()
         self.sources[0].started.callback(None)
         error = self.failureResultOf(result, CheckFailed).value
         assert_that(error.details, equal_to("there is no interface eth2"))

@@ -83,119 +83,119 @@ class ProbeCase(SynchronousTestCase):
         *_, (_, _, factory, *_) = self.reactor.tcpClients
         factory.clientConnectionFailed(None, Failure(getConnectError((number, "No"))))
 
-    def reason(self, look: Deferred[None]) -> str:
+    def reason(self, result: Deferred[None]) -> str:
         """Return the reason why the probe failed."""
-        return str(self.failureResultOf(look, CheckFailed).value.details)
+        return str(self.failureResultOf(result, CheckFailed).value.details)
 
 
 class TcpTests(ProbeCase):
     """The check by TCP."""
 
-    def look(self, target: str = "127.0.0.1:5432") -> Deferred[None]:
+    def run_probe(self, target: str = "127.0.0.1:5432") -> Deferred[None]:
         return TcpProbe(self.reactor, check("tcp", target)).look()
 
     def test_accepted_connection_succeeds_and_is_closed_without_data(self) -> None:
-        look = self.look()
+        result = self.run_probe()
         transport = self.connect()
-        assert_that(self.successResultOf(look), none())
+        assert_that(self.successResultOf(result), none())
         assert_that([transport.value(), transport.disconnecting], equal_to([b"", True]))
         assert_that(self.reactor.getDelayedCalls(), equal_to([]))
 
     def test_probe_logs_nothing(self) -> None:
         """A check may run every second."""
-        self.look().addErrback(lambda failure: None)
+        self.run_probe().addErrback(lambda failure: None)
         assert_that(self.logged(), empty())
 
     def test_refused_connection_fails_with_the_os_error(self) -> None:
-        look = self.look()
+        result = self.run_probe()
         self.refuse()
-        assert_that(self.reason(look), equal_to("127.0.0.1:5432: Connection refused"))
+        assert_that(self.reason(result), equal_to("127.0.0.1:5432: Connection refused"))
 
     def test_pending_connection_times_out(self) -> None:
-        look = self.look()
+        result = self.run_probe()
         self.reactor.advance(TIMEOUT)
         self.reactor.advance(0)
-        assert_that(self.reason(look), equal_to("127.0.0.1:5432: no response within 0.5 s"))
+        assert_that(self.reason(result), equal_to("127.0.0.1:5432: no response within 0.5 s"))
 
     def test_bracketed_ipv6_target_is_parsed(self) -> None:
-        self.look("[::1]:5432")
+        self.run_probe("[::1]:5432")
         assert_that(self.reactor.tcpClients[0][:2], equal_to(("::1", 5432)))
 
     def test_cancellation_leaves_no_timer(self) -> None:
-        look = self.look()
-        look.cancel()
-        self.failureResultOf(look)
+        result = self.run_probe()
+        result.cancel()
+        self.failureResultOf(result)
         assert_that(self.reactor.getDelayedCalls(), equal_to([]))
 
 
 class AnswerTests(ProbeCase):
     """The TCP check that expects a response."""
 
-    def look(self, send: bytes = b"", answer: bytes = b"") -> Deferred[None]:
-        look = TcpProbe(self.reactor, check("tcp", "[::1]:25", send=send, answer=answer)).look()
+    def run_probe(self, send: bytes = b"", answer: bytes = b"") -> Deferred[None]:
+        result = TcpProbe(self.reactor, check("tcp", "[::1]:25", send=send, answer=answer)).look()
         self.transport = self.connect()
-        self.assertNoResult(look)
-        return look
+        self.assertNoResult(result)
+        return result
 
     def hang_up(self, reason: type[Exception] = ConnectionDone) -> None:
         self.protocol.connectionLost(Failure(reason()))
 
     def test_expected_greeting_may_arrive_in_pieces(self) -> None:
-        look = self.look(answer=b"220 ")
+        result = self.run_probe(answer=b"220 ")
         self.protocol.dataReceived(b"\r\n22")
-        self.assertNoResult(look)
+        self.assertNoResult(result)
         self.protocol.dataReceived(b"0 mail\r\n")
-        assert_that(self.successResultOf(look), none())
+        assert_that(self.successResultOf(result), none())
         assert_that(self.transport.value(), equal_to(b""))
         assert_that([self.transport.disconnecting, self.transport.ended], equal_to([True, False]))
         assert_that(self.reactor.getDelayedCalls(), equal_to([]))
 
     def test_request_is_sent_and_the_expected_response_succeeds(self) -> None:
-        look = self.look(b"PING\r\n", b"+PONG")
+        result = self.run_probe(b"PING\r\n", b"+PONG")
         assert_that(self.transport.value(), equal_to(b"PING\r\n"))
         self.protocol.dataReceived(b"+PONG\r\n")
-        assert_that(self.successResultOf(look), none())
+        assert_that(self.successResultOf(result), none())
 
     def test_any_response_to_a_request_succeeds_but_a_close_fails(self) -> None:
-        look = self.look(b"?\n")
+        result = self.run_probe(b"?\n")
         self.protocol.dataReceived(b"!")
-        assert_that(self.successResultOf(look), none())
-        look = self.look(b"?\n")
+        assert_that(self.successResultOf(result), none())
+        result = self.run_probe(b"?\n")
         self.hang_up()
-        assert_that(self.reason(look), equal_to("[::1]:25: connection closed without a response"))
+        assert_that(self.reason(result), equal_to("[::1]:25: connection closed without a response"))
 
     def test_data_or_a_clean_close_after_half_close_succeeds(self) -> None:
         for respond in (lambda: self.protocol.dataReceived(b"\0"), self.hang_up):
-            look = self.look()
+            result = self.run_probe()
             assert_that(self.transport.ended, equal_to(True))
             respond()
-            assert_that(self.successResultOf(look), none())
-        look = self.look()
+            assert_that(self.successResultOf(result), none())
+        result = self.run_probe()
         self.hang_up(ConnectionLost)  # kernels and proxies without a service do this
-        assert_that(self.reason(look), equal_to("[::1]:25: connection closed without a response"))
+        assert_that(self.reason(result), equal_to("[::1]:25: connection closed without a response"))
 
     def test_unexpected_response_is_quoted_in_the_failure(self) -> None:
-        look = self.look(answer=b"220 ")
+        result = self.run_probe(answer=b"220 ")
         self.protocol.dataReceived(b"554 go away\r\n")
         self.hang_up()
         expected = '[::1]:25: connection closed after "554 go away\\r\\n", expected "220 "'
-        assert_that(self.reason(look), equal_to(expected))
+        assert_that(self.reason(result), equal_to(expected))
 
     def test_oversized_response_fails_and_closes_the_connection(self) -> None:
-        look = self.look(answer=b"220 ")
+        result = self.run_probe(answer=b"220 ")
         for _ in range(LONGEST_ANSWER // 1000 + 1):
             self.protocol.dataReceived(b"x" * 1000)
         self.protocol.dataReceived(b"220 ")
         expected = f'[::1]:25: received "{"x" * 60}..." and more, expected "220 "'
-        assert_that(self.reason(look), equal_to(expected))
+        assert_that(self.reason(result), equal_to(expected))
         assert_that(self.transport.disconnecting, equal_to(True))
 
     def test_slow_response_times_out_and_aborts_the_connection(self) -> None:
-        look = self.look(answer=b"220 ")
+        result = self.run_probe(answer=b"220 ")
         self.protocol.dataReceived(b"2")
         self.reactor.advance(TIMEOUT)
         self.reactor.advance(0)
-        assert_that(self.reason(look), equal_to("[::1]:25: no response within 0.5 s"))
+        assert_that(self.reason(result), equal_to("[::1]:25: no response within 0.5 s"))
         assert_that(self.transport.disconnected, equal_to(True))
         self.hang_up()
 
@@ -203,30 +203,30 @@ class AnswerTests(ProbeCase):
 class HangingTests(TestCase):
     """Real services on loopback, running or hung."""
 
-    def look(self, port: int, timeout: float, **payload: bytes) -> Deferred[None]:
-        look = Check("tcp", f"127.0.0.1:{port}", 200, 1.0, timeout, 2, 3, **payload)
-        return TcpProbe(reactor, look).look()
+    def run_probe(self, port: int, timeout: float, **payload: bytes) -> Deferred[None]:
+        settings = Check("tcp", f"127.0.0.1:{port}", 200, 1.0, timeout, 2, 3, **payload)
+        return TcpProbe(reactor, settings).look()
 
     async def test_hung_service_is_detected_only_if_a_response_is_expected(self) -> None:
         """The kernel accepts connections on its behalf."""
         with socket.create_server(("127.0.0.1", 0)) as stuck:
             port = stuck.getsockname()[1]
-            await self.look(port, 60)
+            await self.run_probe(port, 60)
             for payload in ({"answer": b""}, {"send": b"PING\r\n", "answer": b""}):
                 with self.assertRaises(CheckFailed):
-                    await self.look(port, 0.1, **payload)
+                    await self.run_probe(port, 0.1, **payload)
 
     async def test_running_web_server_passes_with_or_without_a_request(self) -> None:
         port = reactor.listenTCP(0, Site(Resource()), interface="127.0.0.1")
         self.addCleanup(port.stopListening)
-        await self.look(port.getHost().port, 60, answer=b"")
-        await self.look(port.getHost().port, 60, send=b"?\r\n\r\n", answer=b"HTTP/1.")
+        await self.run_probe(port.getHost().port, 60, answer=b"")
+        await self.run_probe(port.getHost().port, 60, send=b"?\r\n\r\n", answer=b"HTTP/1.")
 
 
 class HttpTests(ProbeCase):
     """The check by HTTP."""
 
-    def look(self, expect: int = 200) -> Deferred[None]:
+    def run_probe(self, expect: int = 200) -> Deferred[None]:
         target = "http://127.0.0.1:8080/health?a=b"
         return HttpProbe(self.reactor, check("http", target, expect)).look()
 
@@ -237,15 +237,15 @@ class HttpTests(ProbeCase):
         )
 
     def test_expected_status_succeeds(self) -> None:
-        look = self.look()
+        result = self.run_probe()
         transport = self.connect()
         assert_that(transport.value().decode(), contains_string("GET /health?a=b HTTP/1.1"))
         self.answer(b"200 OK")
-        assert_that(self.successResultOf(look), none())
+        assert_that(self.successResultOf(result), none())
         assert_that(transport.disconnecting, equal_to(True))
 
     def test_probe_logs_nothing(self) -> None:
-        self.look().addErrback(lambda failure: None)
+        self.run_probe().addErrback(lambda failure: None)
         assert_that(self.logged(), empty())
 
     def test_url_with_a_query_and_no_path_requests_the_root(self):
@@ -259,41 +259,41 @@ class HttpTests(ProbeCase):
 
     def test_other_status_fails_and_redirects_are_not_followed(self) -> None:
         for status in (b"503 Service Unavailable", b"302 Found\r\nLocation: http://other/"):
-            look = self.look()
+            result = self.run_probe()
             self.connect()
             self.answer(status)
             assert_that(
-                self.reason(look),
+                self.reason(result),
                 contains_string(f"returned status {int(status[:3])}, expected 200"),
             )
         assert_that(self.reactor.tcpClients, has_length(2))
 
     def test_expected_status_is_configurable(self) -> None:
-        look = self.look(expect=401)
+        result = self.run_probe(expect=401)
         self.connect()
         self.answer(b"401 Unauthorized")
-        assert_that(self.successResultOf(look), none())
+        assert_that(self.successResultOf(result), none())
 
     def test_refused_connection_fails(self) -> None:
-        look = self.look()
+        result = self.run_probe()
         self.refuse()
-        assert_that(self.reason(look), contains_string("Connection refused"))
+        assert_that(self.reason(result), contains_string("Connection refused"))
 
     def test_missing_or_partial_response_times_out(self) -> None:
         for payload in (b"", b"HTTP/1.1 200 OK\r\nContent-"):
-            look = self.look()
+            result = self.run_probe()
             self.connect()
             self.protocol.dataReceived(payload)
             self.reactor.advance(TIMEOUT)
             self.reactor.advance(0)
-            assert_that(self.reason(look), contains_string("no response within 0.5 s"))
+            assert_that(self.reason(result), contains_string("no response within 0.5 s"))
 
     def test_non_http_response_fails(self) -> None:
-        look = self.look()
+        result = self.run_probe()
         self.connect()
         self.protocol.dataReceived(b"SSH-2.0-OpenSSH_9.2\r\n\r\n")
         self.protocol.connectionLost(Failure(ConnectionDone()))
-        assert_that(self.reason(look), contains_string("http://127.0.0.1:8080/...: "))
+        assert_that(self.reason(result), contains_string("http://127.0.0.1:8080/...: "))
 
     def test_failure_omits_the_path_and_query(self) -> None:
         """A failure names neither path nor query, even if the service echoes the request."""
@@ -301,16 +301,16 @@ class HttpTests(ProbeCase):
             (b"HTTP/1.1 403 Forbidden", "returned status 403, expected 200"),
             (b"GET /health?a=b HTTP/1.1", "the response is not valid HTTP"),
         ):
-            look = self.look()
+            result = self.run_probe()
             self.connect()
             self.protocol.dataReceived(response + b"\r\n\r\n")
-            assert_that(self.reason(look), equal_to(f"http://127.0.0.1:8080/...: {reason}"))
+            assert_that(self.reason(result), equal_to(f"http://127.0.0.1:8080/...: {reason}"))
 
     def test_endless_body_is_read_only_up_to_a_limit(self) -> None:
-        look = self.look()
+        result = self.run_probe()
         transport = self.connect()
         self.protocol.dataReceived(b"HTTP/1.1 200 OK\r\n\r\n")
-        assert_that(self.successResultOf(look), none())
+        assert_that(self.successResultOf(result), none())
         for _ in range(LONGEST_BODY // 10_000 + 1):
             assert_that(transport.producerState, equal_to("producing"))
             self.protocol.dataReceived(b"x" * 10_000)
@@ -320,10 +320,10 @@ class HttpTests(ProbeCase):
     def test_lingering_connection_is_aborted_after_a_delay(self) -> None:
         """This covers a slow body, and a peer that does not complete the TLS shutdown."""
         for payload in (b"\r\n\r\nx", b"\r\nContent-Length: 2\r\n\r\nok"):
-            look = self.look()
+            result = self.run_probe()
             transport = self.connect()
             self.protocol.dataReceived(b"HTTP/1.1 200 OK" + payload)
-            self.successResultOf(look)
+            self.successResultOf(result)
             self.reactor.advance(FAREWELL * TIMEOUT - 0.01)
             assert_that(transport.disconnected, equal_to(False))
             self.reactor.advance(0.01)
@@ -342,19 +342,19 @@ class RunTests(SynchronousTestCase):
         self.probes = Probes(one, Clock(), self.hooks, found)
 
     def test_hook_is_called_with_an_empty_data_point(self) -> None:
-        look = self.probes.probe("ip")
+        result = self.probes.probe("ip")
         call = self.hooks.calls[0]
         assert_that(
             [call.event, call.system, call.datum, call.config, call.timeout, call.hook.name],
             equal_to(["check", "ip", "", '{"interface": "eth0"}', TIMEOUT, "healthy"]),
         )
         self.hooks.succeed("")
-        assert_that(self.successResultOf(look), none())
+        assert_that(self.successResultOf(result), none())
 
     def test_nonzero_exit_status_fails_the_check(self) -> None:
-        look = self.probes.probe("ip")
+        result = self.probes.probe("ip")
         self.hooks.fail("")
-        error = self.failureResultOf(look, CheckFailed).value
+        error = self.failureResultOf(result, CheckFailed).value
         assert_that(str(error), contains_string("exit status 1"))
 
     def test_unexpected_error_is_passed_on_unchanged(self) -> None:
@@ -364,10 +364,10 @@ class RunTests(SynchronousTestCase):
     def test_cancellation_cancels_the_hook(self) -> None:
         ended: list[Deferred[Any]] = []
         self.patch(self.hooks, "run", lambda call: Deferred(ended.append))
-        look = self.probes.probe("ip")
-        look.cancel()
+        result = self.probes.probe("ip")
+        result.cancel()
         assert_that(ended, has_length(1))
-        self.failureResultOf(look, CancelledError, HookFailed)
+        self.failureResultOf(result, CancelledError, HookFailed)
 
 
 class IterationClock(Clock):

@@ -88,7 +88,7 @@ class ResolverTests(SynchronousTestCase):
         assert_that(receiver.addresses, equal_to([IPv4Address("TCP", "192.0.2.1", 5432)]))
 
     def test_unknown_name_has_no_addresses(self) -> None:
-        receiver = self.ask("nobody.example")
+        receiver = self.ask("unknown.example")
         self.answer()
         assert_that([receiver.addresses, receiver.complete], equal_to([[], True]))
 

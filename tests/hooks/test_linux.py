@@ -15,7 +15,7 @@ from flip.hooks import linux
 from flip.hooks.command import main
 from flip.kernel import blocking
 from flip.kernel.interface import Address
-from tests.kernel.scripted import FOR_EVER, RUNNING, UP, Entry, Interface, ScriptedKernel, attribute
+from tests.kernel.scripted import FOREVER, RUNNING, UP, Entry, Interface, ScriptedKernel, attribute
 from tests.matchers import all_of
 
 CONFIG = json.dumps({"interface": "eth0"})
@@ -37,8 +37,8 @@ class LinuxTests(SynchronousTestCase):
         errors = io.StringIO()
         with redirect_stderr(errors):
             status = main(event, [datum, config], "linux")
-        open_ones = [s for sockets in self.host.opened.values() for s in sockets if not s.closed]
-        assert_that(open_ones, empty())
+        unclosed = [s for sockets in self.host.opened.values() for s in sockets if not s.closed]
+        assert_that(unclosed, empty())
         return status, errors.getvalue()
 
     def test_ipv6_address_is_refused_on_a_bridge_port(self) -> None:
@@ -54,7 +54,7 @@ class LinuxTests(SynchronousTestCase):
         for datum, place, entry in (
             ("192.0.2.1", (2, OWN, 32), Entry(label=b"eth0:flip", scope=254)),
             ("192.0.2.1/24", (2, OWN, 24), Entry()),
-            ("2001:db8::1", (2, OWN6, 128), Entry(FOR_EVER, 0, 0x202)),
+            ("2001:db8::1", (2, OWN6, 128), Entry(FOREVER, 0, 0x202)),
             ("2001:db8::1/64", (2, OWN6, 64), Entry(flags=0x202)),
         ):
             self.host.addresses.clear()

@@ -62,7 +62,7 @@ class ScriptedDiagnosis:
         self.unrouted: set[str] = set()
         self.lists = self.resets = self.listings = 0
 
-    def have(self, *ips: str, **attributes: int) -> None:
+    def connect(self, *ips: str, **attributes: int) -> None:
         """Open a connection to each address."""
         for ip in ips:
             self.there.append(Connection(ip, len(self.there) + 1, **attributes))

@@ -300,5 +300,5 @@ class FakeKernel:
             self._clock.callLater(0, self._appear, address)
         self._there[address] = Assigned(until, change.label, marked=True)
         if self.stalls:
-            return AddressError("it stood still", ETIME)
+            return AddressError("stalled", ETIME)
         return None

@@ -29,7 +29,7 @@ NEW_ROUTE, DELETE_ROUTE, GET_ROUTE, NEW_RULE, DELETE_RULE = 24, 25, 26, 32, 33
 LOCAL_TABLE = 255
 ERROR, DONE, MULTIPART = 2, 3, 2
 LINKS, ADDRESSES4, ADDRESSES6 = 0x1, 0x10, 0x100
-FOR_EVER = REPEATED = 0xFFFFFFFF
+FOREVER = REPEATED = 0xFFFFFFFF
 ACK = 0x4
 DEPRECATED = 0x20
 T = TypeVar("T")
@@ -64,8 +64,8 @@ def parse(attributes: bytes) -> dict[int, bytes]:
 class Entry(NamedTuple):
     """An address in the kernel."""
 
-    valid: int = FOR_EVER
-    preferred: int = FOR_EVER
+    valid: int = FOREVER
+    preferred: int = FOREVER
     flags: int = 0
     label: bytes = b""
     protocol: int = 0
@@ -124,7 +124,7 @@ class ScriptedKernel:
     # The sockets.
 
     def netlink(self, groups: int) -> FakeSocket:
-        sock = self._open("news" if groups else "requests")
+        sock = self._open("notifications" if groups else "requests")
         sock.sent_to = self._handle_requests
         return sock
 
@@ -153,12 +153,12 @@ class ScriptedKernel:
 
     def notify(self, kind: int, payload: bytes) -> None:
         """Send a notification to all subscribed sockets."""
-        for sock in self.opened.get("news", []):
+        for sock in self.opened.get("notifications", []):
             sock.queue.append((message(kind, payload), (0, 0)))
 
-    def lose_news(self, kept: int = 0) -> None:
+    def lose_notifications(self, kept: int = 0) -> None:
         """Overflow the notification queue: the error comes first, then `kept` older messages."""
-        queue = self.sock("news").queue
+        queue = self.sock("notifications").queue
         held = [item for item in queue if not isinstance(item, OSError)][:kept]
         queue.clear()
         queue.append(OSError(errno.ENOBUFS, "No buffer space available"))
@@ -244,11 +244,11 @@ class ScriptedKernel:
             length, kind, flags, sequence, _ = HEADER.unpack_from(data)
             payload, data = data[16:length], data[length + -length % 4 :]
             self.requests.append((kind, flags, payload))
-            messages = [list(news.queue) for news in self.opened.get("news", [])]
+            messages = [list(news.queue) for news in self.opened.get("notifications", [])]
             answers = self._carry_out(kind, flags, payload, sequence)
             self.working()
             if sequence == REPEATED:  # the notification socket's filter drops these
-                for news, queue in zip(self.opened["news"], messages, strict=True):
+                for news, queue in zip(self.opened["notifications"], messages, strict=True):
                     news.queue = deque(queue)
             for datagram in answers:
                 for answer in self.answers(datagram):
@@ -331,7 +331,7 @@ class Recorder:
         self.heard.append(("link", name, link.up if link else None))
 
 
-class Bench:
+class Harness:
     """A `LinuxKernel` over a scripted kernel, with a reactor on virtual time.
 
     :ivar kernel: the `LinuxKernel` under test.
@@ -385,5 +385,5 @@ class Bench:
             self.one_turn()
             longest = max(longest, self.reactor.seconds() - began)
             turns += 1
-            assert turns < 10_000, "it does not end"
+            assert turns < 10_000, "the operation does not finish"
         return begun[0], turns, longest

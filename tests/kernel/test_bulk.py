@@ -28,7 +28,7 @@ class BulkTests(ChangesTestCase):
 
     def test_bulk_requests_equal_single_ones_without_acknowledgements(self) -> None:
         self.host.put((2, bytes((10, 1, 0, 99)), 24))
-        self.bench.turn()
+        self.harness.turn()
         own = [*self.kernel.addresses()]
         puts = [AddAddress(one, 5, "flip") for one in self.addresses]
         removals = [RemoveAddress(one) for one in self.addresses]
@@ -65,13 +65,13 @@ class BulkTests(ChangesTestCase):
         assert_that(found, equal_to((1, 7)))
 
     def test_anchor_that_was_added_too_late_is_removed(self) -> None:
-        """It would keep all its addresses beyond their deadline."""
+        """The anchor would keep all its addresses beyond their deadline."""
         late = [2.0]
-        self.host.working = lambda: self.bench.pass_time(late.pop() if late else 0.0)
+        self.host.working = lambda: self.harness.pass_time(late.pop() if late else 0.0)
         done = self.kernel.apply(
             [AddAddress(one, 3, by=3.0, anchor=ANCHOR) for one in self.addresses]
         )
-        self.bench.turn()
+        self.harness.turn()
         assert_that({error.errno for error in self.successResultOf(done)}, equal_to({errno.ETIME}))
         assert_that(ANCHORED in self.host.addresses, equal_to(False))
 

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.errors import AddressError
 from flip.kernel.interface import PROTOCOL, AddAddress, Address, RemoveAddress
 from flip.kernel.netlink.exchange import ATTEMPTS
-from tests.kernel.scripted import Bench, Entry
+from tests.kernel.scripted import Entry, Harness
 from tests.samples import examples
 
 ADDRESSES = [Address("eth0", "10.0.0.1", 32), Address("eth0", "fd00::1", 128)]
@@ -42,20 +42,20 @@ class DamageTests(SynchronousTestCase):
     def test_corruption_ends_each_change_with_success_or_an_address_error(
         self, answers: list[list[tuple[int, int | None]]], news: list[tuple[int, int | None]]
     ) -> None:
-        bench = Bench()
-        self.successResultOf(bench.kernel.start())
-        bench.host.put((2, b"\x0a\0\0\x09", 32), Entry(60, 60, 0, b"eth0:flip", PROTOCOL))
-        queue = bench.host.sock("news").queue
+        harness = Harness()
+        self.successResultOf(harness.kernel.start())
+        harness.host.put((2, b"\x0a\0\0\x09", 32), Entry(60, 60, 0, b"eth0:flip", PROTOCOL))
+        queue = harness.host.sock("notifications").queue
         queue.append((damaged(queue.pop()[0], news), (0, 0)))  # type: ignore[index]
         left = [*answers]
-        bench.host.answers = lambda datagram: [damaged(datagram, left.pop() if left else [])]
+        harness.host.answers = lambda datagram: [damaged(datagram, left.pop() if left else [])]
         changes = [*map(AddAddress, ADDRESSES), *map(RemoveAddress, ADDRESSES)]
-        done: Deferred[list[AddressError | None]] = bench.kernel.apply(changes)
+        done: Deferred[list[AddressError | None]] = harness.kernel.apply(changes)
         for _ in range(3 * ATTEMPTS):
-            bench.turn(1.1)
+            harness.turn(1.1)
         for error in self.successResultOf(done):
             assert_that(error is None or str(error).startswith("An address operation failed"))
-        bench.kernel.stop()
-        bench.turn()
-        assert_that(bench.reactor.readers, empty())
+        harness.kernel.stop()
+        harness.turn()
+        assert_that(harness.reactor.readers, empty())
         assert_that(self.flushLoggedErrors(), equal_to([]))

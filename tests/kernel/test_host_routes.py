@@ -17,7 +17,7 @@ from flip.kernel.netlink.rtnetlink import one_link
 from tests.kernel.scripted import (
     DELETE_ADDRESS,
     DELETE_ROUTE,
-    FOR_EVER,
+    FOREVER,
     NEW_ADDRESS,
     NEW_ROUTE,
     SET_LINK,
@@ -71,7 +71,7 @@ class SubnetRouteTests(ChangesTestCase):
         self.host.put(place(OWN), DYNAMIC)
         self.apply(AddAddress(VIP))
         self.successResultOf(self.kernel.apply(Renewal([AddAddress(VIP, 5)])))
-        self.host.diagnosed.have(VIP.ip)
+        self.host.diagnosed.connect(VIP.ip)
         self.apply(RemoveAddress(VIP, resets=True))
         added = f"+{VIP.ip}"
         expected = ["+own None", added, "+own 5", added, "+own 1", added, f"-{VIP.ip}", "-own"]
@@ -92,7 +92,7 @@ class SubnetRouteTests(ChangesTestCase):
         assert_that(self.sent(), equal_to([f"+{VIP.ip}"]))
         assert_that(self.kernel.misplaced(), empty())
         self.host.remove(place(OWN))
-        self.bench.turn()
+        self.harness.turn()
         assert_that(self.kernel.misplaced(), contains_exactly(VIP))
         self.apply(AddAddress(VIP, 5), RemoveAddress(VIP))
         expected = ["+own 5", f"+{VIP.ip}", f"-{VIP.ip}", "-own", "-shared"]
@@ -157,7 +157,7 @@ class SubnetRouteTests(ChangesTestCase):
         assert_that(self.sent(), equal_to(expected))
         assert_that(
             self.host.addresses[place(VIP.ip)],
-            equal_to(Entry(FOR_EVER, FOR_EVER, 0x202, protocol=PROTOCOL)),
+            equal_to(Entry(FOREVER, FOREVER, 0x202, protocol=PROTOCOL)),
         )
 
 

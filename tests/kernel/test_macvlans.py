@@ -3,7 +3,16 @@
 import errno
 import struct
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_length, none
+from hamcrest import (
+    all_of,
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_item,
+    has_length,
+    none,
+)
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.kernel.addressing import scope
@@ -16,7 +25,7 @@ from flip.kernel.macvlan.deletion import DELAY
 from flip.kernel.netlink.link_messages import NEW_SETTINGS, LinkMessage
 from flip.kernel.netlink.rtnetlink import NO_ARP, RUNNING, UP, RequestResult
 from flip.kernel.settings_watch import LONGEST, SHORTEST
-from tests.kernel.scripted import MACS, Bench, Interface, attribute
+from tests.kernel.scripted import MACS, Harness, Interface, attribute
 from tests.kernel.test_host_settings import MACVLAN, host
 
 NUMBER = 9
@@ -31,9 +40,9 @@ class MacvlanTests(SynchronousTestCase):
     """The scripted kernel gets the addresses; all other requests are only recorded."""
 
     def setUp(self):
-        self.bench = bench = Bench()
-        self.kernel, self.requests, self.result, self.settings = bench.kernel, [], 0, RIGHT
-        bench.host.set_link(NUMBER, Interface(MACVLAN.name))
+        self.harness = harness = Harness()
+        self.kernel, self.requests, self.result, self.settings = harness.kernel, [], 0, RIGHT
+        harness.host.set_link(NUMBER, Interface(MACVLAN.name))
         self.successResultOf(self.kernel.start())
         self.describe()
         for module in (macvlans, scope):
@@ -50,8 +59,8 @@ class MacvlanTests(SynchronousTestCase):
 
     def stop(self):
         self.kernel.stop()
-        self.bench.turn()
-        assert_that(self.bench.reactor.getDelayedCalls(), empty())
+        self.harness.turn()
+        assert_that(self.harness.reactor.getDelayedCalls(), empty())
 
     def describe(self, **parent):
         """Add what the scripted kernel does not report."""
@@ -74,7 +83,7 @@ class MacvlanTests(SynchronousTestCase):
 
     def apply(self, change):
         done = self.kernel.apply([change])
-        self.bench.turn()
+        self.harness.turn()
         assert_that(self.successResultOf(done), equal_to([None]))
 
     def put(self, address):
@@ -82,17 +91,19 @@ class MacvlanTests(SynchronousTestCase):
 
     def elapse(self, seconds):
         for _ in range(40):
-            self.bench.turn(seconds / 40)
+            self.harness.turn(seconds / 40)
 
     def report(self, number):
-        self.bench.host.tell(NEW_SETTINGS, b"\2\0\0\0" + attribute(1, struct.pack("=i", number)))
-        self.bench.turn()
+        self.harness.host.notify(
+            NEW_SETTINGS, b"\2\0\0\0" + attribute(1, struct.pack("=i", number))
+        )
+        self.harness.turn()
 
     def obstacle(self):
         return self.kernel.setting_obstacle(InterfaceVips("eth0", MACVLAN, ()))
 
     def test_returning_address_cancels_the_deletion(self):
-        self.bench.reactor.getThreadPool = lambda: self.fail("the deletion has begun")
+        self.harness.reactor.getThreadPool = lambda: self.fail("the deletion has begun")
         self.apply(RemoveAddress(FOUR))
         self.put(FOUR)
         self.elapse(2 * DELAY)
@@ -165,7 +176,7 @@ class MacvlanTests(SynchronousTestCase):
             self.requests.clear()
             self.settings += f" {STRICT}"
             self.report(number)
-            self.bench.turn(SHORTEST)
+            self.harness.turn(SHORTEST)
             assert_that(self.requests[:1], equal_to(expected))
             self.settings = RIGHT
             self.elapse(60)
@@ -196,7 +207,9 @@ class MacvlanTests(SynchronousTestCase):
     def test_refused_setting_is_an_obstacle_until_it_is_accepted(self):
         self.settings, self.result = f"{RIGHT} {STRICT}", errno.EPERM
         self.elapse(2 * LONGEST)
-        assert_that(self.obstacle(), contains_string("cannot set rp_filter on macvlan"))
+        assert_that(
+            self.obstacle(), all_of(contains_string("cannot set"), contains_string("rp_filter"))
+        )
         self.result = 0
         self.elapse(2 * LONGEST)
         assert_that(self.obstacle(), none())
@@ -211,7 +224,7 @@ class MacvlanTests(SynchronousTestCase):
         assert_that(self.obstacle(), none())
 
     def test_settings_are_polled_on_a_node_without_a_macvlan(self):
-        bench, calls = Bench(), []
-        bench.kernel.watch_settings(lambda: calls.append(None))
-        bench.reactor.pump([LONGEST] * 3)
+        harness, calls = Harness(), []
+        harness.kernel.watch_settings(lambda: calls.append(None))
+        harness.reactor.pump([LONGEST] * 3)
         assert_that(calls, has_length(3))

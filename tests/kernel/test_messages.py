@@ -195,7 +195,9 @@ class PropertyTests(SynchronousTestCase):
 
     @settings(max_examples=examples(300), deadline=None)
     @given(st.lists(st.tuples(st.integers(0, 0xFFFF), st.integers(0, 0xFFFF), st.binary())))
-    def test_concatenated_requests_are_split_unchanged(self, requests: list[tuple[int, int, bytes]]) -> None:
+    def test_concatenated_requests_are_split_unchanged(
+        self, requests: list[tuple[int, int, bytes]]
+    ) -> None:
         data = b"".join(
             messages.frame(Request(*request), number) for number, request in enumerate(requests)
         )
@@ -217,7 +219,9 @@ class PropertyTests(SynchronousTestCase):
 
     @settings(max_examples=examples(1000), deadline=None)
     @given(places(), st.data())
-    def test_corrupted_message_raises_only_malformed_message(self, address: Address, data: st.DataObject) -> None:
+    def test_corrupted_message_raises_only_malformed_message(
+        self, address: Address, data: st.DataObject
+    ) -> None:
         request = rtnetlink.new_address(address, 2, 5, "x")
         kind = data.draw(st.sampled_from([2, 3, 16, 20]))
         whole = bytearray(messages.frame(request._replace(kind=kind), 1))

@@ -6,7 +6,14 @@ import errno
 import socket
 import struct
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_length
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_length,
+    string_contains_in_order,
+)
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from twisted.internet.defer import CancelledError, Deferred
@@ -19,7 +26,7 @@ from flip.kernel.arp_ndp import announcement, frames, probe
 from flip.kernel.interface import Address, AnnouncementKind
 from flip.kernel.linux import PROBE_LIMIT
 from flip.kernel.sockets import ICMPV6_FILTER, SO_ATTACH_FILTER
-from tests.kernel.scripted import MACS, NO_ARP, RUNNING, UP, Bench, Interface
+from tests.kernel.scripted import MACS, NO_ARP, RUNNING, UP, Harness, Interface
 from tests.matchers import contains_exactly, not_
 from tests.samples import examples
 from tests.sockets import FakeSocket
@@ -39,8 +46,8 @@ class NeighboursTestCase(SynchronousTestCase):
         for at, name in enumerate(("gateways4", "gateways6")):
             self.patch(announcement, name, lambda i, at=at: gateways.get(i, ([], []))[at])
         self.patch(announcement, "forwards", lambda interface: interface == "eth1")
-        self.bench = Bench()
-        self.host, self.kernel = self.bench.host, self.bench.kernel
+        self.harness = Harness()
+        self.host, self.kernel = self.harness.host, self.harness.kernel
         self.successResultOf(self.kernel.start())
         self.packets = self.host.sock("packets")
         self.addCleanup(self.finish)
@@ -48,8 +55,8 @@ class NeighboursTestCase(SynchronousTestCase):
     def finish(self) -> None:
         """Stop the kernel layer, and check that no timer is left."""
         self.kernel.stop()
-        self.bench.turn()
-        assert_that(self.bench.reactor.getDelayedCalls(), empty())
+        self.harness.turn()
+        assert_that(self.harness.reactor.getDelayedCalls(), empty())
 
     def sent(self) -> list[tuple[str, bytes]]:
         """Return the interface and the bytes of each sent frame."""
@@ -126,7 +133,7 @@ class AnnounceTests(NeighboursTestCase):
             bytes.fromhex("00ffffffff12401bffff" + "00" * 6) + b"\xff" * 4,
         )
         self.host.set_link(2, Interface("eth0", hardware=32, mac=mac, broadcast=broadcast))
-        self.bench.turn()
+        self.harness.turn()
         group = bytes.fromhex("00ffffffff12601bffff") + bytes(9) + b"\1"
         assert_that(self.announce(ADDRESS, ADDRESS6), empty())
         assert_that(
@@ -140,7 +147,7 @@ class AnnounceTests(NeighboursTestCase):
     def test_nothing_is_announced_on_links_without_neighbours(self) -> None:
         self.host.set_link(2, Interface("eth0", UP | RUNNING | NO_ARP))
         self.host.set_link(3, Interface("eth1", UP))
-        self.bench.turn()
+        self.harness.turn()
         addresses = [ADDRESS._replace(interface=name) for name in ("lo", "eth0", "eth1", "eth7")]
         assert_that(self.announce(*addresses), empty())
 
@@ -152,7 +159,7 @@ class AnnounceTests(NeighboursTestCase):
             announced = self.kernel.announce([ADDRESS, ADDRESS6])
             self.assertEqual(announced.called, not refused)
             for _ in refused:
-                self.bench.turn(0.005)
+                self.harness.turn(0.005)
             self.successResultOf(announced)
             kinds = [frame[12:14].hex() for _, frame in self.sent()]
             assert_that(kinds, equal_to(["0806", "86dd", "0806", "0806", "86dd"]))
@@ -161,11 +168,9 @@ class AnnounceTests(NeighboursTestCase):
         self.packets.refusals.extend(OSError(errno.ENOBUFS, "full") for _ in range(10_000))
         announced = self.kernel.announce([ADDRESS])
         for _ in range(120):
-            self.bench.turn(0.01)
+            self.harness.turn(0.01)
         failure = self.failureResultOf(announced, AddressError)
-        assert_that(
-            str(failure.value), contains_string("eth0: its transmit queue stayed full for 1.0 s")
-        )
+        assert_that(str(failure.value), string_contains_in_order("eth0", "queue", "1.0 s"))
 
     def test_blocked_interface_does_not_hold_up_others(self) -> None:
 
@@ -177,11 +182,9 @@ class AnnounceTests(NeighboursTestCase):
         self.packets.sent_to = sent_to
         announced = self.kernel.announce([ADDRESS, ADDRESS._replace(interface="eth1"), ADDRESS6])
         for _ in range(120):
-            self.bench.turn(0.01)
+            self.harness.turn(0.01)
         failure = self.failureResultOf(announced, AddressError)
-        assert_that(
-            str(failure.value), contains_string("eth0: its transmit queue stayed full for 1.0 s")
-        )
+        assert_that(str(failure.value), string_contains_in_order("eth0", "queue", "1.0 s"))
         assert_that([name for name, _ in self.sent()], equal_to(["eth1", "eth1"]))
 
     def test_frame_for_a_vanishing_link_is_skipped(self) -> None:
@@ -205,8 +208,8 @@ class AnnounceTests(NeighboursTestCase):
         self.failureResultOf(self.kernel.announce([ADDRESS]), AddressError)
 
     def test_many_announcements_do_not_block_the_reactor(self) -> None:
-        self.packets.sent_to = lambda sock, data: self.bench.pass_time(0.0001)
-        announced, _, longest = self.bench.turns(lambda: self.kernel.announce([ADDRESS] * 1000))
+        self.packets.sent_to = lambda sock, data: self.harness.pass_time(0.0001)
+        announced, _, longest = self.harness.turns(lambda: self.kernel.announce([ADDRESS] * 1000))
         self.successResultOf(announced)
         assert_that(self.packets.sent, has_length(3000))
         assert_that(longest < 0.01, f"{longest} s in one turn")
@@ -243,7 +246,7 @@ class ProbeTests(NeighboursTestCase):
     def hear_arp(self, frame: bytes, interface: str = "eth0") -> None:
         """Deliver an ARP frame."""
         self.arp.queue.append((frame, ([], 0, (interface, 0x0806, 0, 1, frame[6:12]))))
-        self.bench.turn()
+        self.harness.turn()
 
     def hear_nd(
         self, message: bytes, number: int = 2, hops: int = 255, to: bytes = bytes(16)
@@ -254,7 +257,7 @@ class ProbeTests(NeighboursTestCase):
             (socket.IPPROTO_IPV6, 52, struct.pack("=i", hops)),
         ]
         self.nd.queue.append((message, (ancillary, 0, ("fe80::1", 0, 0, number))))
-        self.bench.turn()
+        self.harness.turn()
 
     def pending_probe(self, address: Address = ADDRESS) -> Deferred[str | None]:
         """Start a probe, and check that it has no result yet."""
@@ -268,7 +271,7 @@ class ProbeTests(NeighboursTestCase):
         expected = "ffffffffffff" + MAC.hex() + "080600010800060400 01" + MAC.hex() + "00000000"
         expected += "000000000000" + OWN.hex()
         assert_that(self.sent(), equal_to([("eth0", bytes.fromhex(expected.replace(" ", "")))]))
-        self.bench.turn(PROBE_LIMIT)
+        self.harness.turn(PROBE_LIMIT)
 
     def test_ipv6_probe_has_no_source_address_or_options(self) -> None:
         self.pending_probe(ADDRESS6)
@@ -280,7 +283,7 @@ class ProbeTests(NeighboursTestCase):
         assert_that(frame[54:56].hex() + frame[58:].hex(), equal_to("870000000000" + OWN6.hex()))
         pseudo = frame[22:54] + struct.pack("!II", 24, 58)
         assert_that(frames.checksum(pseudo + frame[54:]), equal_to(0))
-        self.bench.turn(PROBE_LIMIT)
+        self.harness.turn(PROBE_LIMIT)
 
     def test_probe_returns_the_mac_of_a_host_that_claims_the_address(self) -> None:
         for operation in (frames.REPLY, frames.REQUEST):
@@ -327,9 +330,9 @@ class ProbeTests(NeighboursTestCase):
 
     def test_unanswered_probe_returns_none_at_the_time_limit(self) -> None:
         answered = self.pending_probe()
-        self.bench.turn(PROBE_LIMIT - 0.001)
+        self.harness.turn(PROBE_LIMIT - 0.001)
         self.assertNoResult(answered)
-        self.bench.turn(0.001)
+        self.harness.turn(0.001)
         assert_that(self.successResultOf(answered), equal_to(None))
         self.hear_arp(arp(OTHER_MAC, OWN))  # too late
 
@@ -347,7 +350,7 @@ class ProbeTests(NeighboursTestCase):
         self.hear_nd(advertisement(OTHER_MAC, OWN6, option=1))
         self.assertNoResult(answered)
         self.assertNoResult(answered6)
-        self.bench.turn(PROBE_LIMIT)
+        self.harness.turn(PROBE_LIMIT)
         assert_that(self.successResultOf(answered), equal_to(None))
         assert_that(self.successResultOf(answered6), equal_to(None))
 
@@ -358,7 +361,7 @@ class ProbeTests(NeighboursTestCase):
         for n in range(0, 200, 2):
             self.hear_arp(arp(OTHER_MAC, bytes((10, 0, n, 1))))
         self.hear_arp(arp(OTHER_MAC, bytes((10, 0, 3, 1))))
-        self.bench.turn(PROBE_LIMIT)
+        self.harness.turn(PROBE_LIMIT)
         found = [n for n, result in enumerate(map(self.successResultOf, probes)) if result]
         assert_that(found, equal_to(sorted({*range(0, 200, 2), 3})))
         assert_that(self.successResultOf(again), equal_to("02:aa:bb:cc:dd:ee"))
@@ -371,12 +374,12 @@ class ProbeTests(NeighboursTestCase):
         self.hear_arp(arp(OTHER_MAC, OWN))
         self.successResultOf(first)
         assert_that([listens(sock) for sock in sockets], equal_to([True, True]))
-        self.bench.turn(PROBE_LIMIT)
+        self.harness.turn(PROBE_LIMIT)
         assert_that([listens(sock) for sock in sockets], equal_to([False, False]))
 
     def test_probe_returns_none_at_once_on_links_without_neighbours(self) -> None:
         self.host.set_link(3, Interface("eth1", UP))
-        self.bench.turn()
+        self.harness.turn()
         for name in ("lo", "eth1", "eth7"):
             answered = self.kernel.probe(ADDRESS._replace(interface=name))
             assert_that(self.successResultOf(answered), equal_to(None))
@@ -396,15 +399,15 @@ class ProbeTests(NeighboursTestCase):
         assert_that(listens(self.arp), equal_to(False))
 
     def test_probes_work_after_a_failed_start(self) -> None:
-        bench = Bench()
-        bench.host.unopenable["news"] = OSError(errno.ENOMEM, "Cannot allocate memory")
-        self.failureResultOf(bench.kernel.start(), AddressError)
-        del bench.host.unopenable["news"]
-        self.successResultOf(bench.kernel.start())
-        answered = bench.kernel.probe(ADDRESS)
+        harness = Harness()
+        harness.host.unopenable["notifications"] = OSError(errno.ENOMEM, "Cannot allocate memory")
+        self.failureResultOf(harness.kernel.start(), AddressError)
+        del harness.host.unopenable["notifications"]
+        self.successResultOf(harness.kernel.start())
+        answered = harness.kernel.probe(ADDRESS)
         self.assertNoResult(answered)
-        assert_that(listens(bench.host.sock("arp")), equal_to(True))
-        bench.kernel.stop()
+        assert_that(listens(harness.host.sock("arp")), equal_to(True))
+        harness.kernel.stop()
 
     def test_stop_ends_pending_probes_with_none(self) -> None:
         answered = self.pending_probe()

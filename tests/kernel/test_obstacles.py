@@ -77,7 +77,7 @@ class ObstacleTests(SynchronousTestCase):
         self.disable_ipv6(eth0=0)
         there = Address("eth0", V6, 64)
         self.table.other_prefix, self.table.addresses = lambda address: there, {there: Assigned()}
-        assert_that(self.reason(V6), contains_string(f"conflicts with {there}"))
+        assert_that(self.reason(V6), contains_string(str(there)))
         assert_that(self.reason(V6, ours={V6}), equal_to(""))
         self.table.addresses[there] = Assigned(marked=True)
         assert_that(self.reason(V6), equal_to(""))

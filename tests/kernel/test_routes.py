@@ -93,17 +93,20 @@ class RoutesTests(ChangesTestCase):
         assert_that(self.change(*[Reroute(RULE, True)] * 60, ends=(0,) * 60), equal_to([True] * 60))
 
     def test_removal_and_lost_notifications_call_the_observer(self) -> None:
-        self.host.tell(DELETE_RULE, b"")
-        self.bench.turn()
+        self.host.notify(DELETE_RULE, b"")
+        self.harness.turn()
         assert_that(self.notifications, equal_to(1))
-        self.host.lose_news()
-        self.bench.turn()
+        self.host.lose_notifications()
+        self.harness.turn()
         assert_that(self.notifications, equal_to(2))
 
     def test_subscription_failure_names_the_cause(self) -> None:
-        self.host.unopenable["news"] = OSError(errno.EMFILE, "Too many open files")
+        self.host.unopenable["notifications"] = OSError(errno.EMFILE, "Too many open files")
         reason = "Cannot subscribe to route notifications: Too many open files"
-        assert_that(calling(self.kernel.routing).with_args(self.count_notification), raises(AddressError, reason))
+        assert_that(
+            calling(self.kernel.routing).with_args(self.count_notification),
+            raises(AddressError, reason),
+        )
 
     def test_every_change_fails_after_stop(self) -> None:
         self.kernel.stop()

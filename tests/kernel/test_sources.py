@@ -26,13 +26,13 @@ class SourceTests(ChangesTestCase):
         self.kernel.supervise_order(lambda: setattr(self, "due", True))
 
     def acquire(self):
-        self.bench.turn()
+        self.harness.turn()
         assert_that(self.apply(*map(AddAddress, VIPS)), equal_to([None, None]))
 
     def assert_sources(self, expected, after=0):
         """Repair as the daemon does, and check whether Linux can select the VIPs."""
-        self.bench.turn()
-        self.bench.reactor.advance(after)
+        self.harness.turn()
+        self.harness.reactor.advance(after)
         if self.due:
             self.due = False
             self.apply(*map(AddAddress, self.kernel.misplaced()))
@@ -44,7 +44,7 @@ class SourceTests(ChangesTestCase):
     def lose_own(self):
         for place in OWN:
             self.host.put(place)
-        self.bench.turn()
+        self.harness.turn()
         for place in OWN:
             self.host.remove(place)
 
@@ -67,8 +67,8 @@ class SourceTests(ChangesTestCase):
         self.host.set_link(2, Interface("eth0", flags=0))
         self.lose_own()
         for seconds, flags in ((2 * PATIENCE, 0), (PATIENCE / 2, UP | RUNNING)):
-            self.bench.turn()
-            self.bench.reactor.advance(seconds)
+            self.harness.turn()
+            self.harness.reactor.advance(seconds)
             self.host.set_link(2, Interface("eth0", flags=flags))
         self.acquire()
         self.assert_sources([False, False], after=PATIENCE - 1)
@@ -97,7 +97,7 @@ class SourceTests(ChangesTestCase):
         others = [Address("eth0", "10.0.0.7", 24), Address("eth0", "fd00::7", 128)]
         for one in others:
             self.host.put((2, pack(one.ip), one.prefix))
-        self.bench.turn()
+        self.harness.turn()
         self.apply(*map(RemoveAddress, others))
         self.acquire()
         self.assert_sources([True, True])
@@ -108,8 +108,8 @@ class SourceTests(ChangesTestCase):
             self.host.put(place)
 
     def assert_hidden(self, expected, after=0):
-        self.bench.turn()
-        self.bench.reactor.advance(after)
+        self.harness.turn()
+        self.harness.reactor.advance(after)
         self.apply(*map(AddAddress, self.kernel.misplaced()))
         there = self.host.addresses
         hidden = [there[PLACE].scope == HOST, there[PLACE6].preferred == 0]
@@ -154,13 +154,13 @@ class SourceTests(ChangesTestCase):
 
     def test_label_does_not_make_a_host_address_a_vip(self):
         rule = SourceRule(lambda: None)
-        rule.supervise(self.bench.reactor)
+        rule.supervise(self.harness.reactor)
         rule.link_there(ETH0)
         rule.add(AddressMessage(ETH0.number, "10.0.0.200", 32, 0, None, "eth0:0", False))
         assert_that(rule.needs_vip(ETH0.number, 4), equal_to(False))
 
     def test_restart_beside_a_vip_with_a_prefix_has_no_grace_period(self):
-        """That VIP explains the deprecation, so nothing is awaited once it is released."""
+        """The other VIP explains the deprecation, so nothing is awaited once it is released."""
         self.host.put(PLACE6, Entry(preferred=0))
         self.host.put((2, pack("fd00::7"), 64))
         self.acquire()
@@ -173,7 +173,7 @@ class SourceTests(ChangesTestCase):
         places = [(2, pack(ip), 32) for ip in ips]
         for place in places:
             self.host.put(place)
-        self.bench.turn()
+        self.harness.turn()
         self.kernel.expect_vips(ips)
         for ip in ips:
             self.apply(AddAddress(Address("eth0", ip, 32)))
@@ -193,7 +193,7 @@ class SourceTests(ChangesTestCase):
     def test_parent_decides_whether_a_macvlan_needs_a_source(self):
         """A macvlan never has an address of its own."""
         rule = SourceRule(lambda: None)
-        rule.supervise(self.bench.reactor)
+        rule.supervise(self.harness.reactor)
         rule.link_there(ETH0)
         rule.link_there(ETH0._replace(number=9, name="flip0a0b0c", lower=ETH0.number))
         assert_that(rule.needs_vip(9, 4), equal_to(True))
@@ -218,5 +218,5 @@ class SourceTests(ChangesTestCase):
         """Its sysctls are gone before Linux reports the deletion."""
         self.patch(scope, "CONF", self.mktemp())
         self.host.put(OWN[0])
-        self.bench.turn()
+        self.harness.turn()
         assert_that(self.kernel.anchor_obstacle("eth0", "127.128.0.1"), none())

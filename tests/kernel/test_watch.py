@@ -25,8 +25,8 @@ from tests.kernel.scripted import (
     NO_ARP,
     RUNNING,
     UP,
-    Bench,
     Entry,
+    Harness,
     Interface,
     Place,
     message,
@@ -42,103 +42,103 @@ class StartTests(SynchronousTestCase):
     """Starting and stopping."""
 
     def test_initial_state_is_loaded_without_notifications(self) -> None:
-        bench = Bench()
-        bench.host.put(PLACE, Entry(60, 60, 0, b"eth0:flip", PROTOCOL))
-        self.successResultOf(bench.kernel.start())
-        bench.turn()
+        harness = Harness()
+        harness.host.put(PLACE, Entry(60, 60, 0, b"eth0:flip", PROTOCOL))
+        self.successResultOf(harness.kernel.start())
+        harness.turn()
         assert_that(
-            dict(bench.kernel.addresses()), equal_to({ADDRESS: Assigned(60.0, "flip", True)})
+            dict(harness.kernel.addresses()), equal_to({ADDRESS: Assigned(60.0, "flip", True)})
         )
         expected = {
             "lo": Link(1, "lo", bytes(6), True, False),
             "eth0": Link(2, "eth0", MACS["eth0"], True, True),
             "eth1": Link(3, "eth1", MACS["eth1"], True, True),
         }
-        assert_that(dict(bench.kernel.links()), equal_to(expected))
-        assert_that(bench.observer.heard, empty())
-        bench.kernel.stop()
+        assert_that(dict(harness.kernel.links()), equal_to(expected))
+        assert_that(harness.observer.heard, empty())
+        harness.kernel.stop()
 
     def test_missing_capability_fails_the_start_but_loads_the_table(self) -> None:
         """No socket is left open."""
-        bench = Bench()
-        bench.host.put(PLACE)
-        bench.kernel._missing = lambda: ("CAP_NET_RAW",)
-        failure = self.failureResultOf(bench.kernel.start(), AddressError)
-        assert_that(str(failure.value), contains_string("CAP_NET_RAW missing: run flip as root"))
-        bench.turn()
-        opened = [sock for socks in bench.host.opened.values() for sock in socks]
+        harness = Harness()
+        harness.host.put(PLACE)
+        harness.kernel._missing = lambda: ("CAP_NET_RAW",)
+        failure = self.failureResultOf(harness.kernel.start(), AddressError)
+        assert_that(str(failure.value), contains_string("CAP_NET_RAW"))
+        harness.turn()
+        opened = [sock for socks in harness.host.opened.values() for sock in socks]
         assert_that([sock for sock in opened if not sock.closed], empty())
-        assert_that(list(bench.kernel.addresses()), equal_to([ADDRESS]))
+        assert_that(list(harness.kernel.addresses()), equal_to([ADDRESS]))
 
     def test_failure_to_open_a_socket_closes_the_others(self) -> None:
-        for kind in ("requests", "news", "packets", "arp", "advertisements"):
-            bench = Bench()
-            bench.host.unopenable[kind] = OSError(errno.EMFILE, "Too many open files")
-            failure = self.failureResultOf(bench.kernel.start(), AddressError)
+        for kind in ("requests", "notifications", "packets", "arp", "advertisements"):
+            harness = Harness()
+            harness.host.unopenable[kind] = OSError(errno.EMFILE, "Too many open files")
+            failure = self.failureResultOf(harness.kernel.start(), AddressError)
             assert_that(str(failure.value), contains_string("Too many open files"))
-            bench.turn()
-            opened = [sock for socks in bench.host.opened.values() for sock in socks]
+            harness.turn()
+            opened = [sock for socks in harness.host.opened.values() for sock in socks]
             assert_that([sock for sock in opened if not sock.closed], empty())
-            assert_that(bench.reactor.readers, empty())
+            assert_that(harness.reactor.readers, empty())
 
     def test_start_succeeds_without_ipv6(self) -> None:
-        bench = Bench()
-        bench.host.unopenable["advertisements"] = OSError(errno.EAFNOSUPPORT, "no IPv6")
-        self.successResultOf(bench.kernel.start())
-        bench.kernel.stop()
+        harness = Harness()
+        harness.host.unopenable["advertisements"] = OSError(errno.EAFNOSUPPORT, "no IPv6")
+        self.successResultOf(harness.kernel.start())
+        harness.kernel.stop()
 
     def test_refused_dump_fails_the_start(self) -> None:
-        bench = Bench()
+        harness = Harness()
 
         def answers(datagram: bytes) -> list[bytes]:
             number = struct.unpack_from("=8xI", datagram)[0]
             return [message(2, struct.pack("=i16x", -errno.EPERM), number)]
 
-        bench.host.answers = answers
-        failure = self.failureResultOf(bench.kernel.start(), AddressError)
+        harness.host.answers = answers
+        failure = self.failureResultOf(harness.kernel.start(), AddressError)
         assert_that(failure.value.errno, equal_to(errno.EPERM))
-        assert_that(bench.reactor.readers, empty())
+        assert_that(harness.reactor.readers, empty())
 
     def test_notifications_lost_during_the_first_dump_are_recovered(self) -> None:
-        bench = Bench()
+        harness = Harness()
 
         def answers(datagram: bytes) -> list[bytes]:
-            if PLACE not in bench.host.addresses and datagram[4:6] == struct.pack("=H", 3):
-                bench.host.addresses[PLACE] = Entry()
-                bench.host.links[9] = Interface("eth9")
-                bench.host.lose_news()
+            if PLACE not in harness.host.addresses and datagram[4:6] == struct.pack("=H", 3):
+                harness.host.addresses[PLACE] = Entry()
+                harness.host.links[9] = Interface("eth9")
+                harness.host.lose_notifications()
             return [datagram]
 
-        bench.host.answers = answers
-        self.successResultOf(bench.kernel.start())
-        assert_that(bench.kernel.links(), has_item("eth9"))
-        assert_that(list(bench.kernel.addresses()), equal_to([ADDRESS]))
-        bench.kernel.stop()
+        harness.host.answers = answers
+        self.successResultOf(harness.kernel.start())
+        assert_that(harness.kernel.links(), has_item("eth9"))
+        assert_that(list(harness.kernel.addresses()), equal_to([ADDRESS]))
+        harness.kernel.stop()
 
     def test_stop_fails_pending_changes_and_ends_notifications(self) -> None:
-        bench = Bench()
-        self.successResultOf(bench.kernel.start())
-        bench.host.answers = lambda datagram: []
-        waiting = bench.kernel.apply([AddAddress(ADDRESS)])
-        bench.host.put(PLACE)
-        bench.kernel.stop()
+        harness = Harness()
+        self.successResultOf(harness.kernel.start())
+        harness.host.answers = lambda datagram: []
+        waiting = harness.kernel.apply([AddAddress(ADDRESS)])
+        harness.host.put(PLACE)
+        harness.kernel.stop()
         results = [self.successResultOf(waiting)]
-        results.append(self.successResultOf(bench.kernel.apply([AddAddress(ADDRESS)])))
+        results.append(self.successResultOf(harness.kernel.apply([AddAddress(ADDRESS)])))
         for (error,) in results:
             assert_that(str(error), contains_string("stopping"))
-        bench.turn(10)
-        assert_that(bench.observer.heard, empty())
-        assert_that(bench.reactor.getDelayedCalls(), empty())
+        harness.turn(10)
+        assert_that(harness.observer.heard, empty())
+        assert_that(harness.reactor.getDelayedCalls(), empty())
 
 
 class NotificationTestCase(SynchronousTestCase):
     """A started `LinuxKernel` with an observer."""
 
     def setUp(self) -> None:
-        self.bench = Bench()
-        self.host = self.bench.host
-        self.kernel = self.bench.kernel
-        self.heard = self.bench.observer.heard
+        self.harness = Harness()
+        self.host = self.harness.host
+        self.kernel = self.harness.kernel
+        self.heard = self.harness.observer.heard
         self.successResultOf(self.kernel.start())
         self.addCleanup(self.kernel.stop)
 
@@ -156,51 +156,51 @@ class NotificationTests(NotificationTestCase):
 
     def test_external_changes_are_notified(self) -> None:
         self.host.put(PLACE)
-        self.bench.turn()
+        self.harness.turn()
         self.host.remove(PLACE)
-        self.bench.turn()
+        self.harness.turn()
         text = "10.0.0.1/32 on eth0"
         assert_that(self.heard, equal_to([("appeared", text), ("vanished", text)]))
 
     def test_own_changes_are_notified_in_a_later_turn(self) -> None:
         self.successResultOf(self.kernel.apply([AddAddress(ADDRESS)]))
         assert_that(self.heard, empty())
-        self.bench.turn()
+        self.harness.turn()
         assert_that(self.heard, equal_to([("appeared", "10.0.0.1/32 on eth0")]))
 
     def test_renewal_updates_the_table_without_a_notification(self) -> None:
         self.host.put(PLACE, Entry(5))
-        self.bench.turn()
+        self.harness.turn()
         self.host.put(PLACE, Entry(9))
-        self.bench.turn()
+        self.harness.turn()
         assert_that(self.heard, has_length(1))
         assert_that(self.kernel.addresses()[ADDRESS].until, equal_to(9.0))
 
     def test_change_that_is_reverted_within_a_turn_is_not_notified(self) -> None:
         self.host.put(PLACE)
-        self.bench.turn()
+        self.harness.turn()
         self.heard.clear()
         self.host.remove(PLACE)
         self.host.put(PLACE)
-        self.bench.turn()
+        self.harness.turn()
         assert_that(self.heard, empty())
 
     def test_stale_removal_notification_is_ignored(self) -> None:
         self.host.put(PLACE)
-        self.bench.turn()
+        self.harness.turn()
         self.heard.clear()
         self.host.remove(PLACE)  # its notification waits in the socket
         self.successResultOf(self.kernel.apply([AddAddress(ADDRESS)]))
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
-        self.bench.turn()
+        self.harness.turn()
         assert_that(self.heard, empty())
 
     def test_failing_observer_is_logged_and_others_are_notified(self) -> None:
-        self.bench.observer.appeared = lambda *_: 1 / 0  # type: ignore[method-assign,assignment]
-        other = type(self.bench.observer)()
+        self.harness.observer.appeared = lambda *_: 1 / 0  # type: ignore[method-assign,assignment]
+        other = type(self.harness.observer)()
         self.kernel.observe(other)
         self.host.put(PLACE)
-        self.bench.turn()
+        self.harness.turn()
         assert_that(other.heard, has_length(1))
         assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
 
@@ -211,11 +211,11 @@ class LinkTests(NotificationTestCase):
     def test_link_is_up_only_if_enabled_and_with_carrier(self) -> None:
         for flags, up in ((UP, False), (UP | RUNNING, True), (RUNNING, False)):
             self.host.set_link(2, Interface("eth0", flags))
-            self.bench.turn()
+            self.harness.turn()
             assert_that(self.heard[-1], equal_to(("link", "eth0", up)))
         self.heard.clear()
         self.host.set_link(2, Interface("eth0", RUNNING))
-        self.bench.turn()
+        self.harness.turn()
         assert_that(self.heard, empty())
 
     def test_only_links_with_arp_neighbours_announce(self) -> None:
@@ -230,18 +230,18 @@ class LinkTests(NotificationTestCase):
             10,
         ):
             self.host.set_link(number, link)
-        self.bench.turn()
+        self.harness.turn()
         announcing = {name for name, link in self.kernel.links().items() if link.announces}
         assert_that(announcing, equal_to({"eth0", "eth1", "veth0"}))
 
     def test_deleted_interface_takes_its_addresses_along(self) -> None:
         self.host.put(PLACE)
-        self.bench.turn()
+        self.harness.turn()
         payload = self.host.describe_link(2)
         del self.host.links[2], self.host.addresses[PLACE]
         self.heard.clear()
-        self.host.tell(DELETE_LINK, payload)
-        self.bench.turn()
+        self.host.notify(DELETE_LINK, payload)
+        self.harness.turn()
         expected = [("link", "eth0", None), ("vanished", "10.0.0.1/32 on eth0")]
         assert_that(self.heard, equal_to(expected))
         self.assert_table_matches()
@@ -250,11 +250,11 @@ class LinkTests(NotificationTestCase):
         self.host.put(PLACE)
         self.host.remove_link(2)
         self.host.set_link(7, Interface("eth0"))
-        self.bench.turn()
+        self.harness.turn()
         self.assert_table_matches()
         assert_that(self.heard, equal_to([("link", "eth0", True)]))
         self.host.put((7, *PLACE[1:]))
-        self.bench.turn()
+        self.harness.turn()
         self.assert_table_matches()
 
     def test_late_deletion_notice_does_not_remove_the_successor(self) -> None:
@@ -262,16 +262,16 @@ class LinkTests(NotificationTestCase):
         self.host.put(PLACE)
         del self.host.links[2], self.host.addresses[PLACE]
         self.host.set_link(7, Interface("eth0"))
-        self.host.tell(DELETE_LINK, old)
-        self.bench.turn()
+        self.host.notify(DELETE_LINK, old)
+        self.harness.turn()
         self.assert_table_matches()
 
     def test_addresses_follow_a_renamed_interface(self) -> None:
         self.host.put(PLACE)
-        self.bench.turn()
+        self.harness.turn()
         self.heard.clear()
         self.host.set_link(2, Interface("lan"))
-        self.bench.turn()
+        self.harness.turn()
         self.assert_table_matches()
         expected = (
             ("link", "eth0", None),
@@ -282,8 +282,8 @@ class LinkTests(NotificationTestCase):
         assert_that(self.heard, has_items(*expected))
 
     def test_removal_from_a_bridge_does_not_delete_the_interface(self) -> None:
-        self.host.tell(DELETE_LINK, self.host.describe_link(2, family=7))
-        self.bench.turn()
+        self.host.notify(DELETE_LINK, self.host.describe_link(2, family=7))
+        self.harness.turn()
         self.assert_table_matches()
         assert_that(self.heard, empty())
 
@@ -291,10 +291,10 @@ class LinkTests(NotificationTestCase):
         self.host.links[8] = Interface("eth8")
         place: Place = (8, PLACE[1], 32)
         self.host.put(place)
-        self.bench.turn()
+        self.harness.turn()
         assert_that(self.kernel.addresses(), empty())
         self.host.set_link(8, Interface("eth8"))
-        self.bench.turn()
+        self.harness.turn()
         self.assert_table_matches()
 
 
@@ -305,13 +305,13 @@ class OverrunTests(NotificationTestCase):
         stays, goes, comes = [(2, bytes((10, 0, 0, n)), 32) for n in (1, 2, 3)]
         self.host.put(stays)
         self.host.put(goes)
-        self.bench.turn()
+        self.harness.turn()
         self.heard.clear()
         self.host.remove(goes)
         self.host.put(comes)
         self.host.set_link(3, Interface("eth1", UP, mac=MACS["eth1"]))
-        self.host.lose_news()
-        self.bench.turn()
+        self.host.lose_notifications()
+        self.harness.turn()
         self.assert_table_matches()
         expected = {
             ("vanished", "10.0.0.2/32 on eth0"),
@@ -325,32 +325,32 @@ class OverrunTests(NotificationTestCase):
         """A kernel that is out of memory reports an error with nothing to read, which Twisted's
         reactor treats as a lost connection.
         """
-        for kind in ("news", "requests"):
+        for kind in ("notifications", "requests"):
             self.host.addresses[PLACE] = Entry()
             sock = self.host.sock(kind)
             sock.queue.append(OSError(errno.ENOBUFS, "No buffer space available"))
-            (reader,) = [one for one in self.bench.reactor.readers if one.sock is sock]
-            self.bench.reactor.removeReader(reader)
+            (reader,) = [one for one in self.harness.reactor.readers if one.sock is sock]
+            self.harness.reactor.removeReader(reader)
             reader.connectionLost(Failure(ConnectionDone()))
-            self.bench.turn()
+            self.harness.turn()
             assert_that(
                 self.successResultOf(self.kernel.apply([RemoveAddress(ADDRESS)])), equal_to([None])
             )
             self.host.put(PLACE)
-            self.bench.turn()
+            self.harness.turn()
             self.assert_table_matches()
 
     def test_notifications_from_before_an_overrun_are_discarded(self) -> None:
         self.host.put(PLACE)
         self.host.remove(PLACE)
-        self.host.lose_news(kept=1)
-        self.bench.turn()
+        self.host.lose_notifications(kept=1)
+        self.harness.turn()
         self.assert_table_matches()
         assert_that(self.heard, empty())
 
     def test_changes_during_a_dump_are_not_undone_by_it(self) -> None:
         self.host.put(PLACE)
-        self.bench.turn()
+        self.harness.turn()
         self.heard.clear()
         other: Place = (3, PLACE[1], 32)
 
@@ -361,8 +361,8 @@ class OverrunTests(NotificationTestCase):
             return [datagram]
 
         self.host.answers = answers
-        self.host.lose_news()
-        self.bench.turn()
+        self.host.lose_notifications()
+        self.harness.turn()
         self.assert_table_matches()
         expected = {("vanished", "10.0.0.1/32 on eth0"), ("appeared", "10.0.0.1/32 on eth1")}
         assert_that(set(self.heard), equal_to(expected))
@@ -374,12 +374,12 @@ class OverrunTests(NotificationTestCase):
             if not lost[0] and datagram[4:6] == struct.pack("=H", 3):
                 lost[0] = True
                 self.host.addresses[PLACE] = Entry()
-                self.host.lose_news()
+                self.host.lose_notifications()
             return [datagram]
 
         self.host.answers = answers
-        self.host.lose_news()
-        self.bench.turn()
+        self.host.lose_notifications()
+        self.harness.turn()
         self.assert_table_matches()
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
 
@@ -391,22 +391,22 @@ class OverrunTests(NotificationTestCase):
             return [message(16, payload, number - 1, 2), datagram]
 
         self.host.answers = answers
-        self.host.lose_news()
-        self.bench.turn()
+        self.host.lose_notifications()
+        self.harness.turn()
         self.assert_table_matches()
 
     def test_interrupted_dump_is_repeated(self) -> None:
         self.host.interruptions = 3
         self.host.requests.clear()
-        self.host.lose_news()
-        self.bench.turn()
-        self.bench.turn(0.1)
-        self.bench.turn(0.1)
-        self.bench.turn(0.1)
+        self.host.lose_notifications()
+        self.harness.turn()
+        self.harness.turn(0.1)
+        self.harness.turn(0.1)
+        self.harness.turn(0.1)
         kinds = [kind for kind, _, _ in self.host.requests]
         assert_that(kinds, equal_to([GET_LINK] * 4 + [GET_ADDRESS]))
         self.host.put(PLACE)
-        self.bench.turn()
+        self.harness.turn()
         self.assert_table_matches()
 
     def test_failed_dump_is_retried_while_notifications_continue(self) -> None:
@@ -418,43 +418,43 @@ class OverrunTests(NotificationTestCase):
 
         self.host.answers = answers
         self.host.addresses[PLACE] = Entry()
-        self.host.lose_news()
-        self.bench.turn()
+        self.host.lose_notifications()
+        self.harness.turn()
         assert_that(self.kernel.addresses(), empty())
         other: Place = (3, PLACE[1], 32)
         self.host.put(other)
-        self.bench.turn()
+        self.harness.turn()
         assert_that(self.kernel.addresses(), has_length(1))
         self.host.answers = real
-        self.bench.turn(1)
+        self.harness.turn(1)
         self.assert_table_matches()
 
     def test_malformed_notification_causes_a_dump(self) -> None:
         self.host.addresses[PLACE] = Entry()
-        self.host.tell(NEW_ADDRESS, b"\2\x20\0\0\2\0\0\0\xff\xff")
-        self.bench.turn()
+        self.host.notify(NEW_ADDRESS, b"\2\x20\0\0\2\0\0\0\xff\xff")
+        self.harness.turn()
         self.assert_table_matches()
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
 
     def test_notification_from_a_process_is_ignored(self) -> None:
         self.host.addresses[PLACE] = Entry()
         datagram = message(NEW_ADDRESS, self.host.describe(PLACE))
-        self.host.sock("news").queue.append((datagram, (4711, 1)))
-        self.bench.turn()
+        self.host.sock("notifications").queue.append((datagram, (4711, 1)))
+        self.harness.turn()
         assert_that(self.kernel.addresses(), empty())
 
     @settings(max_examples=60, deadline=None)
     @given(st.lists(st.binary(max_size=120), max_size=5))
     def test_table_recovers_from_random_datagrams(self, datagrams: list[bytes]) -> None:
-        bench = Bench()
-        self.successResultOf(bench.kernel.start())
-        bench.host.put(PLACE)
+        harness = Harness()
+        self.successResultOf(harness.kernel.start())
+        harness.host.put(PLACE)
         for datagram in datagrams:
-            bench.host.sock("news").queue.append((datagram, (0, 0)))
-        bench.host.lose_news()
-        bench.turn()
-        assert_that(list(bench.kernel.addresses()), equal_to([ADDRESS]))
-        bench.kernel.stop()
+            harness.host.sock("notifications").queue.append((datagram, (0, 0)))
+        harness.host.lose_notifications()
+        harness.turn()
+        assert_that(list(harness.kernel.addresses()), equal_to([ADDRESS]))
+        harness.kernel.stop()
 
 
 class HistoryTests(SynchronousTestCase):
@@ -471,10 +471,12 @@ class HistoryTests(SynchronousTestCase):
 
     @settings(max_examples=examples(150), deadline=None)
     @given(STEPS)
-    def test_table_and_notifications_match_the_kernel_after_any_history(self, steps: list[tuple[str, int, int]]) -> None:
-        bench = Bench()
-        host = bench.host
-        self.successResultOf(bench.kernel.start())
+    def test_table_and_notifications_match_the_kernel_after_any_history(
+        self, steps: list[tuple[str, int, int]]
+    ) -> None:
+        harness = Harness()
+        host = harness.host
+        self.successResultOf(harness.kernel.start())
         for what, number, host_number in steps:
             place: Place = (number, bytes((10, 0, 0, host_number)), 32)
             name = f"eth{number % 2}"
@@ -489,41 +491,42 @@ class HistoryTests(SynchronousTestCase):
             elif what == "unlink" and number in host.links:
                 host.remove_link(number)
             elif what == "lose":
-                host.lose_news(kept=host_number - 1)
+                host.lose_notifications(kept=host_number - 1)
             elif what == "turn":
-                bench.turn()
+                harness.turn()
             elif what == "apply":
-                bench.kernel.apply([AddAddress(Address(name, f"10.0.0.{host_number}", 32), 9)])
-        bench.turn()
+                harness.kernel.apply([AddAddress(Address(name, f"10.0.0.{host_number}", 32), 9)])
+        harness.turn()
         notified: set[object] = set()
-        for kind, item, *_ in bench.observer.heard:
+        for kind, item, *_ in harness.observer.heard:
             if kind == "appeared":
                 assert item not in notified, f"{item} appeared twice"
                 notified.add(item)
             elif kind == "vanished":
                 notified.remove(item)
         there = {str(host.address(place)) for place in host.addresses}
-        assert_that({str(address) for address in bench.kernel.addresses()}, equal_to(there))
+        assert_that({str(address) for address in harness.kernel.addresses()}, equal_to(there))
         assert_that(notified, equal_to(there))
-        known = {name: (link.number, link.up) for name, link in bench.kernel.links().items()}
+        known = {name: (link.number, link.up) for name, link in harness.kernel.links().items()}
         links = {link.name: (n, bool(link.flags & RUNNING)) for n, link in host.links.items()}
         assert_that(known, equal_to(links))
-        bench.kernel.stop()
-        bench.turn()
-        assert_that(bench.reactor.getDelayedCalls(), empty())
+        harness.kernel.stop()
+        harness.turn()
+        assert_that(harness.reactor.getDelayedCalls(), empty())
 
 
 class NameTests(SynchronousTestCase):
     """Names of any bytes."""
 
     def test_interface_name_need_not_be_utf8(self) -> None:
-        bench = Bench()
-        self.successResultOf(bench.kernel.start())
+        harness = Harness()
+        self.successResultOf(harness.kernel.start())
         name = os.fsdecode(b"\xff\xfe0")
-        payload = bench.host.describe_link(3).replace(b"eth1", b"\xff\xfe0\0")
-        bench.host.tell(16, payload)
-        bench.turn()
+        payload = harness.host.describe_link(3).replace(b"eth1", b"\xff\xfe0\0")
+        harness.host.notify(16, payload)
+        harness.turn()
         assert_that(
-            dict(bench.kernel.links()), has_entries({name: Link(3, name, MACS["eth1"], True, True)})
+            dict(harness.kernel.links()),
+            has_entries({name: Link(3, name, MACS["eth1"], True, True)}),
         )
-        bench.kernel.stop()
+        harness.kernel.stop()

@@ -16,7 +16,6 @@ NODE = ("twistd", "--pidfile=x", "flip", "--id", "flip1")
 
 
 class PidfileTests(SynchronousTestCase):
-
     if not pidfile.PROC.joinpath("self/cmdline").exists():
         skip = "needs /proc"
 

@@ -44,7 +44,7 @@ class PrecedeTests(SynchronousTestCase):
 
     def test_cpu_share_is_unchanged_on_a_terminal(self) -> None:
         self.patch(realtime, "TERMINAL", os.devnull)
-        self.patch(os, "getpid", lambda: self.fail("it asks for more"))
+        self.patch(os, "getpid", lambda: self.fail("the share was raised"))
         realtime.precede()
 
 

@@ -49,7 +49,6 @@ reactor.run()
 
 
 class OrphanTests(SynchronousTestCase):
-
     def test_orphans_are_reaped_without_stealing_hook_statuses(self) -> None:
         if not sys.platform.startswith("linux"):
             self.skipTest("needs PR_SET_CHILD_SUBREAPER")

@@ -137,10 +137,15 @@ DIRECTED = {
     "E6": (
         "tests.exclusive.test_claimant.WithdrawalTests.test_backoff_is_growing_bounded_and_random"
     ),
-    "A-back": "tests.addresses.test_repair.LinkTests.test_vanishes_and_returns",
+    "A-back": (
+        "tests.addresses.test_repair.LinkTests"
+        ".test_address_is_silently_restored_when_its_interface_returns"
+    ),
     "H-stay": "tests.cluster.test_checks.NobodyFitTests.test_one_after_the_other",
     "AE-late": "tests.simulation.test_address_invariants.ExclusiveTests.test_margin",
-    "AE-by": "tests.addresses.test_maintainer.ExclusiveTests.test_slow_kernel",
+    "AE-by": (
+        "tests.addresses.test_maintainer.ExclusiveTests.test_deadline_is_passed_to_the_kernel_layer"
+    ),
     "G-undo": (
         "tests.programs.test_group_call.AliveTests"
         ".test_undo_uses_the_undo_hook_with_a_fresh_timeout"

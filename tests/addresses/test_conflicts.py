@@ -1,0 +1,308 @@
+"""Tests for `flip.addresses.conflicts`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Any
+
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_length,
+    is_in,
+    none,
+    string_contains_in_order,
+)
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.addresses.conflicts import TOGETHER, ConflictDetector
+from flip.config import System
+from flip.wire.claims import Phase
+from tests.addresses.case import addresses
+from tests.configuration import config
+from tests.kernel.fake import FakeKernel, on
+from tests.reconciler.fakes import FakePeers, roster_of
+
+
+class RosterCase(SynchronousTestCase):
+    """The node me, with flip1 and flip2 whose records the test writes."""
+
+    system: System
+
+    def setUp(self) -> None:
+        self.clock = Clock()
+        self.clock.advance(1000)
+        self.config = config(self.system)
+        self.roster = roster_of(self.config)
+        self.others = FakePeers(self.config, self.roster)
+        self.marked: list[Any] = []
+
+    def claim(self, member: str, *data: str) -> None:
+        """Make a member claim the data points."""
+        self.others.say(member, {"ip": dict.fromkeys(data, Phase.HELD)})
+
+
+class ConflictsCase(RosterCase):
+    """flip1 holds 10.0.0.1 and 10.0.0.2, and this node is their next owner."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.kernel = FakeKernel(self.clock)
+        self.notes: list[tuple[str, str]] = []
+        self.wanted: set[str] = set()
+        self.conflicts = ConflictDetector(
+            self.clock,
+            self.kernel,
+            self.roster,
+            {"ip": self.system},
+            inherited=lambda name, member: self.inherited(name, member),
+            pending=lambda name, datum: datum in self.wanted,
+            configured=lambda name, datum: ((datum,), '{"interface": "eth0"}'),
+            mark=lambda name, datum: self.marked.append(datum),
+            note=lambda kind, text: self.notes.append((kind, text)),
+            ended=lambda kind, text: self.cleared.append((kind, text)),
+            held=lambda point: point[1] in self.held,
+            remind=lambda point: self.reminded.append(point[1]),
+        )
+        self.cleared: list[tuple[str, str]] = []
+        self.held: set[str] = set()
+        self.reminded: list[str] = []
+        self.conflicts.ready = True
+        self.roster.subscribe(self.conflicts.learn)
+        self.addCleanup(self.conflicts.stop)
+        self.claim("flip1", "10.0.0.1", "10.0.0.2")
+
+    def inherited(self, name: str, member: str) -> Iterable[str]:
+        return ("10.0.0.1", "10.0.0.2") if member == "flip1" else ()
+
+    def suspect(self) -> None:
+        """Cast the first failure vote against flip1."""
+        self.others.accuse("flip1", "flip2")
+
+    def declare_down(self) -> None:
+        """Complete the quorum against flip1, which assigns its addresses to this node."""
+        self.others.accuse("flip1", "me", "flip2")
+        self.wanted |= {"10.0.0.1", "10.0.0.2"}
+
+
+class TakeTests(ConflictsCase):
+    """`on_conflict`: take, the default."""
+
+    system = addresses()
+
+    def test_addresses_are_probed_once_at_the_first_vote(self) -> None:
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.suspect()
+        assert_that(self.kernel.probed, equal_to([on("10.0.0.1"), on("10.0.0.2")]))
+        self.clock.advance(0.2)
+        self.others.accuse("flip1", "flip2", "me")
+        assert_that(self.kernel.probed, has_length(2))
+
+    def test_reply_for_a_down_node_is_reported_with_the_mac(self) -> None:
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.suspect()
+        self.clock.advance(0.2)
+        assert_that(self.notes, empty())
+        self.declare_down()
+        self.clock.advance(TOGETHER)
+        ((kind, text),) = self.notes
+        assert_that(kind, equal_to("address-conflict"))
+        assert_that(text, string_contains_in_order("02:00:00:00:00:99", "10.0.0.1", "flip1"))
+
+    def test_reply_after_the_quorum_is_reported_but_does_not_block(self) -> None:
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.suspect()
+        self.declare_down()
+        assert_that(self.conflicts.obstacle("ip", "10.0.0.1"), none())
+        self.clock.advance(0.1)
+        self.clock.advance(TOGETHER)
+        assert_that(self.notes, has_length(1))
+
+    def test_replies_of_one_host_are_one_event(self) -> None:
+        self.kernel.neighbours |= dict.fromkeys(("10.0.0.1", "10.0.0.2"), "02:00:00:00:00:99")
+        self.suspect()
+        self.clock.advance(0.2)
+        self.declare_down()
+        self.clock.advance(TOGETHER)
+        ((_, text),) = self.notes
+        assert_that(text, contains_string("10.0.0.1, 10.0.0.2"))
+
+    def test_reply_of_a_node_that_refutes_suspicion_is_no_conflict(self) -> None:
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:01"
+        self.suspect()
+        self.clock.advance(0.2)
+        self.others.say("flip1", {"ip": {"10.0.0.1": Phase.HELD}}, incarnation=2)
+        self.clock.advance(10)
+        assert_that([self.notes, self.conflicts.answered], equal_to([[], {}]))
+
+
+class AcquiredTests(ConflictsCase):
+    """A host outside the cluster may also have an address that was acquired without a vote."""
+
+    system = addresses()
+
+    def take(self, *ips: str) -> None:
+        self.held.update(ips)
+        self.conflicts.taken([("ip", ip) for ip in ips])
+
+    def test_reply_from_before_the_acquisition_is_no_duplicate(self) -> None:
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.suspect()
+        self.clock.advance(0.2)
+        self.kernel.neighbours.clear()
+        self.take("10.0.0.1")
+        assert_that(self.conflicts.duplicates, empty())
+        self.clock.advance(2)
+        assert_that(self.conflicts.answered, empty())
+
+    def test_conflict_is_reported_once_and_reannounced_until_it_ends(self) -> None:
+        self.kernel.neighbours["10.0.0.3"] = "02:00:00:00:00:99"
+        self.take("10.0.0.3", "10.0.0.4")
+        assert_that(self.kernel.probed, empty(), "the probe must not delay the acquisition")
+        self.clock.pump([0.5] * 140)
+        ((kind, text),) = self.notes
+        assert_that(kind, equal_to("address-conflict"))
+        assert_that(text, string_contains_in_order("02:00:00:00:00:99", "10.0.0.3", "this node"))
+        assert_that(self.reminded, equal_to(["10.0.0.3"] * 2))
+        assert_that(self.cleared, empty())
+        self.kernel.neighbours.clear()
+        self.clock.pump([0.5] * 8)  # shorter than the interval between re-announcements
+        assert_that([len(self.reminded), self.conflicts.answered], equal_to([2, {}]))
+        ((kind, text),) = self.cleared
+        assert_that(kind, equal_to("address-conflict"))
+        assert_that(text, contains_string("10.0.0.3"))
+        assert_that(self.clock.getDelayedCalls(), empty())
+
+    def test_vip_is_reannounced_while_the_host_of_a_dead_node_answers(self) -> None:
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.suspect()
+        self.declare_down()
+        self.clock.advance(0.2)
+        self.take("10.0.0.1")
+        self.clock.pump([0.5] * 140)
+        assert_that([len(self.notes), len(self.reminded)], equal_to([1, 2]))
+
+    def test_conflict_can_end_through_a_probe_between_checks(self) -> None:
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.take("10.0.0.1")
+        self.clock.pump([0.5] * 8)
+        self.kernel.neighbours.clear()
+        self.suspect()
+        self.clock.pump([0.5] * 20)
+        assert_that([len(self.cleared), self.conflicts.answered], equal_to([1, {}]))
+
+    def test_probes_are_batched_and_skip_released_addresses(self) -> None:
+        self.take(*(f"10.1.0.{n}" for n in range(100)))
+        self.clock.advance(3)
+        assert_that(self.kernel.probed, has_length(10))
+        self.clock.advance(0.2)
+        assert_that(self.kernel.probed, has_length(20))
+        self.held.clear()
+        self.clock.pump([0.2] * 20)
+        assert_that(self.kernel.probed, has_length(20))
+
+
+class WaitTests(ConflictsCase):
+    """`on_conflict`: wait."""
+
+    system = addresses(on_conflict="wait")
+
+    def obstacle(self) -> str:
+        """Return the reason why the address must not be acquired, or an empty string."""
+        return self.conflicts.obstacle("ip", "10.0.0.1") or ""
+
+    def test_failover_is_not_delayed_if_the_probe_ends_before_the_quorum(self) -> None:
+        self.suspect()
+        self.clock.advance(0.2)
+        self.declare_down()
+        assert_that(self.obstacle(), empty())
+
+    def test_probing_ends_when_the_system_or_data_point_is_removed(self):
+        for systems in ({}, {"ip": replace(self.system, data=("10.0.0.9",))}):
+            self.setUp()
+            self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:01"
+            self.declare_down()
+            self.clock.advance(0.2)
+            assert_that(self.obstacle(), contains_string("02:00:00:00:00:01"))
+            self.conflicts.switch(systems)
+            self.clock.advance(TOGETHER)
+            assert_that(self.conflicts.answered, empty())
+            assert_that(self.clock.getDelayedCalls(), empty())
+
+    def test_failover_waits_only_for_the_pending_probe(self) -> None:
+        self.suspect()
+        self.declare_down()
+        assert_that(self.obstacle(), contains_string("probing"))
+        self.clock.advance(0.2)
+        assert_that(self.obstacle(), empty())
+        assert_that("10.0.0.1" in self.marked, equal_to(True))
+
+    def test_address_is_blocked_and_probed_each_second_while_a_host_answers(self) -> None:
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.suspect()
+        self.clock.advance(0.2)
+        self.declare_down()
+        self.kernel.probed.clear()
+        for _ in range(50):
+            self.clock.advance(0.1)
+            assert_that(self.obstacle(), contains_string("02:00:00:00:00:99"))
+        assert_that(len(self.kernel.probed), is_in((4, 5)))
+        del self.kernel.neighbours["10.0.0.1"]
+        self.marked.clear()
+        self.clock.pump([0.1] * 13)
+        assert_that([self.obstacle(), self.marked], equal_to(["", ["10.0.0.1"]]))
+
+    def test_previously_held_address_is_probed_until_no_host_answers(self) -> None:
+        self.held.add("10.0.0.1")
+        self.conflicts.taken([("ip", "10.0.0.1")])
+        self.clock.advance(2.5)
+        self.held.clear()
+        self.wanted.add("10.0.0.1")
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.conflicts.obstacle("ip", "10.0.0.1")
+        self.clock.pump([0.1] * 10)
+        self.kernel.neighbours.clear()
+        self.marked.clear()
+        self.clock.pump([0.1] * 20)
+        assert_that(self.marked, equal_to(["10.0.0.1"]))
+        assert_that(self.conflicts.obstacle("ip", "10.0.0.1"), none())
+
+    def test_two_failing_owners_do_not_double_the_probe_rate(self) -> None:
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.patch(self, "inherited", lambda name, member: ("10.0.0.1",))
+        self.suspect()
+        self.clock.advance(0.2)
+        self.others.say("flip2", {})
+        self.others.accuse("flip2", "me")
+        self.clock.advance(0.2)
+        self.kernel.probed.clear()
+        self.clock.pump([0.1] * 50)
+        assert_that(len(self.kernel.probed), is_in((4, 5)))
+
+    def test_probe_result_stays_current_during_a_long_suspicion(self) -> None:
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.suspect()
+        self.clock.pump([0.1] * 65)
+        self.declare_down()
+        assert_that(self.obstacle(), contains_string("02:00:00:00:00:99"))
+
+    def test_first_acquisition_is_probed_only_if_assigned_here(self) -> None:
+        assert_that([self.obstacle(), self.kernel.probed], equal_to(["", []]))
+        self.wanted.add("10.0.0.1")
+        assert_that(self.obstacle(), contains_string("probing"))
+        self.clock.advance(0.2)
+        assert_that(self.obstacle(), empty())
+
+    def test_probing_ends_when_the_address_is_assigned_elsewhere(self) -> None:
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.wanted.add("10.0.0.1")
+        self.obstacle()
+        self.clock.advance(0.2)
+        self.wanted.clear()
+        self.kernel.probed.clear()
+        self.clock.pump([0.5] * 20)
+        assert_that([self.kernel.probed, self.conflicts.answered], equal_to([[], {}]))
