@@ -29,7 +29,13 @@ class SuiteTests(SynchronousTestCase):
         both = {test.id() for test in tests if has_sample(test)}.intersection(quick)
         assert_that(len(quick) + len(slow) - len(both), equal_to(len(tests)))
         assert_that(set(quick) & set(slow), equal_to(both))
-        assert_that(both, has_item("tests.cluster.test_story.StoryTests.test_killed"))
+        assert_that(
+            both,
+            has_item(
+                "tests.cluster.test_failover.FailoverTests"
+                ".test_failover_follows_a_crash_within_the_detection_time"
+            ),
+        )
         assert_that(
             both,
             has_item(

@@ -1,4 +1,4 @@
-"""What all cluster tests share: the story's cluster, and words for what it should look like."""
+"""Shared fixtures for cluster tests: the README's example cluster and its expected placements."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ STORY: dict[str, Any] = {
 ALL_ACTIVE = {"flip": {ONE}, "flip1": {TWO}, "flip2": set()}
 FLIP1_DOWN = {"flip": {ONE, TWO}, "flip1": set(), "flip2": set()}
 
-# With the story's settings: a probe begins within an interval, and has a timeout to fail in.
+# With the example's settings, a probe starts within one interval and fails after its timeout.
 DETECTION = 1.0 + 1.5
-SETTLING = 12.0  # seconds for any cluster of these tests to come to rest after the last fault
+SETTLING = 12.0  # seconds for any of these clusters to converge after the last fault
 
 
 def larger(count: int, data: int, **settings: Any) -> dict[str, Any]:
-    """A configuration of `count` servers that all hold the data of one system."""
+    """Return a configuration in which `count` servers share one system of `data` data points."""
     description = copy.deepcopy(STORY)
     description.pop("quorum")
     description["servers"] = {
@@ -47,52 +47,52 @@ def larger(count: int, data: int, **settings: Any) -> dict[str, Any]:
 
 
 def system(**settings: Any) -> dict[str, Any]:
-    """The story with other settings of its system."""
+    """Return the example configuration with these settings for its system."""
     description = copy.deepcopy(STORY)
     description["cluster"]["system"]["ip"] |= settings
     return description
 
 
 class ClusterTestCase(SynchronousTestCase):
-    """A world that is taken down afterwards."""
+    """Base class for tests that run a simulated cluster."""
 
     def cluster(self, description: Mapping[str, Any] = STORY, seed: int = 1) -> World:
-        """A cluster of which no process runs yet; what breaks a rule there ends its run."""
+        """Return a cluster with no running nodes; an invariant violation fails the test."""
         world = World(description, seed)
         self.invariants = Invariants(world)
         self.addCleanup(world.close)
         return world
 
     def story(self, seed: int = 1, **settings: Any) -> World:
-        """The story's cluster, all active and at rest."""
+        """Start the example cluster, and wait until it has converged with all nodes active."""
         world = self.cluster(system(**settings), seed)
         world.start()
         world.run_until(lambda: holdings(world) == ALL_ACTIVE and at_rest(world), SETTLING)
         return world
 
     def expect(self, world: World, expected: Mapping[str, Collection[str]]) -> None:
-        """Every machine serves this, and at rest."""
+        """Assert that the cluster has converged on this placement."""
         assert_that(holdings(world), equal_to(expected), "\n".join(world.history))
         assert_that(at_rest(world), equal_to(True), "\n".join(world.history))
 
     def await_holdings(
         self, world: World, expected: Mapping[str, Collection[str]], limit: float = SETTLING
     ) -> float:
-        """The seconds until every machine serves this."""
+        """Run until the machines serve this placement, and return the elapsed seconds."""
         return world.run_until(lambda: holdings(world) == expected, limit)
 
 
 def holdings(world: World) -> dict[str, set[str]]:
-    """What each machine really serves."""
+    """Return the data points that each machine actually serves."""
     return {machine.id: machine.held() for machine in world.machines.values()}
 
 
 def at_rest(world: World) -> bool:
-    """Whether all running nodes know the same, and each holds what it wants and nothing else."""
+    """Return whether all rosters agree, and each node holds exactly its assigned data points."""
     nodes = [machine.node for machine in world.machines.values() if machine.node is not None]
     digest = nodes[0].parts.membership.roster.digest if nodes else None
     if not nodes or any(node.parts.membership.roster.digest != digest for node in nodes):
-        return False  # soon, where many nodes are asked after every step
+        return False  # exit early, because large clusters are checked after every step
     return all(
         claims.keys() == reconciler.wanted and all(phase is Phase.HELD for phase in claims.values())
         for node in nodes

@@ -27,7 +27,7 @@ def configuration(rng, servers, exclusive):
     names = rng.sample(["s", "t", "r"], 2)
     for id, server in description["servers"].items():
         server["systems"] = names if id in servers else []
-    resources, cut = rng.sample(RESOURCES, len(RESOURCES)), rng.randint(1, len(RESOURCES) - 1)
+    resources, boundary = rng.sample(RESOURCES, len(RESOURCES)), rng.randint(1, len(RESOURCES) - 1)
     description["cluster"]["system"] = {
         name: {
             "alive": "ip_up",
@@ -38,7 +38,7 @@ def configuration(rng, servers, exclusive):
             "hook_timeout": 10000,
             "exclusive": exclusive,
         }
-        for name, part in zip(names, (resources[:cut], resources[cut:]), strict=True)
+        for name, part in zip(names, (resources[:boundary], resources[boundary:]), strict=True)
     }
     return description
 
@@ -68,7 +68,7 @@ class Hosts(WorldObserver):
 
 
 def play(seed):
-    """Return what went wrong: a resource on two hosts, or no healthy state at the end."""
+    """Return the violations: a resource on two hosts, or no healthy state at the end."""
     rng = random.Random(seed)
     servers, exclusive = ["n0", "n1", "n2"][: rng.choice([2, 3])], rng.random() < 0.25
     first, *later = (configuration(rng, servers, exclusive) for _ in range(CHANGES + 1))

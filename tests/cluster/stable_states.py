@@ -110,19 +110,19 @@ def changed(rng, config):
 def generate(seed):
     """Return a schedule, and whether nothing is wrong at its end."""
     rng = random.Random(seed)
-    well = rng.random() < 0.25
-    config = cluster(rng, sound=well or rng.random() < 0.7)
+    healthy = rng.random() < 0.25
+    config = cluster(rng, sound=healthy or rng.random() < 0.7)
     faults = [routine(rng, config)] if rng.random() < 0.6 else []
-    if not well:
+    if not healthy:
         count = rng.choice([1, 1, 1, 2, 3])
         faults += [f"{fault(rng, config)}@{FAULTS + 8 + 3 * n}" for n in range(count)]
     files = {"changed": changed(rng, config)} if rng.random() < 0.25 else {}
     if files:
         faults.append(f"apply changed@{rng.choice([FAULTS - 2, FAULTS + 15])}")
-    if not well and rng.random() < 0.15:
+    if not healthy and rng.random() < 0.15:
         gone = [one for one in faults if one.startswith("reboot") and "-" not in one]
         faults += [f"confirm-down {one.split()[1].partition('@')[0]}@{FAULTS + 20}" for one in gone]
-    return Schedule(config, seed, STABLE, tuple(faults), files=files), well
+    return Schedule(config, seed, STABLE, tuple(faults), files=files), healthy
 
 
 def misplaced(world, results, file, *, lost=None):
@@ -163,8 +163,8 @@ def after_power_off(world, results, file, id):
 
 
 def judge(seed):
-    """Return the outcome of a seed ("well", "OK" or "not OK"), and each wrong verdict."""
-    schedule, well = generate(seed)
+    """Return the outcome of a seed ("healthy", "OK" or "not OK"), and each wrong verdict."""
+    schedule, healthy = generate(seed)
     world, results = schedule.world(), AliveResults()
     world.observe(results)
     try:
@@ -173,13 +173,13 @@ def judge(seed):
         world.run(STABLE)
         nodes = [one for one in world.machines.values() if one.running]
         troubles = {one.id: status(one.running_node.parts)["troubles"] for one in nodes}
-        content = [id for id, found in troubles.items() if not found]
+        reporting_ok = [id for id, found in troubles.items() if not found]
         wrong = [f"nothing is wrong, but {id} reports {found}" for id, found in troubles.items()]
-        wrong = wrong if well and len(content) < len(nodes) else []
-        if content:
-            broken = consequences(world, results, file_of(world[content[0]], schedule))
-            wrong += [f"{content} report OK, but {text}" for text in broken]
-        return "well" if well else "OK" if content else "not OK", wrong
+        wrong = wrong if healthy and len(reporting_ok) < len(nodes) else []
+        if reporting_ok:
+            broken = consequences(world, results, file_of(world[reporting_ok[0]], schedule))
+            wrong += [f"{reporting_ok} report OK, but {text}" for text in broken]
+        return "healthy" if healthy else "OK" if reporting_ok else "not OK", wrong
     finally:
         world.close()
 
@@ -225,7 +225,7 @@ def main():
                 print(f"seed {seed}: {generate(seed)[0]}", *wrong, sep="\n    ", flush=True)
     print(
         f"seeds {seeds[0]} to {seeds[-1]}: {len(seeds) - failed} states passed, {failed} failed;"
-        f" nothing wrong in {outcomes['well']}, a fault but some node OK in {outcomes['OK']},"
+        f" nothing wrong in {outcomes['healthy']}, a fault but some node OK in {outcomes['OK']},"
         f" no node OK in {outcomes['not OK']}"
     )
     return bool(failed)

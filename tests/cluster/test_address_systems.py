@@ -1,4 +1,4 @@
-"""Systems of addresses: those that come while the nodes run, and large ones."""
+"""Address systems that are added or changed at run time, and large ones."""
 
 from __future__ import annotations
 
@@ -26,10 +26,9 @@ ADDRESSES = {"type": "shard", "provider": "address", "config": {"interface": "et
 
 
 class SecondSystemTests(SynchronousTestCase):
-    """Another system of addresses, beside one that is there."""
+    """A second address system alongside an existing one."""
 
-    def test_added(self) -> None:
-        """Nodes take it by a new file, and serve it."""
+    def test_address_system_added_by_reload_is_served(self) -> None:
         servers = {f"n{n}": {"ip": f"10.0.0.{n + 1}", "port": 2200} for n in range(3)}
         systems: dict[str, Any] = {"one": ADDRESSES | {"data": ["192.0.2.1"]}}
         description = {"key": "secret", "servers": servers, "cluster": {"system": systems}}
@@ -51,12 +50,12 @@ class SecondSystemTests(SynchronousTestCase):
         assert_that(served, equal_to([("one", "192.0.2.1"), ("two", "192.0.2.2")]))
 
 
-class CrowdTests(SynchronousTestCase):
+class LargeSystemTests(SynchronousTestCase):
     """Hundreds of addresses."""
 
     @sampled(4, small=1)
-    def test_one_decision(self, plays) -> None:
-        """What is decided for many at once is what each would get, and is decided seldom."""
+    def test_cached_decisions_match_individual_ones(self, plays) -> None:
+        """The cache also answers more than nine of ten requests."""
         step, calls = Situations.step, Counter()
 
         def compared(now: Situations, datum: str, holding: Holding) -> Step:
@@ -75,7 +74,7 @@ class CrowdTests(SynchronousTestCase):
 
 
 class InterfaceTests(SynchronousTestCase):
-    """The `interface` of a held address is left to detection, which finds eth0, or is named."""
+    """The `interface` of a held address is either named or detected; detection finds eth0."""
 
     def changed(self, before, after):
         """Return the interfaces that have the address afterwards, and the releases on its owner."""
@@ -95,11 +94,10 @@ class InterfaceTests(SynchronousTestCase):
         interfaces = [one.interface for one in owner.stack.dump() if one.ip == "192.0.2.1"]
         return interfaces, [run for run in owner.runs if run[1] == "down"]
 
-    def test_same_interface(self):
+    def test_naming_or_detecting_the_same_interface_releases_nothing(self):
         for before, after in permutations([{"interface": "eth0"}, {}]):
             assert_that(self.changed(before, after), equal_to((["eth0"], [])))
 
-    def test_different_interface(self):
-        """The address moves without a release."""
+    def test_address_moves_to_a_different_interface_without_release(self):
         assert_that(self.changed({"interface": "eth1"}, {}), equal_to((["eth0"], [])))
         assert_that(self.changed({}, {"interface": "eth1"}), equal_to((["eth1"], [])))

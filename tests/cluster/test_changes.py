@@ -1,4 +1,4 @@
-"""Nodes that run different configurations, for a while or by mistake (R7)."""
+"""Nodes that run different configurations, temporarily or by mistake (R7)."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ THREE = "192.168.0.3"
 
 
 def changed(**changes: Any) -> dict[str, Any]:
-    """The story with another `data`, other priorities, or another `config_version`."""
+    """Return the example configuration with different data, priorities or top-level settings."""
     description = copy.deepcopy(STORY)
     if "data" in changes:
         description["cluster"]["system"]["ip"]["data"] = changes.pop("data")
@@ -48,8 +48,8 @@ def planned(config: Config) -> dict[str, set[str]]:
 class RollingChangeTests(ClusterTestCase):
     """An operator changes the file and restarts the nodes one by one."""
 
-    def running_hooks(self, world: World, description: dict[str, Any], *, clean: bool) -> Config:
-        """Restart every node with another configuration; returns that one."""
+    def rolling_restart(self, world: World, description: dict[str, Any], *, clean: bool) -> Config:
+        """Restart each node in turn with a new configuration, and return that configuration."""
         base = world.configure(description)
         for id in world.machines:
             machine = world[id]
@@ -63,22 +63,19 @@ class RollingChangeTests(ClusterTestCase):
             world.run(6)
         return base
 
-    def test_more_data(self) -> None:
-        """Data that is added is served once the nodes that know of it may plan."""
+    def test_added_data_point_is_served_after_a_rolling_restart(self) -> None:
         for clean in (True, False):
             world = self.story()
-            base = self.running_hooks(
+            base = self.rolling_restart(
                 world, changed(data=[TWO, ONE, THREE], config_version=1), clean=clean
             )
             self.await_holdings(world, planned(base))
             assert_that(at_rest(world), equal_to(True))
             assert_that(self.invariants.overlaps.longest, equal_to(0.0))
 
-    def test_rest_stays(self) -> None:
-        """A node of the old configuration keeps what the new one gives to nobody else.
-
-        Until the claims of the restarted node are known it may hold anything: that
-        blocks takers, but it is no claim that a holder has to yield to.
+    def test_outdated_node_keeps_what_the_new_file_does_not_reassign(self) -> None:
+        """Until its claims are known, the restarted node might hold anything. That blocks
+        acquisitions, but does not make an owner yield.
         """
         for clean in (True, False):
             world = self.story()
@@ -95,46 +92,43 @@ class RollingChangeTests(ClusterTestCase):
                 world.run(0.1)
                 assert_that(holdings(world)["flip"], has_item(ONE), "\n".join(world.history))
 
-    def test_less_data(self) -> None:
-        """Data that is removed from the file is let go of, with the hooks of the time (K5)."""
+    def test_removed_data_point_is_released_after_a_rolling_restart(self) -> None:
+        """The release uses the recorded hooks (K5)."""
         for clean in (True, False):
             world = self.story()
-            base = self.running_hooks(world, changed(data=[ONE], config_version=1), clean=clean)
+            base = self.rolling_restart(world, changed(data=[ONE], config_version=1), clean=clean)
             self.await_holdings(world, planned(base))
             assert_that(holdings(world), equal_to({"flip": set(), "flip1": {ONE}, "flip2": set()}))
 
-    def test_other_order(self) -> None:
-        """Other priorities swap the owners, and never give a data point two of them."""
+    def test_changed_priorities_swap_owners_without_overlap(self) -> None:
         for clean in (True, False):
             world = self.story()
             description = changed(priorities={"flip": 0, "flip1": 1}, config_version=1)
-            base = self.running_hooks(world, description, clean=clean)
+            base = self.rolling_restart(world, description, clean=clean)
             self.await_holdings(world, {"flip": {TWO}, "flip1": {ONE}, "flip2": set()})
             assert_that(planned(base), equal_to({"flip": {TWO}, "flip1": {ONE}, "flip2": set()}))
             assert_that(self.invariants.overlaps.longest, equal_to(0.0))
 
-    def test_no_version(self) -> None:
-        """It ends well without a config_version too."""
+    def test_rolling_change_converges_without_config_version(self) -> None:
         world = self.story()
-        base = self.running_hooks(world, changed(data=[TWO, ONE, THREE]), clean=True)
+        base = self.rolling_restart(world, changed(data=[TWO, ONE, THREE]), clean=True)
         self.await_holdings(world, planned(base))
         world.run(5)
         assert_that(holdings(world), equal_to(planned(base)))
 
 
 class DisagreementTests(ClusterTestCase):
-    """Somebody forgot a node."""
+    """The operator has not updated one node."""
 
     def disagreeing(self, forgotten: str, **changes: Any) -> World:
-        """A cluster in which one node still has the story's file and all others a newer one."""
+        """Start a cluster in which one node has the example file, and the others a newer one."""
         world = self.cluster()
         base = world.configure(changed(**changes))
         for id in world.machines:
             world[id].start(None if id == forgotten else world.configuration_of(id, base))
         return world
 
-    def test_alarm(self) -> None:
-        """Every node says which members run another configuration, and who plans."""
+    def test_mismatch_alarm_names_the_peer_and_the_deciding_file(self) -> None:
         world = self.disagreeing("flip1", priorities={"flip": 0, "flip1": 1}, config_version=1)
         world.run(SETTLING)
         alarm = world["flip"].running_node.parts.reconciler.difference.alarm
@@ -143,8 +137,7 @@ class DisagreementTests(ClusterTestCase):
         alarm = world["flip1"].running_node.parts.reconciler.difference.alarm
         assert_that(alarm, contains_string("the other configuration"))
 
-    def test_alarm_ends(self) -> None:
-        """The alarm is over when all run the same again."""
+    def test_mismatch_alarm_clears_when_the_files_match_again(self) -> None:
         world = self.disagreeing("flip1", config_version=1, data=[TWO])
         world.run(SETTLING)
         base = world.configure(changed(config_version=1, data=[TWO]))
@@ -154,13 +147,12 @@ class DisagreementTests(ClusterTestCase):
         for machine in world.machines.values():
             assert_that(machine.running_node.parts.reconciler.difference.alarm, equal_to(""))
 
-    def test_leftover_of_an_outdated_owner(self) -> None:
-        """An up-to-date node serves what the intended owner is unsure of and may not acquire."""
+    def test_updated_node_serves_what_an_outdated_owner_cannot_acquire(self) -> None:
         world = self.disagreeing("flip1", config_version=1, data=[TWO])
         self.await_holdings(world, {"flip": {TWO}, "flip1": set(), "flip2": set()})
 
-    def test_no_fight(self) -> None:
-        """Two orders name two owners for one data point: it has one all the same (K3)."""
+    def test_conflicting_files_never_leave_two_owners(self) -> None:
+        """The two server orders name different owners for a data point (K3)."""
         for forgotten in ("flip", "flip1", "flip2"):
             for version in (0, 1):
                 world = self.disagreeing(
@@ -179,8 +171,7 @@ class DisagreementTests(ClusterTestCase):
                     held = [datum for data in holdings(world).values() for datum in data]
                     assert_that(len(held), equal_to(len(set(held))), f"{forgotten} {version} {id}")
 
-    def test_newer_one_plans(self) -> None:
-        """The higher config_version decides, and the others yield to its claims."""
+    def test_higher_config_version_decides_the_placement(self) -> None:
         world = self.story()
         base = world.configure(changed(priorities={"flip": 0, "flip1": 1}, config_version=1))
         for id in ("flip", "flip2"):
@@ -195,28 +186,27 @@ class DisagreementTests(ClusterTestCase):
 class ServersTests(ClusterTestCase):
     """Server lists that differ."""
 
-    def test_unknown_member(self) -> None:
-        """A node that the others do not list neither votes nor disturbs."""
+    def test_unlisted_node_is_ignored_and_serves_nothing(self) -> None:
         description = copy.deepcopy(STORY)
-        description["servers"]["stranger"] = {"ip": "10.0.0.4", "port": 2200, "systems": ["ip"]}
+        description["servers"]["unlisted"] = {"ip": "10.0.0.4", "port": 2200, "systems": ["ip"]}
         world = self.cluster(description)
         base = world.configure(STORY)
         for id in ("flip", "flip1", "flip2"):
             world[id].start(world.configuration_of(id, base))
-        world["stranger"].start()
+        world["unlisted"].start()
         world.run(SETTLING)
-        expected = ALL_ACTIVE | {"stranger": set()}
+        expected = ALL_ACTIVE | {"unlisted": set()}
         assert_that(holdings(world), equal_to(expected))
         roster = world["flip"].running_node.parts.membership.roster
-        assert_that({member.id: member for member in roster}, not_(has_key("stranger")))
+        assert_that({member.id: member for member in roster}, not_(has_key("unlisted")))
         dropped = world["flip"].running_node.parts.membership.protocol.traffic[
             "dropped_UnknownSender"
         ]
         assert_that(dropped > 0, equal_to(True))
 
 
-class Dark(WorldObserver):
-    """For how long a data point was served by nobody, at most."""
+class OutageTimer(WorldObserver):
+    """Measures the longest time for which a data point had no owner."""
 
     def __init__(self, world: World, data: Collection[str]) -> None:
         self._world = world
@@ -225,7 +215,7 @@ class Dark(WorldObserver):
         self.longest = 0.0
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        """Count from when the last one ceased to serve it until the next begins."""
+        """Time each outage from the last owner's release to the next acquisition."""
         served = {datum for data in holdings(self._world).values() for datum in data}
         for datum in self._data:
             if datum not in served:
@@ -235,12 +225,12 @@ class Dark(WorldObserver):
 
 
 class AddingTests(ClusterTestCase):
-    """A server more, in the documented order: the new one first, then the others one by one."""
+    """Adding a server in the documented order: the new one first, then the others one by one."""
 
     def add(self, count: int, pause: float, boot: float) -> float:
-        """Add a server to some that serve two data points each; returns the longest darkness.
+        """Add a server to `count` that serve two data points each; return the longest outage.
 
-        :param pause: seconds from one step to the next.
+        :param pause: seconds between steps.
         :param boot: seconds that a process needs to start.
         """
         data = [f"d{number}" for number in range(2 * count)]
@@ -250,8 +240,8 @@ class AddingTests(ClusterTestCase):
         for id in others:
             world[id].start(world.configuration_of(id, former))
         world.run_until(lambda: sum(map(len, holdings(world).values())) == len(data), SETTLING)
-        dark = Dark(world, data)
-        world.observe(dark)
+        outages = OutageTimer(world, data)
+        world.observe(outages)
         world[new].start()
         world.run(pause)
         for id in others:
@@ -264,11 +254,11 @@ class AddingTests(ClusterTestCase):
             )
             world.run(pause)
         self.await_holdings(world, planned(world.base))
-        return dark.longest
+        return outages.longest
 
     @sampled((2, 3), small=(2,))
-    def test_nothing_dark(self, counts) -> None:
-        """Nothing is dark for longer than a handoff, at any pace, on a slow host, too."""
+    def test_adding_a_server_interrupts_no_longer_than_a_handover(self, counts) -> None:
+        """This holds at any pace, and on a slow host."""
         for count in counts:
             for pause, boot in ((0.0, 0.5), (3.0, 0.5), (1.0, 4.0)):
                 longest = self.add(count, pause, boot)

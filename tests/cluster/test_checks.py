@@ -19,28 +19,28 @@ from tests.cluster.case import (
     larger,
     system,
 )
-from tests.cluster.test_lives import kinds
+from tests.cluster.test_process_faults import kinds
 from tests.matchers import has_item, is_not
 
 CHECK = {"tcp": "127.0.0.1:80", "interval": 500, "timeout": 400, "rise": 2, "fall": 3}
-FALLS = 3 * 0.5 + 0.4 + 0.1  # seconds until three checks in a row have failed
-RISES = 2 * 0.5 + 0.1
-HANDOFF = 0.3  # seconds: `delay`, two hooks, a message
+FALL_TIME = 3 * 0.5 + 0.4 + 0.1  # seconds until three consecutive checks have failed
+RISE_TIME = 2 * 0.5 + 0.1
+HANDOVER = 0.3  # seconds: `delay`, two hooks, a message
 
 
 def counts(world: World) -> dict[str, int]:
-    """How many data points each machine serves."""
+    """Return the number of data points that each machine serves."""
     return {id: len(held) for id, held in holdings(world).items()}
 
 
 class ChecksCase(ClusterTestCase):
-    """The story, whose system has a health check."""
+    """The example cluster with a health check."""
 
     def checked(self, **settings: Any) -> World:
         return self.story(**{"check": CHECK, **settings})
 
     def three(self, **settings: Any) -> World:
-        """Three servers with six data points, and a health check."""
+        """Start three servers with six data points and a health check."""
         description = larger(3, 6)
         description["cluster"]["system"]["ip"] |= {"check": CHECK, **settings}
         world = self.cluster(description)
@@ -49,61 +49,59 @@ class ChecksCase(ClusterTestCase):
         world.run(2)
         return world
 
-    def ail(self, world: World, *ids: str) -> None:
-        """The service of these fails."""
+    def fail_checks(self, world: World, *ids: str) -> None:
+        """Make the health checks fail on these nodes."""
         for id in ids:
             world[id].ailing.fails.add("ip")
         world.fault(f"checks fail on {', '.join(ids)}")
 
     def heal(self, world: World, *ids: str) -> None:
-        """It is well again."""
+        """Make the health checks pass again on these nodes."""
         for id in ids:
             world[id].ailing.fails.clear()
         world.fault(f"checks fail on {', '.join(ids)}", began=False)
 
-    def starts(self, world: World, id: str) -> int:
-        """How many hooks ran on a machine."""
+    def hook_count(self, world: World, id: str) -> int:
+        """Return the number of hooks that have run on a machine."""
         return len(world[id].runs)
 
-    def word(self, world: World, id: str) -> str:
+    def eligibility_state(self, world: World, id: str) -> str:
         return world[id].running_node.parts.reconciler.eligibility.standing("ip").name
 
 
-class UnfitTests(ChecksCase):
-    """A service fails, and recovers."""
+class UnhealthyNodeTests(ChecksCase):
+    """A service fails and recovers."""
 
-    def test_story(self) -> None:
-        """Its data moves to the others as soon as it is unfit, and back when it is fit."""
+    def test_resources_leave_an_unhealthy_node_and_return_on_recovery(self) -> None:
         world = self.checked()
-        self.ail(world, "flip1")
-        assert_that(self.await_holdings(world, FLIP1_DOWN, 5), less_than(FALLS + HANDOFF))
+        self.fail_checks(world, "flip1")
+        assert_that(self.await_holdings(world, FLIP1_DOWN, 5), less_than(FALL_TIME + HANDOVER))
         assert_that(kinds(world["flip1"]), has_item("unfit"))
         self.heal(world, "flip1")
-        assert_that(self.await_holdings(world, ALL_ACTIVE, 5), less_than(RISES + HANDOFF))
+        assert_that(self.await_holdings(world, ALL_ACTIVE, 5), less_than(RISE_TIME + HANDOVER))
         assert_that(kinds(world["flip1"])[-1], equal_to("fit"))
 
-    def test_hangs(self) -> None:
-        """A check that does not answer fails when its time is up."""
+    def test_hanging_check_fails_at_its_timeout(self) -> None:
         world = self.checked()
         world["flip1"].ailing.hangs.add("ip")
         world.fault("checks hang on flip1")
-        self.await_holdings(world, FLIP1_DOWN, FALLS + HANDOFF)
+        self.await_holdings(world, FLIP1_DOWN, FALL_TIME + HANDOVER)
 
-    def test_flaps(self) -> None:
-        """One failure, or two, move nothing."""
+    def test_fewer_failures_than_fall_move_nothing(self) -> None:
         world = self.checked()
-        before = self.starts(world, "flip"), self.starts(world, "flip1")
+        before = self.hook_count(world, "flip"), self.hook_count(world, "flip1")
         for _ in range(5):
-            self.ail(world, "flip1")
+            self.fail_checks(world, "flip1")
             world.run(0.6)
             self.heal(world, "flip1")
             world.run(1.5)
-        assert_that((self.starts(world, "flip"), self.starts(world, "flip1")), equal_to(before))
+        assert_that(
+            (self.hook_count(world, "flip"), self.hook_count(world, "flip1")), equal_to(before)
+        )
 
-    def test_starts_unfit(self) -> None:
-        """A node that starts takes nothing before it is known to be fit."""
+    def test_node_that_starts_unhealthy_acquires_nothing(self) -> None:
         world = self.cluster(self.description())
-        self.ail(world, "flip1")
+        self.fail_checks(world, "flip1")
         world.start()
         self.await_holdings(world, FLIP1_DOWN)
         world.run(10)
@@ -113,8 +111,7 @@ class UnfitTests(ChecksCase):
     def description(self, **settings: Any) -> dict[str, Any]:
         return system(**{"check": CHECK, **settings})
 
-    def test_frozen(self) -> None:
-        """What went wrong while the node itself stood still is not the service's fault."""
+    def test_stall_of_the_node_does_not_count_as_a_failed_check(self) -> None:
         world = self.checked()
         world["flip1"].freeze()
         world.run(1.2)  # not long enough to be voted down
@@ -123,110 +120,103 @@ class UnfitTests(ChecksCase):
         assert_that(kinds(world["flip1"]), is_not(has_item("unfit")))
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_exclusive(self) -> None:
-        """Nobody waits for a lease: what is let go of is released."""
+    def test_exclusive_resources_move_without_waiting_for_the_lease(self) -> None:
         world = self.checked(exclusive=True)
-        self.ail(world, "flip1")
-        assert_that(self.await_holdings(world, FLIP1_DOWN, 5), less_than(FALLS + 2 * HANDOFF))
+        self.fail_checks(world, "flip1")
+        assert_that(self.await_holdings(world, FLIP1_DOWN, 5), less_than(FALL_TIME + 2 * HANDOVER))
         self.heal(world, "flip1")
-        assert_that(self.await_holdings(world, ALL_ACTIVE, 5), less_than(RISES + 2 * HANDOFF))
+        assert_that(self.await_holdings(world, ALL_ACTIVE, 5), less_than(RISE_TIME + 2 * HANDOVER))
 
-    def test_replicate(self) -> None:
-        """An unfit server lets go of its own copies; the other keeps its."""
+    def test_unhealthy_node_releases_only_its_own_replicas(self) -> None:
         both = {"flip": {ONE, TWO}, "flip1": {ONE, TWO}, "flip2": set[str]()}
         world = self.cluster(self.description(type="replicate"))
         world.start()
         self.await_holdings(world, both)
-        self.ail(world, "flip1")
-        self.await_holdings(world, {**both, "flip1": set()}, FALLS + HANDOFF)
+        self.fail_checks(world, "flip1")
+        self.await_holdings(world, {**both, "flip1": set()}, FALL_TIME + HANDOVER)
         self.heal(world, "flip1")
-        self.await_holdings(world, both, RISES + HANDOFF)
+        self.await_holdings(world, both, RISE_TIME + HANDOVER)
 
-    def test_failover(self) -> None:
-        """All of it moves from the first server to the second."""
+    def test_failover_system_moves_as_a_whole_and_back(self) -> None:
         world = self.cluster(self.description(type="failover"))
         world.start()
         first = {"flip": set[str](), "flip1": {ONE, TWO}, "flip2": set[str]()}
         self.await_holdings(world, first)
-        self.ail(world, "flip1")
-        self.await_holdings(world, FLIP1_DOWN, FALLS + HANDOFF)
+        self.fail_checks(world, "flip1")
+        self.await_holdings(world, FLIP1_DOWN, FALL_TIME + HANDOVER)
         self.heal(world, "flip1")
-        self.await_holdings(world, first, RISES + HANDOFF)
+        self.await_holdings(world, first, RISE_TIME + HANDOVER)
 
 
-class NobodyFitTests(ChecksCase):
-    """All servers are unfit."""
+class NoHealthyNodeTests(ChecksCase):
+    """All servers are unhealthy."""
 
-    def test_stay(self) -> None:
-        """Everything stays; not one hook runs."""
+    def test_placement_stays_when_all_nodes_fail_together(self) -> None:
         world = self.checked()
-        before = self.starts(world, "flip"), self.starts(world, "flip1")
-        self.ail(world, "flip", "flip1")
+        before = self.hook_count(world, "flip"), self.hook_count(world, "flip1")
+        self.fail_checks(world, "flip", "flip1")
         world.run(10)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
         assert_that(kinds(world["flip"]), has_item("nobody-fit"))
-        started = self.starts(world, "flip") - before[0] + self.starts(world, "flip1") - before[1]
-        # The one whose checks are the first to fail may have let go before the other's did.
+        started = (
+            self.hook_count(world, "flip") - before[0] + self.hook_count(world, "flip1") - before[1]
+        )
+        # The node whose checks fail first may release before its peer's checks have failed.
         assert_that(started, less_than(5))
 
-    def test_one_after_the_other(self) -> None:
-        """Where it is, not where it belongs."""
+    def test_resources_stay_on_the_last_node_to_fail(self) -> None:
         world = self.checked()
-        self.ail(world, "flip1")
+        self.fail_checks(world, "flip1")
         self.await_holdings(world, FLIP1_DOWN, 5)
-        self.ail(world, "flip")
+        self.fail_checks(world, "flip")
         world.run(10)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
         self.heal(world, "flip1")
         everything = {"flip": set[str](), "flip1": {ONE, TWO}, "flip2": set[str]()}
         self.await_holdings(world, everything, 5)
 
-    def test_holder_dies(self) -> None:
-        """What nobody has any more an unfit server takes: it may be better than nothing."""
+    def test_unhealthy_node_takes_over_from_a_dead_owner(self) -> None:
+        """A degraded service may be better than none."""
         world = self.checked()
-        self.ail(world, "flip", "flip1")
+        self.fail_checks(world, "flip", "flip1")
         world.run(5)
         world["flip1"].reboot()
         self.await_holdings(world, FLIP1_DOWN, 5)
 
-    def test_all_start_unfit(self) -> None:
-        """A cluster that starts with unfit servers serves all the same."""
+    def test_cluster_that_starts_unhealthy_still_serves(self) -> None:
         description = larger(3, 6)
         description["cluster"]["system"]["ip"] |= {"check": CHECK}
         world = self.cluster(description)
-        self.ail(world, "n0", "n1", "n2")
+        self.fail_checks(world, "n0", "n1", "n2")
         world.start()
         world.run_until(lambda: sum(counts(world).values()) == 6, SETTLING)
         world.run(5)
         assert_that(sum(counts(world).values()), equal_to(6))
 
-    def test_release(self) -> None:
-        """Or nobody serves it, if that is what the configuration says."""
+    def test_release_policy_leaves_everything_unserved(self) -> None:
         world = self.checked(all_unfit="release")
-        self.ail(world, "flip", "flip1")
+        self.fail_checks(world, "flip", "flip1")
         self.await_holdings(world, {"flip": set(), "flip1": set(), "flip2": set()}, 5)
         self.heal(world, "flip", "flip1")
         self.await_holdings(world, ALL_ACTIVE, 5)
 
 
 class FailbackTests(ChecksCase):
-    """ "failback": "manual"."""
+    """Manual and delayed failback."""
 
-    def test_unfit(self) -> None:
-        """What moved away stays there until an operator says otherwise."""
+    def test_recovered_node_waits_for_undrain(self) -> None:
         world = self.checked(failback="manual")
-        self.ail(world, "flip1")
+        self.fail_checks(world, "flip1")
         self.await_holdings(world, FLIP1_DOWN, 5)
         self.heal(world, "flip1")
         world.run(10)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
-        assert_that(self.word(world, "flip1"), equal_to("RETURNED"))
+        assert_that(self.eligibility_state(world, "flip1"), equal_to("RETURNED"))
         world["flip1"].running_node.parts.reconciler.failback.undrain(("ip",))
         world.fault("drain of flip1", began=False)
-        self.await_holdings(world, ALL_ACTIVE, HANDOFF)
+        self.await_holdings(world, ALL_ACTIVE, HANDOVER)
 
-    def test_crashed(self) -> None:
-        """So it does after a crash, and after a restart of what came back."""
+    def test_failback_wait_follows_a_crash_and_survives_reboots(self) -> None:
         world = self.checked(failback="manual")
         world["flip1"].reboot()
         self.await_holdings(world, FLIP1_DOWN, 5)
@@ -234,12 +224,11 @@ class FailbackTests(ChecksCase):
             world["flip1"].start()
             world.run(15)
             assert_that(holdings(world), equal_to(FLIP1_DOWN))
-            assert_that(self.word(world, "flip1"), equal_to("RETURNED"))
+            assert_that(self.eligibility_state(world, "flip1"), equal_to("RETURNED"))
             world["flip1"].reboot()
             world.run(5)
 
-    def test_cold_start(self) -> None:
-        """A cluster that starts is not kept from serving, whatever the order of the starts."""
+    def test_cold_start_in_any_order_needs_no_manual_failback(self) -> None:
         for order in itertools.permutations(("n0", "n1", "n2")):
             description = larger(3, 6)
             description["cluster"]["system"]["ip"] |= {"check": CHECK, "failback": "manual"}
@@ -253,8 +242,7 @@ class FailbackTests(ChecksCase):
                 equal_to(dict.fromkeys(order, 2)),
             )
 
-    def test_all_restart(self) -> None:
-        """So does one that was killed as a whole, and comes back."""
+    def test_reboot_of_all_nodes_needs_no_manual_failback(self) -> None:
         world = self.three(failback="manual")
         for id in ("n0", "n1", "n2"):
             world[id].reboot()
@@ -263,25 +251,23 @@ class FailbackTests(ChecksCase):
         world.run(SETTLING)
         assert_that([*counts(world).values()], equal_to([2, 2, 2]))
 
-    def test_voted_down(self) -> None:
-        """A node that was cut off has nothing to take back."""
+    def test_node_voted_down_in_a_partition_waits_for_failback(self) -> None:
         world = self.three(failback="manual")
         world.cut(["n0"], ["n1", "n2"])
         world.run(8)
         world.heal()
         world.run(8)
         assert_that(counts(world)["n0"], equal_to(0))
-        assert_that(self.word(world, "n0"), equal_to("RETURNED"))
+        assert_that(self.eligibility_state(world, "n0"), equal_to("RETURNED"))
         assert_that(sum(counts(world).values()), equal_to(6))
 
-    def test_third_node(self) -> None:
-        """Another server's coming and going moves nothing to one that has returned."""
+    def test_failure_of_a_third_node_moves_nothing_to_a_waiting_one(self) -> None:
         world = self.three(failback="manual")
-        self.ail(world, "n0")
+        self.fail_checks(world, "n0")
         world.run(5)
         self.heal(world, "n0")
         world.run(5)
-        self.ail(world, "n1")
+        self.fail_checks(world, "n1")
         world.run(5)
         assert_that(
             counts(world),
@@ -294,11 +280,10 @@ class FailbackTests(ChecksCase):
             equal_to({"n0": 0, "n1": 0, "n2": 6}),
         )
 
-    def test_keeper_dies(self) -> None:
-        """When all who kept them out are gone both who returned serve, each its share."""
+    def test_waiting_nodes_share_the_resources_when_the_owner_dies(self) -> None:
         world = self.three(failback="manual")
         for id in ("n0", "n1"):
-            self.ail(world, id)
+            self.fail_checks(world, id)
             world.run(5)
             self.heal(world, id)
             world.run(5)
@@ -316,20 +301,18 @@ class FailbackTests(ChecksCase):
             equal_to({"n0": 3, "n1": 3, "n2": 0}),
         )
 
-    def test_after(self) -> None:
-        """Or it comes back after a time."""
+    def test_delayed_failback_happens_after_the_configured_time(self) -> None:
         world = self.checked(failback={"after": 5000})
-        self.ail(world, "flip1")
+        self.fail_checks(world, "flip1")
         self.await_holdings(world, FLIP1_DOWN, 5)
         self.heal(world, "flip1")
-        world.run(RISES + 4)
+        world.run(RISE_TIME + 4)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
-        self.await_holdings(world, ALL_ACTIVE, 1 + HANDOFF)
+        self.await_holdings(world, ALL_ACTIVE, 1 + HANDOVER)
 
-    def test_status(self) -> None:
-        """Its own reason says what to type."""
+    def test_waiting_node_names_the_undrain_command(self) -> None:
         world = self.checked(failback="manual")
-        self.ail(world, "flip1")
+        self.fail_checks(world, "flip1")
         self.await_holdings(world, FLIP1_DOWN, 5)
         self.heal(world, "flip1")
         world.run(3)

@@ -11,7 +11,7 @@ from tests.cluster.case import ALL_ACTIVE, FLIP1_DOWN, ONE, TWO, ClusterTestCase
 
 
 class CohostTests(ClusterTestCase):
-    """The machines only believe that they are one host, so the hook calls are judged."""
+    """The machines only believe that they share a host, so the tests check the hook calls."""
 
     def setUp(self):
         self.patch(SimulatedHost, "has_address", lambda host, ip: True)
@@ -25,13 +25,13 @@ class CohostTests(ClusterTestCase):
     def downs(self, world, id):
         return [datum for _, event, datum in world[id].runs if event == "down"]
 
-    def test_first_start(self):
+    def test_first_start_runs_no_cleanup(self):
         """A cleanup would race with the owner's `alive`."""
         world = self.started(system())
         assert_that(self.downs(world, "flip") + self.downs(world, "flip1"), empty())
 
-    def test_return(self):
-        """Its own record names the VIP, or it has no record at all."""
+    def test_returning_node_does_not_clean_up_a_cohosts_vip(self):
+        """Either its state database names the VIP, or it has no database."""
         for exclusive, disk in product((False, True), repeat=2):
             world = self.started(system(exclusive=exclusive, failback="manual"))
             world.run(1)
@@ -45,8 +45,7 @@ class CohostTests(ClusterTestCase):
             world.run(3)
             assert_that(self.downs(world, "flip1"), empty())
 
-    def test_cleanup_is_only_postponed(self):
-        """It runs once the VIP has left the host."""
+    def test_postponed_cleanup_runs_once_the_vip_has_left_the_host(self):
         description = system()
         description["servers"]["flip2"]["systems"] = ["ip"]
         self.patch(SimulatedHost, "has_address", lambda host, ip: ip != "10.0.0.3")
@@ -60,8 +59,8 @@ class CohostTests(ClusterTestCase):
         world.run(3)
         assert_that(self.downs(world, "flip"), has_item(vip))
 
-    def test_stop_before_the_peer_is_heard(self):
-        """A node cannot wait then, and releases what its own record names."""
+    def test_early_stop_releases_the_recorded_vip(self):
+        """The node has not heard from its peer yet, and cannot wait."""
         world = self.started(system())
         world.run(1)
         for id in ("flip", "flip1", "flip2"):
@@ -72,9 +71,8 @@ class CohostTests(ClusterTestCase):
         world.run(3)
         assert_that(self.downs(world, "flip1"), equal_to([TWO]))
 
-    def test_own_resources(self):
-        """A different interface, or a hook that flip does not know, is cleaned up as anywhere."""
-        elsewhere = system()
-        elsewhere["servers"]["flip1"]["config"] = {"interface": "eth1"}
-        for description in (elsewhere, system(down="other")):
+    def test_different_interface_or_unknown_hook_is_cleaned_up_as_usual(self):
+        other_interface = system()
+        other_interface["servers"]["flip1"]["config"] = {"interface": "eth1"}
+        for description in (other_interface, system(down="other")):
             assert_that(self.downs(self.started(description), "flip1"), has_item(ONE))

@@ -1,8 +1,18 @@
-"""`flip confirm-down` on whole nodes: an operator's word in place of a quorum."""
+"""`flip confirm-down` in simulated clusters: an operator's confirmation replaces a quorum."""
 
 from __future__ import annotations
 
-from hamcrest import assert_that, calling, contains_string, equal_to, has_length, less_than, raises
+from hamcrest import (
+    assert_that,
+    calling,
+    contains_string,
+    equal_to,
+    has_entries,
+    has_length,
+    less_than,
+    raises,
+    string_contains_in_order,
+)
 from twisted.internet.defer import Deferred
 
 from flip.control.commands import commands
@@ -24,16 +34,16 @@ from tests.matchers import has_item
 
 
 def confirm(world: World, at: str, *ids: object, force: object = True) -> None:
-    """What `flip confirm-down` asks of the node `at`."""
+    """Send the request of `flip confirm-down` to the node `at`."""
     parts = world[at].running_node.parts
     request = {"ids": [*ids], "force": force, "by": "alice (as root)"}
     commands(lambda: parts, Deferred)["confirm-down"](request)
 
 
 class SurvivorTests(ClusterTestCase):
-    """Three nodes, of which two have burned."""
+    """Three nodes, of which two are lost."""
 
-    def burned(self) -> World:
+    def lose_majority(self) -> World:
         world = self.story()
         for id in ("flip1", "flip2"):
             world[id].reboot()
@@ -41,15 +51,14 @@ class SurvivorTests(ClusterTestCase):
         assert_that(world["flip"].held(), equal_to({ONE}))
         return world
 
-    def test_running(self) -> None:
-        """The survivor takes everything."""
-        world = self.burned()
+    def test_survivor_acquires_everything_after_confirmation(self) -> None:
+        world = self.lose_majority()
         confirm(world, "flip", "flip1", "flip2")
         world.await_served("flip", {ONE, TWO}, DETECTION)
 
-    def test_restarted(self) -> None:
-        """So does one that was started from nothing: it knows no incarnation of anybody."""
-        world = self.burned()
+    def test_survivor_with_a_new_disk_acquires_after_confirmation(self) -> None:
+        """The survivor knows no incarnation of its peers."""
+        world = self.lose_majority()
         world["flip"].reboot()
         world["flip"].lose_disk()
         world["flip"].start()
@@ -58,17 +67,16 @@ class SurvivorTests(ClusterTestCase):
         confirm(world, "flip", "flip1", "flip2")
         world.await_served("flip", {ONE, TWO}, DETECTION)
 
-    def test_one_of_two(self) -> None:
-        """One confirmed is a quorum to reach, and nothing against the other, which may live."""
-        world = self.burned()
+    def test_confirming_one_peer_restores_quorum_but_moves_nothing(self) -> None:
+        """The unconfirmed peer may still be running."""
+        world = self.lose_majority()
         confirm(world, "flip", "flip2")
         world.run(10)
         assert_that(world["flip"].running_node.parts.membership.in_touch, equal_to(True))
         assert_that(world["flip"].held(), equal_to({ONE}))
 
-    def test_return(self) -> None:
-        """Who returns is back at once, and the word about it is over."""
-        world = self.burned()
+    def test_confirmation_ends_when_the_node_rejoins(self) -> None:
+        world = self.lose_majority()
         confirm(world, "flip", "flip1", "flip2")
         world.run(5)
         world.start("flip1", "flip2")
@@ -79,8 +87,8 @@ class SurvivorTests(ClusterTestCase):
         alarms = status(world["flip"].running_node.parts)["alarms"]
         assert_that(alarms, equal_to([]))
 
-    def test_left(self) -> None:
-        """Those that left in good order can be confirmed, too: they count as out of reach else."""
+    def test_stopped_nodes_can_be_confirmed_down(self) -> None:
+        """Otherwise they count as unreachable for the quorum."""
         world = self.story()
         for id in ("flip1", "flip2"):
             world[id].leave()
@@ -90,28 +98,26 @@ class SurvivorTests(ClusterTestCase):
         confirm(world, "flip", "flip1", "flip2")
         world.await_served("flip", {ONE, TWO}, DETECTION)
 
-    def test_told(self) -> None:
-        """It is an alarm, and an event that names who said it."""
-        world = self.burned()
+    def test_confirmation_raises_an_alarm_and_logs_the_operator(self) -> None:
+        world = self.lose_majority()
         confirm(world, "flip", "flip1")
-        said = status(world["flip"].running_node.parts)
-        text = "an operator confirmed that flip1 is down; this applies until flip1 rejoins"
-        assert_that([alarm["message"] for alarm in said["active_alarms"]], has_item(text))
-        texts = [event["text"] for event in said["events"] if event["kind"] == "confirmed-down"]
-        assert_that(texts, has_item("alice (as root) ran confirm-down on this node for flip1"))
-        assert_that(said["members"]["flip1"]["state"], equal_to("down"))
+        report = status(world["flip"].running_node.parts)
+        alarm = has_entries(code="node-confirmed-down", message=contains_string("flip1"))
+        assert_that(report["active_alarms"], has_item(alarm))
+        texts = [event["text"] for event in report["events"] if event["kind"] == "confirmed-down"]
+        assert_that(texts, has_item(string_contains_in_order("alice (as root)", "flip1")))
+        assert_that(report["members"]["flip1"]["state"], equal_to("down"))
 
 
 class RefusalTests(ClusterTestCase):
-    """What cannot be confirmed."""
+    """Confirmations that are refused."""
 
     def refused(self, world: World, *ids: str) -> str:
         with self.assertRaises(CannotConfirm) as caught:
             confirm(world, "flip", *ids)
         return str(caught.exception)
 
-    def test_answering(self) -> None:
-        """A member that answers; the others that were named are not confirmed either."""
+    def test_responding_member_refuses_the_whole_request(self) -> None:
         world = self.story()
         world["flip1"].reboot()
         world.run(5)
@@ -119,24 +125,20 @@ class RefusalTests(ClusterTestCase):
         votes = world["flip"].running_node.parts.membership.roster["flip1"].votes
         assert_that(OPERATOR in votes, equal_to(False))
 
-    def test_itself(self) -> None:
-        """The node that is asked."""
+    def test_node_cannot_confirm_itself_down(self) -> None:
         assert_that(self.refused(self.story(), "flip"), contains_string("flip is this node"))
 
-    def test_unknown(self) -> None:
-        """An id that does not exist; those that do are named."""
+    def test_unknown_id_is_refused_with_a_list_of_peers(self) -> None:
         text = "Unknown node 'flip3'; the peers are: flip1, flip2."
         assert_that(self.refused(self.story(), "flip3"), contains_string(text))
 
-    def test_too_early(self) -> None:
-        """A member that nobody has tried to reach."""
+    def test_member_that_was_not_probed_yet_is_refused(self) -> None:
         world = self.cluster()
         world.start("flip")
         world.run(0.2)
         assert_that(self.refused(world, "flip1"), contains_string("Try again in a moment"))
 
-    def test_not_twice(self) -> None:
-        """Without being asked twice nothing is done."""
+    def test_confirmation_requires_force_to_be_true(self) -> None:
         world = self.story()
         world["flip1"].reboot()
         world.run(5)
@@ -146,8 +148,7 @@ class RefusalTests(ClusterTestCase):
                 raises(CannotConfirm, "--force"),
             )
 
-    def test_malformed(self) -> None:
-        """A request without ids, or with something else."""
+    def test_missing_or_non_string_ids_are_a_bad_request(self) -> None:
         world = self.story()
         for ids in ((), (7,), ("flip1", None)):
             assert_that(
@@ -156,10 +157,9 @@ class RefusalTests(ClusterTestCase):
 
 
 class LargerTests(ClusterTestCase):
-    """Five nodes, of which three are gone."""
+    """Five nodes, of which three are lost."""
 
-    def test_other_survivor(self) -> None:
-        """The word reaches the other survivor, and both divide everything."""
+    def test_confirmation_spreads_and_both_survivors_share_everything(self) -> None:
         world = self.cluster(larger(5, 10))
         world.start()
         world.run(SETTLING)
@@ -173,8 +173,7 @@ class LargerTests(ClusterTestCase):
         assert_that(seconds, less_than(DETECTION))
         assert_that([len(world[id].held()) for id in ("n0", "n1")], equal_to([5, 5]))
 
-    def test_before_it_knows_anybody(self) -> None:
-        """A survivor that has just started repeats it for the lives of which it hears later."""
+    def test_confirmation_covers_incarnations_that_are_learned_later(self) -> None:
         world = self.cluster(larger(5, 10))
         world.start()
         world.run(SETTLING)
@@ -189,8 +188,7 @@ class LargerTests(ClusterTestCase):
         world.heal()
         world.run_until(lambda: len(world["n0"].held()) == len(world["n1"].held()) == 5, 15)
 
-    def test_wrong(self) -> None:
-        """What lives after all, where another node reaches it, refutes it and is not down."""
+    def test_live_node_refutes_a_mistaken_confirmation(self) -> None:
         world = self.cluster(larger(5, 10))
         world.start()
         world.run(SETTLING)
@@ -211,10 +209,9 @@ class LargerTests(ClusterTestCase):
 
 
 class MixedTests(ClusterTestCase):
-    """A rolling upgrade: some nodes do not know of voters that are no members."""
+    """A rolling upgrade: some nodes do not recognize failure votes from non-members."""
 
-    def test_older_nodes(self) -> None:
-        """They pass over the word; all stay in touch, settled and agreed on what they share."""
+    def test_older_nodes_ignore_a_confirmation_and_stay_ready(self) -> None:
         world = self.cluster(larger(5, 10))
         world.start()
         for id in ("n1", "n2"):

@@ -1,4 +1,4 @@
-"""How soon a small cluster notices a crash, and what that costs at rest."""
+"""Failure detection time in small clusters, and its cost in idle traffic."""
 
 from statistics import fmean
 
@@ -28,14 +28,14 @@ class DetectionTimeTests(ClusterTestCase):
         seconds = world.run_until(lambda: world["n1"].state("n0") is State.DOWN, 10)
         return (seconds - world.base.ping_timeout) / world.base.gossip_interval
 
-    def test_wait(self):
+    def test_staggered_probes_detect_a_crash_in_under_an_interval(self):
         """The observers probe at different times, and the first one alerts the other."""
         waits = [self.wait_beyond_timeout((at + 0.5) / PHASES) for at in range(PHASES)]
         assert_that(min(waits), greater_than_or_equal_to(0))
         assert_that(fmean(waits), less_than(0.35))
         assert_that(max(waits), less_than(0.75))
 
-    def test_one_exchange_per_pair_at_rest(self):
+    def test_idle_pair_has_one_exchange_per_interval(self):
         for size in (2, 3):
             world = self.world(size)
             nodes = [one.running_node.parts.membership for one in world.machines.values()]
@@ -44,7 +44,7 @@ class DetectionTimeTests(ClusterTestCase):
             sent = sum(node.protocol.traffic["sent"] for node in nodes) - before
             assert_that(sent, close_to(100 * size * (size - 1), 6))
 
-    def test_outbound_failure(self):
+    def test_node_that_cannot_send_loses_quorum_promptly(self):
         """A node notices that its packets are lost, although it still receives pings."""
         for phase in range(PHASES):
             world = self.world()

@@ -1,4 +1,4 @@
-"""Who counts as down, and on whose word: old news, old votes, and quorums of every size."""
+"""Evidence for failure verdicts: delayed gossip, stale votes, and quorums of every size."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ from tests.cluster.case import (
 PROBE = 1.5
 
 
-class LateNewsTests(ClusterTestCase):
-    """A refutation that arrives when its member has been dead for long (M6)."""
+class DelayedRefutationTests(ClusterTestCase):
+    """A refutation arrives long after its sender has died (M6)."""
 
     def late_refutation(self, receivers: list[str]) -> World:
-        """flip1 was down, refuted and died; its refutation reaches `receivers` a minute later."""
+        """Let flip1 refute a verdict and die; deliver the refutation to `receivers` 60 s later."""
         world = self.story()
         world.cut(["flip1"], world.others("flip1"))
         self.await_holdings(world, {"flip": {ONE, TWO}, "flip1": {TWO}, "flip2": set()})
@@ -49,8 +49,7 @@ class LateNewsTests(ClusterTestCase):
         world.network.let_through()
         return world
 
-    def test_everywhere(self) -> None:
-        """It brings a dead member back for no longer than a probe, and moves nothing."""
+    def test_late_refutation_revives_briefly_and_moves_nothing(self) -> None:
         world = self.late_refutation(["flip", "flip2"])
         world.run(0.1)
         assert_that(world["flip"].state("flip1") is State.DOWN, equal_to(False))
@@ -60,8 +59,8 @@ class LateNewsTests(ClusterTestCase):
         for id in ("flip", "flip2"):
             assert_that(world[id].state("flip1"), equal_to(State.DOWN))
 
-    def test_hearsay(self) -> None:
-        """Who hears of it from another member goes by its own evidence at once (D10)."""
+    def test_peer_votes_at_once_against_a_relayed_refutation(self) -> None:
+        """The peer relies on its own failed probes (D10)."""
         world = self.late_refutation(["flip2"])
         world.run(0.1)
         roster = world["flip2"].running_node.parts.membership.roster
@@ -71,26 +70,24 @@ class LateNewsTests(ClusterTestCase):
 
 
 class LastPacketTests(ClusterTestCase):
-    """A life of which one member heard a single packet, and nobody the record.
+    """One peer has received a single packet of a new run, and no peer has its record.
 
-    Where a node has much to tell, what it says of itself does not ride on every packet.
+    A node with much to gossip does not include its own record in every packet.
     """
 
-    def test_restarted(self) -> None:
-        """All agree that it is down, and take over."""
+    def test_run_known_from_one_packet_is_voted_down(self) -> None:
         world = self.story()
         world["flip1"].reboot()
-        hear_of_next_life(world, "flip1")
+        hear_of_next_run(world, "flip1")
         world.await_served("flip", {ONE, TWO}, DETECTION + PROBE)
         world.run(1)
         self.expect(world, FLIP1_DOWN)
 
-    def test_returned_after_leaving(self) -> None:
-        """The same for one that had left: all agree again, and nothing moves."""
+    def test_brief_run_of_a_stopped_node_is_voted_down(self) -> None:
         world = self.story()
         world["flip1"].leave()
         world.run(SETTLING)
-        hear_of_next_life(world, "flip1")
+        hear_of_next_run(world, "flip1")
         world.run(SETTLING)
         self.expect(world, FLIP1_DOWN)
         for id in ("flip", "flip2"):
@@ -98,10 +95,9 @@ class LastPacketTests(ClusterTestCase):
 
 
 class OldVotesTests(ClusterTestCase):
-    """Votes are fresh evidence, or there are none (M7)."""
+    """Failure votes require fresh evidence (M7)."""
 
-    def test_isolated_voter(self) -> None:
-        """One that was cut off for long accuses nobody: not meanwhile, and not on its return."""
+    def test_isolated_node_suspects_no_peer_even_after_healing(self) -> None:
         world = self.story()
         world.cut(["flip1"], world.others("flip1"))
         world.run(300)
@@ -114,8 +110,7 @@ class OldVotesTests(ClusterTestCase):
                 assert_that(world[id].state(other), equal_to(State.ALIVE))
         self.await_holdings(world, ALL_ACTIVE)
 
-    def test_member_without_voters(self) -> None:
-        """Two of three die at different times: the last one cannot tell, so nothing moves."""
+    def test_last_survivor_loses_quorum_and_acquires_nothing(self) -> None:
         world = self.story()
         world["flip2"].reboot()
         world.run(60)
@@ -128,10 +123,9 @@ class OldVotesTests(ClusterTestCase):
 
 
 class QuorumTests(ClusterTestCase):
-    """Other quorums than a majority of three (S3)."""
+    """Quorums other than two of three (S3)."""
 
-    def test_five_without_two(self) -> None:
-        """Three of five go on when two have died."""
+    def test_three_of_five_take_over_from_two_dead_nodes(self) -> None:
         world = self.cluster(larger(5, 10))
         world.start()
         world.run_until(lambda: at_rest(world) and _served(world) == 10, 20)
@@ -140,8 +134,7 @@ class QuorumTests(ClusterTestCase):
         world.run_until(lambda: _served(world) == 10 and at_rest(world), 20)
         assert_that(sorted(len(world[id].held()) for id in ("n2", "n3", "n4")), equal_to([3, 3, 4]))
 
-    def test_quorum_of_all(self) -> None:
-        """Two servers without an arbiter can never agree that one is down: nothing moves."""
+    def test_pair_without_a_tiebreaker_never_fails_over(self) -> None:
         world = self.cluster(larger(2, 4))
         world.start()
         world.run_until(lambda: at_rest(world) and _served(world) == 4, 20)
@@ -150,8 +143,7 @@ class QuorumTests(ClusterTestCase):
         world.run(60)
         assert_that(world["n0"].held(), equal_to(before["n0"]))
 
-    def test_quorum_of_one(self) -> None:
-        """With a quorum of one each acts on its own, and both serve everything when cut apart."""
+    def test_quorum_of_one_splits_in_a_partition_and_recovers(self) -> None:
         world = self.cluster(larger(2, 4, quorum=1))
         world.start()
         world.run_until(lambda: at_rest(world) and _served(world) == 4, 20)
@@ -160,26 +152,24 @@ class QuorumTests(ClusterTestCase):
         world.heal()
         world.run_until(lambda: at_rest(world) and _served(world) == 4, 20)
 
-    def test_single_server(self) -> None:
-        """A cluster of one serves everything."""
+    def test_single_server_serves_everything(self) -> None:
         world = self.cluster(larger(1, 4))
         world.start()
         world.run_until(lambda: _served(world) == 4, 5)
 
-    def test_majority_in_two_rooms(self) -> None:
-        """Every cut of the story's three leaves at most one side that acts."""
+    def test_only_the_majority_side_of_a_partition_has_quorum(self) -> None:
         for alone in STORY["servers"]:
             world = self.story()
             world.cut([alone], world.others(alone))
             world.run(20)
-            touching = [
+            with_quorum = [
                 m.id for m in world.machines.values() if m.running_node.parts.membership.in_touch
             ]
-            assert_that(sorted(touching), equal_to(sorted(world.others(alone))))
+            assert_that(sorted(with_quorum), equal_to(sorted(world.others(alone))))
 
 
-def hear_of_next_life(world: World, id: str) -> None:
-    """flip2 gets a packet without news of a life of `id` that is over."""
+def hear_of_next_run(world: World, id: str) -> None:
+    """Simulate that flip2 gets a packet, without a record, from a later run of `id`."""
     roster = world["flip2"].running_node.parts.membership.roster
     roster.witness(id, roster[id].incarnation + 1000)
 

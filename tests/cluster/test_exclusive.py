@@ -1,7 +1,7 @@
-"""Exclusive systems: at most one machine serves a data point, whatever happens.
+"""Exclusive systems: at most one machine serves a data point, under any fault.
 
-That itself every world checks all the time (`flip.simulation.invariants`, number 6);
-here are the faults, and how long nobody serves because of them.
+Every simulation checks that invariant continuously (`flip.simulation.invariants`). These tests
+inject the faults, and bound the resulting outages.
 """
 
 from __future__ import annotations
@@ -42,42 +42,42 @@ from tests.cluster.case import (
     larger,
     system,
 )
-from tests.cluster.test_lives import kinds
+from tests.cluster.test_process_faults import kinds
 from tests.laws import changes, states
 from tests.matchers import has_item, is_not
 from tests.samples import sampled
 
 LEASE = 5.0  # 2 x ping_timeout + 2 x hook_timeout
-WAIT = LEASE * (1 + DRIFT) / (1 - DRIFT)  # for which a voter keeps a grant
+WAIT = LEASE * (1 + DRIFT) / (1 - DRIFT)  # seconds for which a voter keeps a grant
 HOOK = 0.04  # seconds that a hook takes, at most
 TWO_ROUND_TRIPS = 4 * 0.04  # seconds at the network's longest latency
 
 
 class ExclusiveTestCase(ClusterTestCase):
-    """The story, with an exclusive system."""
+    """The example cluster with an exclusive system."""
 
     def exclusive(self, seed: int = 1, **settings: object) -> World:
-        """All active and at rest for a moment."""
+        """Start the cluster, and let it run for a moment after it has converged."""
         world = self.story(seed, exclusive=True, **settings)
         world.run(world.rng.uniform(1, 3))
         return world
 
     def owner(self, world: World, datum: str) -> str | None:
-        """The machine that serves a data point."""
+        """Return the machine that serves a data point, if any."""
         owners = [id for id, data in holdings(world).items() if datum in data]
         assert_that(len(owners), less_than(2))
         return owners[0] if owners else None
 
     def number(self, world: World, id: str, datum: str) -> tuple[int, int] | None:
-        """Of a node's present claim."""
+        """Return the number of a node's current claim."""
         return world[id].running_node.parts.grants.rights["ip"].claimant.number(datum)
 
     def alarms(self, world: World, id: str) -> list[str]:
-        """The codes of a node's alarms."""
+        """Return the codes of a node's active alarms."""
         return [one.code.value for one in world[id].running_node.parts.alarms.active()]
 
     def granted(self, world: World, voter: str, datum: str) -> str | None:
-        """To whom a voter has granted a data point."""
+        """Return the node to which a voter has granted a data point, if any."""
         granted = world[voter].running_node.parts.lease_server.voter.granted()
         return granted["ip", datum][0].node if ("ip", datum) in granted else None
 
@@ -85,8 +85,8 @@ class ExclusiveTestCase(ClusterTestCase):
 class StartTests(ExclusiveTestCase):
     """A first start, and restarts."""
 
-    def test_first_start(self) -> None:
-        """New voters are silent for as long as an earlier life's grants could count."""
+    def test_new_voters_grant_nothing_during_their_hold_down(self) -> None:
+        """The hold-down lasts as long as the grants of an earlier run could be valid."""
         world = self.cluster(system(exclusive=True))
         world.start()
         world.run(WAIT - 0.1)
@@ -94,8 +94,7 @@ class StartTests(ExclusiveTestCase):
         world.run(1)
         self.expect(world, ALL_ACTIVE)
 
-    def test_restart_during_the_silence(self) -> None:
-        """Who is restarted before its silence is over begins another one."""
+    def test_restart_during_the_hold_down_starts_it_again(self) -> None:
         world = self.cluster(system(exclusive=True))
         world.start()
         world.run(WAIT - 1)
@@ -105,8 +104,7 @@ class StartTests(ExclusiveTestCase):
         world.run(WAIT - 0.1)
         assert_that([world["flip"].held(), world["flip1"].held()], equal_to([set(), set()]))
 
-    def test_restart(self) -> None:
-        """A node that is back at once runs `down` for everything, gives back, and asks anew."""
+    def test_restarted_owner_cleans_up_and_reacquires_with_a_new_claim(self) -> None:
         world = self.exclusive()
         before = self.number(world, "flip1", TWO)
         world["flip1"].kill()
@@ -120,8 +118,7 @@ class StartTests(ExclusiveTestCase):
         assert before is not None
         assert_that(self.number(world, "flip1", TWO) or (0, 0), greater_than(before))
 
-    def test_reboot(self) -> None:
-        """So it is after a power cut."""
+    def test_owner_reacquires_after_a_quick_reboot(self) -> None:
         world = self.exclusive()
         world["flip1"].reboot()
         world.run(0.2)
@@ -130,8 +127,7 @@ class StartTests(ExclusiveTestCase):
         self.expect(world, ALL_ACTIVE)
 
     @sampled(range(5))
-    def test_mass_restart(self, seeds) -> None:
-        """All at once: what was granted before stands in nobody's way."""
+    def test_earlier_grants_do_not_delay_a_mass_restart(self, seeds) -> None:
         for seed in seeds:
             world = self.exclusive(seed)
             for id in world.machines:
@@ -149,8 +145,8 @@ class VoterAlarmTests(ExclusiveTestCase):
         found = (alarm for node in nodes for alarm in lease_status.alarms(node.parts))
         return any(alarm.code is AlarmCode.VOTERS_UNREACHABLE for alarm in found)
 
-    def test_hold_down(self) -> None:
-        """A new cluster raises no alarm, also if one voter starts later than the others."""
+    def test_hold_down_of_a_new_cluster_raises_no_alarm(self) -> None:
+        """This also holds if one voter starts later than the others."""
         for late in 0, 3:
             world = self.cluster(system(exclusive=True))
             world.start("flip", "flip1")
@@ -158,8 +154,7 @@ class VoterAlarmTests(ExclusiveTestCase):
             world.run_until(lambda w=world, end=late + 8: self.unreachable(w) or w.now > end, 12)
             assert_that(self.unreachable(world), equal_to(False), f"{late} s late")
 
-    def test_dies_in_hold_down(self) -> None:
-        """The hold-down excuses a voter only for as long as it lasts."""
+    def test_voter_that_dies_in_hold_down_is_reported_when_it_ends(self) -> None:
         world = self.cluster(system(exclusive=True))
         world.start()
         world.run(1)
@@ -168,10 +163,10 @@ class VoterAlarmTests(ExclusiveTestCase):
 
 
 class TakeoverTests(ExclusiveTestCase):
-    """The holder is gone; another takes over when its lease must be over."""
+    """The owner fails, and a peer takes over once the lease has certainly expired."""
 
     def takeover(self, fault: Callable[[World], None], seed: int, **settings: object) -> float:
-        """Seconds from a fault of flip1 to flip's service."""
+        """Return the seconds from a fault of flip1 until flip serves everything."""
         world = self.story(seed, **settings)
         world.run(world.rng.uniform(1, 3))
         fault(world)
@@ -180,30 +175,26 @@ class TakeoverTests(ExclusiveTestCase):
         return world.now - began
 
     @sampled(range(20))
-    def test_kill(self, seeds) -> None:
-        """After SIGKILL the guard lets go; it takes at most a lease longer than otherwise."""
+    def test_failover_after_a_kill_takes_at_most_one_lease_longer(self, seeds) -> None:
         ordinary = [self.takeover(lambda w: w["flip1"].kill(), seed) for seed in seeds]
         later = [self.takeover(lambda w: w["flip1"].kill(), seed, exclusive=True) for seed in seeds]
         assert_that(max(later), less_than(WAIT + TWO_ROUND_TRIPS + HOOK))
         more = statistics.median(later) - statistics.median(ordinary)
         assert_that(more, less_than_or_equal_to(LEASE))
 
-    def test_guard(self) -> None:
-        """The killed daemon's data points are let go of at once."""
+    def test_watchdog_releases_at_once_when_the_daemon_is_killed(self) -> None:
         world = self.exclusive()
         world["flip1"].kill()
         world.await_served("flip1", set(), 0.5)
 
     @sampled(range(10))
-    def test_reboot(self, seeds) -> None:
-        """A machine without power takes as long."""
+    def test_failover_after_power_loss_waits_only_for_the_lease(self, seeds) -> None:
         for seed in seeds:
             taken = self.takeover(lambda w: w["flip1"].reboot(), seed, exclusive=True)
             assert_that(taken, less_than(WAIT + TWO_ROUND_TRIPS + HOOK))
 
     @sampled(range(10))
-    def test_freeze(self, seeds) -> None:
-        """A daemon that stands still: the guard lets go before anybody takes over."""
+    def test_watchdog_releases_for_a_stalled_daemon_before_failover(self, seeds) -> None:
         for seed in seeds:
             world = self.exclusive(seed)
             world["flip1"].freeze()
@@ -214,8 +205,7 @@ class TakeoverTests(ExclusiveTestCase):
             world.run(SETTLING)
             self.expect(world, ALL_ACTIVE)
 
-    def test_short_freeze(self) -> None:
-        """A stall that is shorter than the lease moves nothing."""
+    def test_stall_shorter_than_the_lease_moves_nothing(self) -> None:
         world = self.exclusive()
         world["flip1"].freeze()
         world.run(1)
@@ -225,8 +215,7 @@ class TakeoverTests(ExclusiveTestCase):
         assert_that([event for _, event, _ in world["flip1"].runs[3:]], is_not(has_item("down")))
 
     @sampled(range(10))
-    def test_cut(self, seeds) -> None:
-        """A holder that nobody can reach lets go; the others take over; it gets it back."""
+    def test_isolated_owner_releases_and_reacquires_after_healing(self, seeds) -> None:
         for seed in seeds:
             world = self.exclusive(seed)
             world.cut(("flip1",), ("flip", "flip2"))
@@ -237,8 +226,7 @@ class TakeoverTests(ExclusiveTestCase):
             world.run(SETTLING)
             self.expect(world, ALL_ACTIVE)
 
-    def test_total_cut(self) -> None:
-        """When nobody can talk to anybody nobody serves; nobody is left out afterwards."""
+    def test_total_partition_releases_everything_until_it_heals(self) -> None:
         world = self.exclusive()
         world.cut_all()
         world.run(LEASE)
@@ -249,8 +237,7 @@ class TakeoverTests(ExclusiveTestCase):
         self.expect(world, ALL_ACTIVE)
 
     @sampled(range(5))
-    def test_one_way(self, seeds) -> None:
-        """A holder that hears and is not heard, and one that is heard and does not hear."""
+    def test_cluster_recovers_from_a_one_way_partition_of_the_owner(self, seeds) -> None:
         for seed in seeds:
             for one, other in ((("flip1",), ("flip", "flip2")), (("flip", "flip2"), ("flip1",))):
                 world = self.exclusive(seed)
@@ -261,8 +248,7 @@ class TakeoverTests(ExclusiveTestCase):
                 self.expect(world, ALL_ACTIVE)
 
     @sampled(range(10))
-    def test_slow_hooks(self, seeds) -> None:
-        """Hooks that take all the time that they may are over before the lease is."""
+    def test_slowest_allowed_hooks_finish_within_the_lease(self, seeds) -> None:
         for seed in seeds:
             world = self.exclusive(seed)
             for event in ("alive", "down"):
@@ -273,8 +259,7 @@ class TakeoverTests(ExclusiveTestCase):
             world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
 
     @sampled(range(10))
-    def test_hanging_alive(self, seeds) -> None:
-        """An `alive` that hangs is killed in time for `down`."""
+    def test_hanging_alive_is_killed_in_time_for_down(self, seeds) -> None:
         for seed in seeds:
             world = self.exclusive(seed)
             world["flip1"].hanging.add(("alive", TWO))
@@ -284,8 +269,8 @@ class TakeoverTests(ExclusiveTestCase):
             world.cut(("flip1",), ("flip", "flip2"))
             world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
 
-    def test_all_at_once(self) -> None:
-        """Fifty data points with slow hooks, four at a time: at the deadline all of them go."""
+    def test_slow_releases_all_finish_by_the_deadline(self) -> None:
+        """Fifty data points are released despite a hook concurrency of four."""
         description = larger(3, 50)
         description["cluster"]["system"]["ip"] |= {"exclusive": True}
         world = self.cluster(description)
@@ -299,8 +284,8 @@ class TakeoverTests(ExclusiveTestCase):
         world.run_until(lambda: holdings(world)["n1"] | holdings(world)["n2"] == everything, 15)
 
     @sampled(range(20))
-    def test_drift(self, seeds) -> None:
-        """The holder's clock as slow as may be, the voters' as fast: still never two."""
+    def test_worst_case_clock_drift_causes_no_split_brain(self, seeds) -> None:
+        """The owner's clock is as slow as allowed, and the voters' clocks as fast."""
         for seed in seeds:
             world = self.cluster(system(exclusive=True), seed)
             for id in world.machines:
@@ -314,18 +299,16 @@ class TakeoverTests(ExclusiveTestCase):
 
 
 class VoterTests(ExclusiveTestCase):
-    """What becomes of voters."""
+    """Faults of lease voters."""
 
-    def test_one_is_missed_by_nobody(self) -> None:
-        """Without one of three voters everything stays where it is."""
+    def test_loss_of_one_of_three_voters_moves_nothing(self) -> None:
         world = self.exclusive()
         world["flip2"].kill()
         world.run(3 * LEASE)
         self.expect(world, ALL_ACTIVE)
         assert_that([event for _, event, _ in world["flip1"].runs[3:]], is_not(has_item("down")))
 
-    def test_restart(self) -> None:
-        """A voter's restart is noticed by nobody."""
+    def test_voter_restarts_move_nothing(self) -> None:
         world = self.exclusive()
         for _ in range(5):
             world["flip2"].kill()
@@ -335,11 +318,12 @@ class VoterTests(ExclusiveTestCase):
         assert_that([event for _, event, _ in world["flip1"].runs[3:]], is_not(has_item("down")))
 
     @sampled(range(10))
-    def test_without_disk(self, seeds) -> None:
-        """One that lost its disk grants nothing until what it may have granted is over (E-d)."""
+    def test_voter_that_lost_its_disk_waits_out_its_former_grants(self, seeds) -> None:
+        """Scenario E-d."""
         for seed in seeds:
             world = self.exclusive(seed)
-            # flip1 holds by itself and by flip2, which forgets; flip would be granted by flip2.
+            # flip1's lease depends on itself and on flip2, which forgets it and could grant to
+            # flip.
             world.cut(("flip1",), ("flip",))
             world.run(2 * LEASE)
             world["flip2"].kill()
@@ -348,8 +332,7 @@ class VoterTests(ExclusiveTestCase):
             world.cut(("flip1",), ("flip2",))
             world.await_served("flip", {ONE, TWO}, DETECTION + 2 * WAIT)
 
-    def test_full_disk(self) -> None:
-        """Disks that take no writes move nothing; what moves needs a quorum that can write."""
+    def test_full_disks_keep_existing_leases_but_block_new_grants(self) -> None:
         world = self.exclusive()
         for id in ("flip", "flip2"):
             world[id].disk.writable = False
@@ -362,8 +345,7 @@ class VoterTests(ExclusiveTestCase):
             world[id].disk.writable = True
         world.await_served("flip", {ONE, TWO}, SETTLING)
 
-    def test_slow_disks(self) -> None:
-        """Disks that take seconds delay what voters grant anew, and disturb nothing else."""
+    def test_slow_disks_only_delay_new_grants(self) -> None:
         for slow in (("flip", "flip2"), ("flip2",)):
             world = self.exclusive()
             for id in slow:
@@ -378,8 +360,8 @@ class VoterTests(ExclusiveTestCase):
                 wrong = {text for text in suspicions if "flip1" not in text}
                 assert_that(wrong, empty())
 
-    def test_record_of_nothing(self) -> None:
-        """What a holder's record claims frees no grant: it may be older than the grant (E-c)."""
+    def test_record_without_claims_frees_no_grant(self) -> None:
+        """The record may be older than the grant (E-c)."""
         world = self.exclusive()
         for voter in ("flip", "flip2"):
             roster = world[voter].running_node.parts.membership.roster
@@ -388,23 +370,21 @@ class VoterTests(ExclusiveTestCase):
             bare = structs.replace(record, version=record.version + 1, claims_hash=claims_hash(b""))
             roster.merge((Update("flip1", bare, b""),), "flip1")
             assert_that(roster["flip1"].claims, equal_to({}))
-        world.cut(["flip1"], world.others("flip1"))  # which could put that right
+        world.cut(["flip1"], world.others("flip1"))  # or flip1 would correct the record
         BlindDetector.parse("flip@0").befall(world["flip"])
         world.run(LEASE / 2)
         assert_that(self.owner(world, TWO), equal_to("flip1"))
         assert_that(self.granted(world, "flip2", TWO), equal_to("flip1"))
 
     @sampled(600, small=120)
-    def test_loss(self, seconds) -> None:
-        """At 20 % loss renewals keep every lease for ten minutes."""
+    def test_leases_survive_twenty_percent_packet_loss(self, seconds) -> None:
         world = self.exclusive()
         world.network.loss = 0.2
         world.run(seconds)
         assert_that([event for _, event, _ in world["flip1"].runs[3:]], is_not(has_item("down")))
         assert_that([event for _, event, _ in world["flip"].runs[3:]], is_not(has_item("down")))
 
-    def test_other_voters(self) -> None:
-        """Who goes by another list of voters is granted nothing by those with this one."""
+    def test_node_with_a_different_voter_list_gets_no_grants(self) -> None:
         world = self.exclusive()
         other = world.configure(system(exclusive=True, voters=["flip", "flip2"]))
         world["flip1"].kill()
@@ -413,8 +393,7 @@ class VoterTests(ExclusiveTestCase):
         right = world["flip1"].running_node.parts.grants.rights["ip"]
         assert_that(right.claimant.grants(TWO), equal_to({}))
 
-    def test_five(self) -> None:
-        """Five voters bear the loss of two, and no more."""
+    def test_five_voters_tolerate_two_failures_but_not_three(self) -> None:
         description = larger(5, 5)
         description["cluster"]["system"]["ip"] |= {"exclusive": True}
         world = self.cluster(description)
@@ -431,11 +410,11 @@ class VoterTests(ExclusiveTestCase):
         assert_that(set.union(*holdings(world).values()), empty())
 
 
-class HandoffTests(ExclusiveTestCase):
-    """Moves that are planned."""
+class HandoverTests(ExclusiveTestCase):
+    """Planned moves."""
 
-    def handoff(self, seed: int, **settings: object) -> float:
-        """Seconds from the end of the old owner's `down` to the start of the new one's `alive`."""
+    def handover(self, seed: int, **settings: object) -> float:
+        """Return the seconds from the end of the owner's `down` to the next owner's `alive`."""
         world = self.story(seed, **settings)
         world.run(world.rng.uniform(1, 3))
         world["flip1"].leave()
@@ -445,16 +424,14 @@ class HandoffTests(ExclusiveTestCase):
         return world.now - released
 
     @sampled(range(30))
-    def test_leave(self, seeds) -> None:
-        """At a clean stop it takes at most two round trips longer."""
-        ordinary = [self.handoff(seed) for seed in seeds]
-        exclusive = [self.handoff(seed, exclusive=True) for seed in seeds]
+    def test_handover_at_a_stop_takes_at_most_two_more_round_trips(self, seeds) -> None:
+        ordinary = [self.handover(seed) for seed in seeds]
+        exclusive = [self.handover(seed, exclusive=True) for seed in seeds]
         assert_that(max(exclusive), less_than(max(ordinary) + TWO_ROUND_TRIPS))
         more = statistics.median(exclusive) - statistics.median(ordinary)
         assert_that(more, less_than(TWO_ROUND_TRIPS))
 
-    def test_return(self) -> None:
-        """What a server gets back when it returns moves as fast."""
+    def test_failback_does_not_wait_for_the_lease(self) -> None:
         world = self.exclusive()
         world["flip1"].kill()
         world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
@@ -466,8 +443,8 @@ class HandoffTests(ExclusiveTestCase):
         assert_that(world.now - released, less_than(2 * TWO_ROUND_TRIPS))
 
     @sampled(range(20))
-    def test_lost_release(self, seeds) -> None:
-        """A release that got lost is asked for: nobody waits until the lease is over."""
+    def test_lost_release_message_does_not_cause_a_lease_wait(self, seeds) -> None:
+        """The next owner asks for the release again."""
         for seed in seeds:
             world = self.exclusive(seed)
             world["flip1"].leave()
@@ -479,11 +456,10 @@ class HandoffTests(ExclusiveTestCase):
             assert_that(world.now - began, less_than(1.0), f"seed {seed}")
 
 
-class RescueTests(ExclusiveTestCase):
-    """What an operator sees and does."""
+class RecoveryTests(ExclusiveTestCase):
+    """Failed releases, watchdog faults and clock steps."""
 
-    def test_failing_down(self) -> None:
-        """While `down` fails the grants are renewed: nobody else takes the data point."""
+    def test_grants_are_renewed_while_down_keeps_failing(self) -> None:
         world = self.exclusive()
         world["flip1"].failing.add(("down", TWO))
         world["flip1"].leave()
@@ -491,8 +467,8 @@ class RescueTests(ExclusiveTestCase):
         assert_that(self.owner(world, TWO), equal_to("flip1"))
         assert_that(self.granted(world, "flip2", TWO), equal_to("flip1"))
 
-    def test_lease_regained_during_forced_release(self) -> None:
-        """The release goes on, and the `alive` that the watchdog would refuse is not blamed."""
+    def test_forced_release_continues_when_the_lease_is_regained(self) -> None:
+        """The `alive` that the watchdog would refuse does not count as a failure."""
         world = self.exclusive()
         owner = world["flip1"]
         owner.failing.add(("down", TWO))
@@ -507,16 +483,15 @@ class RescueTests(ExclusiveTestCase):
         world.run(SETTLING)
         self.expect(world, ALL_ACTIVE)
 
-    def test_watchdog_unavailable(self) -> None:
-        """A node without a watchdog hands over, but does not blame the `alive` that never ran."""
+    def test_node_without_a_watchdog_hands_over_without_quarantine(self) -> None:
+        """Its `alive` never ran, and so does not count as a failure."""
         world = self.cluster(system(exclusive=True, alive_attempts=1))
         world["flip1"].starve_guards()
         world.start()
         self.await_holdings(world, FLIP1_DOWN, 30)
         assert_that(kinds(world["flip1"]), is_not(has_item("gave-up")))
 
-    def test_forsaken(self) -> None:
-        """`flip release --force` gives the grants back: the operator says that nothing is left."""
+    def test_release_with_force_returns_the_grants(self) -> None:
         world = self.exclusive()
         world["flip1"].failing.add(("down", TWO))
         world["flip1"].leave()
@@ -527,8 +502,7 @@ class RescueTests(ExclusiveTestCase):
         reconciler.forsake("ip", TWO)
         world.await_served("flip", {ONE, TWO}, 1)
 
-    def test_clock_step(self) -> None:
-        """After a step between the clocks a holder lets go first, then earns its grants anew."""
+    def test_owner_releases_and_reacquires_after_a_clock_step(self) -> None:
         world = self.exclusive()
         before = self.number(world, "flip1", TWO)
         world.fault("step flip1:+60s")
@@ -541,8 +515,7 @@ class RescueTests(ExclusiveTestCase):
         world.run(SETTLING)
         self.expect(world, ALL_ACTIVE)
 
-    def test_mixed(self) -> None:
-        """An ordinary system beside it is held in a partition, the exclusive one is not."""
+    def test_isolated_node_releases_only_its_exclusive_system(self) -> None:
         description = system(exclusive=True)
         description["cluster"]["system"]["job"] = {
             "alive": "up", "down": "down", "type": "shard", "data": ["x", "y"],
@@ -574,14 +547,14 @@ class LongerLeaseTests(SynchronousTestCase):
         longer["cluster"]["system"]["ip"]["lease"] = 60_000
         return world, longer
 
-    def test_no_second_hold_down(self):
+    def test_longer_lease_starts_no_second_hold_down(self):
         world, longer = self.changed()
         changes.apply(world, "n1", longer)
         for _ in range(15):
             world.run(1)
             assert_that(world["n0"].held(), equal_to({"d0"}))
 
-    def test_lost_disk(self):
+    def test_voter_with_a_new_disk_holds_down_for_the_longer_lease(self):
         """A voter that fetches the longer lease may have granted it with its former disk."""
         world, longer = self.changed()
         changes.apply(world, "n1", longer)

@@ -24,7 +24,7 @@ WEB = {"id": "web", "members": list(MEMBERS)}
 
 
 class GroupTestCase(ClusterTestCase):
-    """The story with a group, web, of three members, at home on flip1, and a single data point."""
+    """The example cluster with a group of three members on flip1, and a single data point."""
 
     def grouped(self, seed: int = 1, **settings: Any) -> World:
         world = self.cluster(system(data=[WEB, "10.1.0.9"], **settings), seed)
@@ -34,7 +34,7 @@ class GroupTestCase(ClusterTestCase):
         return world
 
     def live(self, world: World, id: str) -> list[str]:
-        """The members of the group that are live on a machine."""
+        """Return the group members that are active on a machine."""
         return [member for member in MEMBERS if world[id].has(("ip", "web"), member)]
 
 
@@ -47,8 +47,7 @@ class GroupTests(GroupTestCase):
         super().setUp()
         self.world = self.grouped(exclusive=self.exclusive)
 
-    def test_moves_together(self) -> None:
-        """When its owner dies, another has all of it; when it returns, all of it goes back."""
+    def test_group_fails_over_and_back_as_a_whole(self) -> None:
         world = self.world
         assert_that(self.live(world, "flip1"), equal_to([*MEMBERS]))
         world["flip1"].reboot()
@@ -62,8 +61,7 @@ class GroupTests(GroupTestCase):
             [self.live(world, "flip"), self.live(world, "flip1")], equal_to([[], [*MEMBERS]])
         )
 
-    def test_one_cannot_come_up(self) -> None:
-        """Where one member cannot come up, none stays, and another node has all of them."""
+    def test_group_is_rolled_back_if_one_member_fails_to_start(self) -> None:
         world = self.world
         world["flip"].failing.add(("alive", MEMBERS[1]))
         world["flip1"].reboot()
@@ -74,8 +72,7 @@ class GroupTests(GroupTestCase):
         world.run(3 * HOOK)
         assert_that(self.live(world, "flip1"), equal_to([*MEMBERS]))
 
-    def test_one_cannot_go_down(self) -> None:
-        """Nobody else may take any of it, though all but one are down."""
+    def test_member_that_fails_to_stop_blocks_the_whole_group(self) -> None:
         world = self.world
         world["flip1"].failing.add(("down", MEMBERS[1]))
         world["flip1"].leave()
@@ -85,19 +82,17 @@ class GroupTests(GroupTestCase):
 
 
 class ExclusiveGroupTests(GroupTests):
-    """An exclusive system: the guard runs the hooks."""
+    """An exclusive system, whose hooks the lease watchdog runs."""
 
     exclusive = True
 
-    def test_killed(self) -> None:
-        """A guard whose daemon was killed lets go of all members within the lease."""
+    def test_watchdog_releases_all_members_of_a_killed_daemon(self) -> None:
         world = self.world
         world["flip1"].kill()
         world.run(4 * HOOK)
         assert_that(self.live(world, "flip1"), equal_to([]))
 
-    def test_frozen(self) -> None:
-        """A guard whose daemon is frozen does, too, when its grants end."""
+    def test_group_of_a_stalled_daemon_fails_over_as_a_whole(self) -> None:
         world = self.world
         world["flip1"].freeze()
         self.await_holdings(world, {"flip": {"10.1.0.9", "web"}, "flip1": set(), "flip2": set()})
@@ -106,10 +101,9 @@ class ExclusiveGroupTests(GroupTests):
 
 
 class ChangedTests(GroupTestCase):
-    """A node that is restarted with another file."""
+    """Nodes that are restarted with a different file."""
 
-    def test_grown(self) -> None:
-        """What its group was is let go of, and what it is now is taken."""
+    def test_replaced_member_is_released_and_the_new_one_acquired(self) -> None:
         world = self.grouped()
         grown = {"id": "web", "members": [*MEMBERS[:2], "10.1.0.4"]}
         new = world.configure(system(data=[grown, "10.1.0.9"]))
@@ -121,8 +115,7 @@ class ChangedTests(GroupTestCase):
         assert_that(world["flip1"].has(("ip", "web"), "10.1.0.4"), equal_to(True))
         assert_that(at_rest(world), equal_to(True))
 
-    def test_split(self) -> None:
-        """Data points of their own, that were a group, are live when all is said."""
+    def test_members_of_a_split_group_are_served_individually(self) -> None:
         world = self.grouped()
         new = world.configure(system(data=[*MEMBERS, "10.1.0.9"]))
         for id in ("flip1", "flip", "flip2"):
@@ -135,10 +128,9 @@ class ChangedTests(GroupTestCase):
 
 
 class FailoverTests(ClusterTestCase):
-    """The topology `failover`: all of it on one server."""
+    """The topology `failover`, which places a whole system on one server."""
 
-    def test_story(self) -> None:
-        """All follow the first in order that is up."""
+    def test_all_data_points_follow_the_first_live_server(self) -> None:
         data = [f"d{n}" for n in range(6)]
         for exclusive in (False, True):
             world = self.cluster(system(data=data, type="failover", exclusive=exclusive))
@@ -152,10 +144,9 @@ class FailoverTests(ClusterTestCase):
 
 
 class UnevenTests(ClusterTestCase):
-    """Weights and preferences, as the nodes divide."""
+    """Placement by weights and preferences."""
 
-    def test_weight(self) -> None:
-        """A server of twice the weight has twice as much, and gets it back."""
+    def test_double_weight_gets_a_double_share_also_after_failback(self) -> None:
         description = copy.deepcopy(STORY)
         description["servers"]["flip"]["weight"] = 2
         data = [f"d{n}" for n in range(6)]
@@ -169,8 +160,7 @@ class UnevenTests(ClusterTestCase):
         world["flip"].start()
         world.run_until(lambda: counts(world) == shares, SETTLING)
 
-    def test_preference(self) -> None:
-        """A preferred server has its data points whenever it is up."""
+    def test_preferred_server_owns_its_data_points_whenever_it_is_up(self) -> None:
         data = ["a", {"id": "b", "prefer": "flip"}, {"id": "c", "prefer": "flip"}, "d"]
         world = self.cluster(system(data=data))
         world.start()

@@ -72,7 +72,7 @@ class HistoryCase(ClusterTestCase):
     def reconciler(self):
         return self.node.running_node.parts.reconciler
 
-    def standings(self):
+    def eligibility_states(self):
         return {name: self.node.standing(name) for name in self.node.config.me.systems}
 
     def owner(self, datum="x"):
@@ -81,7 +81,7 @@ class HistoryCase(ClusterTestCase):
         return owner
 
     def eligible_at(self, limit=60):
-        self.world.run_until(lambda: set(self.standings().values()) == {FIT}, limit)
+        self.world.run_until(lambda: set(self.eligibility_states().values()) == {FIT}, limit)
         return self.world.now
 
 
@@ -95,37 +95,41 @@ class DrainTests(HistoryCase):
         self.reboot()
         self.change()
         self.restart()
-        assert_that(self.standings(), equal_to(dict.fromkeys(("db", "job", "web"), DRAINED)))
+        assert_that(
+            self.eligibility_states(), equal_to(dict.fromkeys(("db", "job", "web"), DRAINED))
+        )
         assert_that([run for run in self.node.runs if "alive" in run], empty())
         assert_that(ask(world, "n0", "status"), has_entries(drained=True))
         ask(world, "n0", "undrain")
         world.run(1)
         assert_that({self.owner(one) for one in "xyz"}, equal_to({"n0"}))
 
-    def test_drained_arbiter_gets_systems(self):
+    def test_drained_arbiter_stays_drained_when_it_gets_systems(self):
         world = self.begin(file(arbiter="n0"), file())
         ask(world, "n0", "drain")
         self.reboot()
         self.change()
-        assert_that([self.standings(), self.owner()], equal_to([{"ip": DRAINED}, "n1"]))
+        assert_that([self.eligibility_states(), self.owner()], equal_to([{"ip": DRAINED}, "n1"]))
 
     def test_system_drain_follows_a_rename_and_covers_nothing_else(self):
-        """That also holds if the node is stopped while its file is edited."""
+        """This also holds if the node is stopped while its file is edited."""
         for method in (Method.APPLY, Method.RESTART):
             world = self.begin(file(), file({"web": ["x"], "db": ["y"]}))
             ask(world, "n0", "drain", system="ip")
             self.change(method)
-            assert_that(self.standings(), equal_to({"web": DRAINED, "db": FIT}))
+            assert_that(self.eligibility_states(), equal_to({"web": DRAINED, "db": FIT}))
 
-    def test_undrained_system_of_a_drained_node(self):
+    def test_undrained_system_of_a_drained_node_survives_a_rename(self):
         world = self.begin(file(BOTH), file({"web": ["x"], "db": ["y"], "job": ["z"]}))
         ask(world, "n0", "drain")
         ask(world, "n0", "undrain", system="ip")
         self.change()
-        assert_that(self.standings(), equal_to({"web": FIT, "db": DRAINED, "job": DRAINED}))
+        assert_that(
+            self.eligibility_states(), equal_to({"web": FIT, "db": DRAINED, "job": DRAINED})
+        )
 
-    def test_earlier_versions_share_the_state(self):
-        """They read the list of systems, and a complete list of theirs is a drained node."""
+    def test_drain_state_is_compatible_with_earlier_versions(self):
+        """Those read the list of systems, and a complete list of theirs means a drained node."""
         world = self.begin(file(), file(BOTH), file(BOTH | {"job": ["z"]}))
         ask(world, "n0", "drain")
         self.change()
@@ -136,37 +140,39 @@ class DrainTests(HistoryCase):
         self.node.disk.saved[REGISTER] = json.dumps(written).encode()
         self.node.start()
         self.change()
-        assert_that(self.standings(), equal_to(dict.fromkeys(("db", "ip", "job"), DRAINED)))
+        assert_that(
+            self.eligibility_states(), equal_to(dict.fromkeys(("db", "ip", "job"), DRAINED))
+        )
 
 
 class FailbackTests(HistoryCase):
     def wait(self, failback, *later):
-        """Let n0 return, and return when it did."""
+        """Reboot n0, and return the time at which it rejoined."""
         self.begin(file(failback=failback), *later)
         self.reboot()
-        assert_that([self.standings(), self.owner()], equal_to([{"ip": RETURNED}, "n1"]))
+        assert_that([self.eligibility_states(), self.owner()], equal_to([{"ip": RETURNED}, "n1"]))
         return self.reconciler.failback.states["ip"].since
 
-    def test_new_time_counts_from_the_return(self):
+    def test_new_failback_delay_counts_from_the_return(self):
         for old, new in ((after(8), 14), (after(50), 8), ("manual", 8)):
             returned = self.wait(old, file(failback=after(new)))
             self.change()
             assert_that(self.eligible_at(), close_to(returned + new, 0.01))
 
-    def test_to_manual(self):
+    def test_change_to_manual_cancels_a_delayed_failback(self):
         self.wait(after(8), file(failback="manual"))
         self.change()
         self.world.run(10)
         assert_that(self.owner(), equal_to("n1"))
 
-    def test_to_auto_or_a_time_that_has_passed(self):
+    def test_change_to_auto_or_an_elapsed_delay_fails_back_at_once(self):
         for new in ("auto", after(1)):
             self.wait("manual", file(failback=new))
             self.world.run(1)
             self.change()
             assert_that(self.owner(), equal_to("n0"))
 
-    def test_changed_during_the_absence(self):
+    def test_policy_changed_during_an_absence_applies_on_return(self):
         """The node starts with the old revision, whose policy and systems no longer count."""
         manual = file({"web": ["x"], "db": ["y"]}, failback="manual")
         world = self.begin(file(), file(delay=60), manual)
@@ -177,11 +183,11 @@ class FailbackTests(HistoryCase):
         world.run(5)
         self.node.start()
         world.run(5)
-        assert_that(self.standings(), equal_to({"web": RETURNED, "db": RETURNED}))
+        assert_that(self.eligibility_states(), equal_to({"web": RETURNED, "db": RETURNED}))
         assert_that([self.owner("x"), self.owner("y")], equal_to(["n1", "n1"]))
 
-    def test_ready_before_it_has_caught_up(self):
-        """Its old setting, which needs no wait, must not decide."""
+    def test_node_ready_before_catching_up_obeys_the_new_policy(self):
+        """Its old setting, which requires no wait, must not decide."""
         world = self.begin(file(), file(failback="manual"))
         self.node.reboot()
         world.run(5)
@@ -196,7 +202,7 @@ class FailbackTests(HistoryCase):
         self.patch(Reload, "follow", slowly)
         self.node.start()
         world.run(5)
-        assert_that([self.standings(), self.owner()], equal_to([{"ip": RETURNED}, "n1"]))
+        assert_that([self.eligibility_states(), self.owner()], equal_to([{"ip": RETURNED}, "n1"]))
 
     def test_wait_survives_a_rename_and_a_restart(self):
         returned = self.wait(after(15), file(WEB, failback=after(15)))
@@ -223,7 +229,7 @@ class FailbackTests(HistoryCase):
 
 
 class IsolationTests(HistoryCase):
-    def test_survives_a_restart(self):
+    def test_isolation_time_survives_a_restart(self):
         world = self.begin(file())
         schedule_faults(world, [read("cut n0/n1,n2@4.01")])
         world.run_until(lambda: self.reconciler.readiness.isolated, 10)
@@ -247,29 +253,29 @@ class FlappingTests(HistoryCase):
         self.reconciler.eligibility.add(ExclusionCause.FLAPPING, seconds=12)
         end = world.now + 12
         self.change()
-        assert_that(self.standings(), equal_to({"web": FAILING, "db": FAILING}))
+        assert_that(self.eligibility_states(), equal_to({"web": FAILING, "db": FAILING}))
         self.restart()
         assert_that(self.eligible_at(), close_to(end, 0.01))
 
 
 class QuarantineTests(HistoryCase):
     def quarantine(self, description, *later):
-        """Make the hook fail on n0, which has been stable, and return when n0 released."""
+        """Make the hook fail on n0, which has been stable, and return the time of the release."""
         world = self.begin(description, *later)
         quarantine = self.reconciler.systems["ip"].quarantine
         quarantine.state = replace(quarantine.state, trust=PROVEN)
         quarantine.gave_up("x", "alive: failed")
         world.run(1)
-        assert_that([self.standings(), self.owner()], equal_to([{"ip": FAILING}, "n1"]))
+        assert_that([self.eligibility_states(), self.owner()], equal_to([{"ip": FAILING}, "n1"]))
         return quarantine.state.stage.since
 
-    def test_new_time_counts_from_the_failure(self):
+    def test_new_retry_after_counts_from_the_failure(self):
         for old, new in ((5, 12), (50, 8)):
             released = self.quarantine(file(retry_after=old * 1000), file(retry_after=new * 1000))
             self.change()
             assert_that(self.eligible_at(), close_to(released + new, 0.01))
 
-    def test_survives_unrelated_changes_and_a_restart(self):
+    def test_quarantine_survives_unrelated_changes_and_a_restart(self):
         settings = {"retry_after": 20000, "hook_timeout": 900}
         changes = (
             file({"ip": ["x", ["y", "z"]]}, on_acquire="acquired", verify="verify", **settings),
@@ -279,12 +285,12 @@ class QuarantineTests(HistoryCase):
         released = self.quarantine(file(**settings), *changes)
         for _ in changes:
             self.change()
-            assert_that(set(self.standings().values()), equal_to({FAILING}))
+            assert_that(set(self.eligibility_states().values()), equal_to({FAILING}))
         self.restart()
         assert_that(self.eligible_at(), close_to(released + 20, 0.01))
 
-    def test_ends_with_a_change_of_the_hook(self):
+    def test_quarantine_ends_when_the_hook_config_or_type_changes(self):
         for change in ({"config": {"mode": "new"}}, {"type": "replicate"}):
             self.quarantine(file(), file(WEB, **change))
             self.change()
-            assert_that(self.standings(), equal_to({"web": FIT}))
+            assert_that(self.eligibility_states(), equal_to({"web": FIT}))

@@ -18,8 +18,7 @@ def waiting(lease):
 
 
 class ChangeTests(ReloadTestCase):
-    def test_lease_changes_during_the_wait(self):
-        """The wait ends when the new lease has passed since the failure was detected."""
+    def test_lease_changed_during_the_wait_counts_from_the_detection(self):
         for lease in (2000, 6000):
             world = self.running(waiting(4000))
             world["flip1"].reboot()

@@ -1,4 +1,4 @@
-"""Bad networks: loss, disorder, and cuts of every kind."""
+"""Network faults: packet loss, reordering, and partitions of every kind."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PAIRS = (("flip", "flip1"), ("flip", "flip2"), ("flip1", "flip2"))
 
 
 def downs(world: World) -> list[str]:
-    """Who was ever voted down, by the events in the nodes' journals."""
+    """Return the `down` events that any running node has recorded."""
     return [
         f"{machine.id}: {event.text}"
         for machine in world.machines.values()
@@ -39,11 +39,10 @@ def downs(world: World) -> list[str]:
 
 
 class LossTests(ClusterTestCase):
-    """Datagrams that are lost, doubled, late and out of order."""
+    """Datagrams that are lost, duplicated, delayed or reordered."""
 
     @sampled(range(3, 6))
-    def test_loss(self, seeds) -> None:
-        """At 30 % loss on every link nobody is falsely down in ten minutes."""
+    def test_thirty_percent_loss_causes_no_false_verdict(self, seeds) -> None:
         for seed in seeds:
             world = self.story(seed)
             world.network.loss = 0.3
@@ -51,8 +50,7 @@ class LossTests(ClusterTestCase):
             assert_that(downs(world), equal_to([]))
             self.expect(world, ALL_ACTIVE)
 
-    def test_start_with_loss(self) -> None:
-        """A cluster starts at 20 % loss."""
+    def test_cluster_starts_at_twenty_percent_loss(self) -> None:
         for seed in range(5):
             world = self.cluster(seed=seed)
             world.network.loss = 0.2
@@ -60,8 +58,7 @@ class LossTests(ClusterTestCase):
             self.await_holdings(world, ALL_ACTIVE, 10)
 
     @sampled(range(3))
-    def test_disorder(self, seeds) -> None:
-        """Doubled and reordered datagrams change nothing, not even during failures."""
+    def test_failover_tolerates_duplicated_and_reordered_datagrams(self, seeds) -> None:
         for seed in seeds:
             world = self.story(seed)
             world.network.duplication = 0.5
@@ -73,15 +70,13 @@ class LossTests(ClusterTestCase):
             world.run(10)
             self.expect(world, ALL_ACTIVE)
 
-    def test_slow_death(self) -> None:
-        """A dead member is found at 20 % loss too."""
+    def test_dead_member_is_detected_at_twenty_percent_loss(self) -> None:
         world = self.story()
         world.network.loss = 0.2
         world["flip1"].reboot()
         assert_that(self.await_holdings(world, FLIP1_DOWN), less_than(2 * DETECTION))
 
-    def test_udp_only(self) -> None:
-        """A firewall that passes UDP only is reported, and small clusters work all the same."""
+    def test_small_cluster_fails_over_and_back_without_tcp(self) -> None:
         world = self.cluster()
         world.network.udp_only = True
         world.start()
@@ -93,10 +88,9 @@ class LossTests(ClusterTestCase):
 
 
 class OneWayTests(ClusterTestCase):
-    """Members that can only hear, or only speak."""
+    """Members that can only receive, or only send."""
 
-    def test_deaf(self) -> None:
-        """A member that speaks but cannot hear is down, and does no harm."""
+    def test_member_that_cannot_receive_is_voted_down(self) -> None:
         world = self.story()
         world.cut(world.others("flip1"), ["flip1"], one_way=True)
         world.await_served("flip", {ONE, TWO}, SETTLING)
@@ -109,8 +103,7 @@ class OneWayTests(ClusterTestCase):
         world.heal()
         self.await_holdings(world, ALL_ACTIVE)
 
-    def test_mute(self) -> None:
-        """A member that hears but cannot speak is down, and does no harm."""
+    def test_member_that_cannot_send_is_voted_down(self) -> None:
         world = self.story()
         world.cut(["flip1"], world.others("flip1"), one_way=True)
         world.await_served("flip", {ONE, TWO}, SETTLING)
@@ -120,8 +113,8 @@ class OneWayTests(ClusterTestCase):
         world.heal()
         self.await_holdings(world, ALL_ACTIVE)
 
-    def test_one_link(self) -> None:
-        """A link between two is cut: they are reached through the third, and nothing moves."""
+    def test_broken_link_between_two_nodes_moves_nothing(self) -> None:
+        """The third node relays their probes."""
         for pair in PAIRS:
             world = self.story()
             world.cut(pair[:1], pair[1:])
@@ -132,8 +125,7 @@ class OneWayTests(ClusterTestCase):
             world.run(SETTLING)
             self.expect(world, ALL_ACTIVE)
 
-    def test_one_way_link(self) -> None:
-        """A link that works one way only moves nothing either."""
+    def test_one_way_link_between_two_nodes_moves_nothing(self) -> None:
         for pair in PAIRS:
             for here, there in (pair, pair[::-1]):
                 world = self.story()
@@ -144,18 +136,16 @@ class OneWayTests(ClusterTestCase):
 
 
 class PartitionTests(ClusterTestCase):
-    """Cuts between groups."""
+    """Partitions between groups of nodes."""
 
-    def test_minority_holds(self) -> None:
-        """The majority takes over; the minority keeps what it has, and takes nothing."""
+    def test_majority_takes_over_while_the_minority_keeps_its_own(self) -> None:
         world = self.story()
         world.cut(["flip1"], world.others("flip1"))
         world.await_served("flip", {ONE, TWO}, SETTLING)
         world.run(30)
         assert_that(world["flip1"].held(), equal_to({TWO}))
 
-    def test_minority_releases(self) -> None:
-        """With on_isolation "release" the minority lets go before the majority has taken over."""
+    def test_minority_releases_if_on_isolation_is_release(self) -> None:
         world = self.story(on_isolation="release")
         world.cut(["flip1"], world.others("flip1"))
         self.await_holdings(world, FLIP1_DOWN, 10)
@@ -167,8 +157,8 @@ class PartitionTests(ClusterTestCase):
         self.expect(world, ALL_ACTIVE)
 
     @sampled(range(20))
-    def test_last_word(self, seeds) -> None:
-        """After the heal the one that keeps a data point announces it at once, and again (R6)."""
+    def test_remaining_owner_reannounces_after_the_other_releases(self, seeds) -> None:
+        """Rule R6."""
         for seed in seeds:
             world = self.story(seed)
             world.cut(["flip1"], world.others("flip1"))
@@ -182,20 +172,19 @@ class PartitionTests(ClusterTestCase):
             self.await_holdings(world, ALL_ACTIVE)
             world.run(5)
             self.expect(world, ALL_ACTIVE)
-            let_go = [
+            releases = [
                 at for at, event, datum in world["flip"].runs if (event, datum) == ("down", TWO)
             ]
-            word = [
+            announcements = [
                 at for at, event, datum in world["flip1"].runs if (event, datum) == ("alive", TWO)
             ]
-            assert_that(len(let_go), equal_to(1), f"seed {seed}")
-            assert_that(max(word), greater_than(let_go[0]), f"seed {seed}")
-            # The rotation finds the heal within an interval, or a probe under way does.
-            assert_that(max(word) - healed, less_than(2.0), f"seed {seed}")
+            assert_that(len(releases), equal_to(1), f"seed {seed}")
+            assert_that(max(announcements), greater_than(releases[0]), f"seed {seed}")
+            # A regular or pending probe detects the healing within one interval.
+            assert_that(max(announcements) - healed, less_than(2.0), f"seed {seed}")
 
     @sampled((0.0, 0.3, 1.0, 2.0), small=(1.0,))
-    def test_reunion(self, pauses) -> None:
-        """A total cut of 15 s heals pair by pair, in every order: nothing moves."""
+    def test_total_partition_healing_in_any_order_moves_nothing(self, pauses) -> None:
         for order in permutations(PAIRS):
             for pause in pauses:
                 world = self.story()
@@ -215,8 +204,7 @@ class PartitionTests(ClusterTestCase):
                 ]
                 assert_that(moved, equal_to([]), f"{order} {pause}")
 
-    def test_halves(self) -> None:
-        """Two halves of four: neither has a quorum, nothing moves."""
+    def test_even_split_of_four_nodes_moves_nothing(self) -> None:
         world = self.cluster(larger(4, 8))
         world.start()
         world.run_until(
@@ -230,8 +218,7 @@ class PartitionTests(ClusterTestCase):
         world.run(SETTLING)
         self.expect(world, before)
 
-    def test_majority_of_five(self) -> None:
-        """Three of five go on, and two keep what they have."""
+    def test_three_of_five_take_over_while_two_keep_their_own(self) -> None:
         world = self.cluster(larger(5, 10))
         world.start()
         world.run_until(
@@ -250,10 +237,9 @@ class PartitionTests(ClusterTestCase):
 
 
 class IsolatedStartTests(ClusterTestCase):
-    """Starts in a partition."""
+    """Nodes that start during a partition."""
 
-    def test_release_while_isolated(self) -> None:
-        """A restarted node that reaches nobody keeps what its process left behind."""
+    def test_node_restarted_in_isolation_keeps_its_leftovers(self) -> None:
         world = self.cluster(system())
         world.start()
         self.await_holdings(world, ALL_ACTIVE)

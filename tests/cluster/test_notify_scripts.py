@@ -47,7 +47,7 @@ class ScriptTestCase(ClusterTestCase):
 
 
 class StartTests(ScriptTestCase):
-    def test_arguments(self):
+    def test_scripts_get_the_arguments_that_keepalived_passes(self):
         """Only `notify` gets arguments appended, and each entry runs on its own servers."""
         group = {"name": "G", "type": "group", "servers": [STANDBY], "notify": ["g", "x y"]}
         self.begin(ENTRY | {"notify_master": ["up", "1"], "notify_backup": "off"}, group).run(10)
@@ -63,18 +63,16 @@ class StartTests(ScriptTestCase):
         )
         assert_that(self.calls("flip2"), empty())
 
-    def test_unhealthy(self):
-        """A node whose first check fails is never a backup."""
+    def test_node_whose_first_check_fails_starts_in_fault(self):
         self.begin(ENTRY, unhealthy=[MASTER])
         self.expect_states("FAULT", "BACKUP MASTER")
 
-    def test_failure_is_not_retried(self):
+    def test_failed_script_is_not_retried_automatically(self):
         world = self.begin(ENTRY)
         world[MASTER].failing |= {("backup", "notify"), ("master", "notify")}
         self.expect_states("BACKUP MASTER", "BACKUP", seconds=60)
 
-    def test_retry(self):
-        """Of a transition's scripts, `flip retry` runs those that failed, as now configured."""
+    def test_retry_runs_only_the_failed_scripts_as_now_configured(self):
         world = self.begin(ENTRY | {"notify_master": "typo"})
         world[MASTER].failing.add(("master", "typo"))
         world.run(10)
@@ -85,8 +83,8 @@ class StartTests(ScriptTestCase):
         assert_that(self.calls(MASTER), contains_exactly("fixed"))
         assert_that(alarms(world[MASTER]), not_(has_key("notify-script-failed")))
 
-    def test_added_while_serving(self):
-        """The owner is not told BACKUP, which would stop its service."""
+    def test_script_added_on_the_owner_gets_master_without_backup(self):
+        """BACKUP would stop the service."""
         self.begin().run(10)
         reconfigure(self.world, description(ENTRY))
         self.expect_states("MASTER", "BACKUP")
@@ -97,34 +95,33 @@ class TransitionTests(ScriptTestCase):
         self.begin(ENTRY)
         self.expect_states("BACKUP MASTER", "BACKUP")
 
-    def test_master_fails(self):
+    def test_unhealthy_master_enters_fault_and_the_standby_master(self):
         self.set_health(MASTER, False)
         self.expect_states("FAULT", "MASTER")
         self.set_health(MASTER, True)
         self.expect_states("BACKUP MASTER", "BACKUP")
 
-    def test_standby_fails(self):
+    def test_unhealthy_standby_enters_fault_and_returns_to_backup(self):
         self.set_health(STANDBY, False)
         self.expect_states("", "FAULT")
         self.set_health(STANDBY, True)
         self.expect_states("", "BACKUP")
 
-    def test_stop(self):
+    def test_stopping_master_enters_stop_and_the_standby_master(self):
         self.world[MASTER].leave()
         self.expect_states("STOP", "MASTER")
 
-    def test_crash(self):
+    def test_crashed_master_restarts_through_backup(self):
         self.world[MASTER].kill()
         self.expect_states("", "MASTER")
         self.world[MASTER].start()
         self.expect_states("BACKUP MASTER", "BACKUP")
 
-    def test_reannouncement(self):
+    def test_reannouncement_runs_no_script(self):
         self.world[MASTER].running_node.parts.reconciler.reannounce()
         self.expect_states("", "")
 
-    def test_graceful_restart(self):
-        """It is no transition, whatever the role."""
+    def test_graceful_restart_runs_no_script_in_any_role(self):
         self.set_health(STANDBY, False)
         self.expect_states("", "FAULT")
         for id in (MASTER, STANDBY):
@@ -133,21 +130,20 @@ class TransitionTests(ScriptTestCase):
             self.expect_states("", "")
             self.assertIsNot(self.world[id].running_node, node)
 
-    def test_reconfiguration(self):
-        """Changed scripts run at the next transition."""
+    def test_changed_scripts_run_only_at_the_next_transition(self):
         reconfigure(self.world, description(ENTRY | {"notify": "other"}, data=[ONE, "third"]))
         self.expect_states("", "")
         self.world[MASTER].leave()
         self.world.run(10)
         assert_that(self.calls(MASTER), contains_exactly("other INSTANCE VI_1 STOP 150"))
 
-    def test_scripts_removed(self):
+    def test_removed_scripts_never_run_again(self):
         reconfigure(self.world, description())
         self.world.run(10)
         self.world[MASTER].leave()
         self.expect_states("", "")
 
-    def test_system_removed(self):
+    def test_master_enters_fault_when_it_loses_the_system(self):
         changed = description(ENTRY)
         changed["servers"][MASTER]["systems"] = []
         reconfigure(self.world, changed)
@@ -160,15 +156,14 @@ class TransitionTests(ScriptTestCase):
             self.set_health(STANDBY, healthy)
             self.world.run(2.5)
 
-    def test_slow_script(self):
-        """Later transitions wait for it, and keep their order."""
+    def test_transitions_queue_in_order_behind_a_slow_script(self):
         self.world[STANDBY].hook_time = Uniform(20, 20)
         self.flap_standby(2)
         self.expect_states("", "FAULT", seconds=1)
         self.expect_states("", "BACKUP FAULT BACKUP", seconds=80)
 
-    def test_backlog(self):
-        """The oldest transitions are dropped, so the last call has the present role."""
+    def test_full_backlog_drops_the_oldest_transitions(self):
+        """The last call therefore has the current role."""
         machine = self.world[STANDBY]
         usual, machine.hook_time = machine.hook_time, Uniform(100, 100)
         self.flap_standby(MOST_WAITING)
@@ -178,7 +173,7 @@ class TransitionTests(ScriptTestCase):
         assert_that(calls, has_length(1 + MOST_WAITING))
         assert_that(calls[-1], equal_to("notify INSTANCE VI_1 BACKUP 100"))
 
-    def test_stop_during_slow_script(self):
+    def test_stop_waits_for_the_running_script_and_skips_the_queue(self):
         self.world[STANDBY].hook_time = Uniform(25, 25)
         self.flap_standby(1)
         self.world[STANDBY].leave()

@@ -108,8 +108,8 @@ class PeerProbeCase(ClusterTestCase):
 
 
 class AlarmTests(PeerProbeCase):
-    def test_verified(self):
-        """The peer asks from its own addresses soon after the acquisition, and then rarely."""
+    def test_peer_verifies_vips_soon_after_acquisition_and_then_rarely(self):
+        """The peer probes from its own addresses."""
         world = self.begin()
         world.run(4)
         assert_that(self.verified(), equal_to({VIP, OTHER, SIX}))
@@ -122,8 +122,8 @@ class AlarmTests(PeerProbeCase):
         assert_that(sorted(self.asked), equal_to(sorted(3 * once)))
         assert_that(world["n2"].running_node.parts.addresses, is_(None))
 
-    def test_life(self):
-        """Every node reports the alarm within a minute, nothing moves, and an answer clears it."""
+    def test_unanswered_vip_is_an_alarm_on_every_node_until_it_answers(self):
+        """The alarm is raised within a minute, and nothing moves."""
         for vip in (VIP, SIX):
             world = self.begin()
             world.run(31)  # just after a pass
@@ -139,11 +139,11 @@ class AlarmTests(PeerProbeCase):
             world.run(SWEEP + 2)
             assert_that([id for id in world.machines if self.alarms(id)], empty())
 
-    def test_virtual_mac(self):
+    def test_unanswered_vip_is_detected_with_a_virtual_mac(self):
         self.alarmed(described(virtual_mac="02:00:00:00:00:33"))
         assert_that(self.verified(), equal_to({OTHER, SIX}))
 
-    def test_no_ipv4_of_their_own(self):
+    def test_host_without_ipv4_probes_without_a_source_address(self):
         def prepare(world):
             for number, machine in enumerate(world.machines.values(), 1):
                 machine.stack.configure(Address("eth0", f"fe80::{number}", 64))
@@ -151,14 +151,14 @@ class AlarmTests(PeerProbeCase):
         self.alarmed(prepare=prepare)
         assert_that({source for _, ip, source in self.asked if ip == VIP}, equal_to({None}))
 
-    def test_subnets(self):
+    def test_source_address_is_chosen_per_subnet(self):
         """A VIP outside the hosts' subnet does not deprive the others of a client's source."""
         self.begin(described([VIP, "10.99.0.1"])).run(4)
         sources = {ip: source for _, ip, source in self.asked if ip != "192.168.0.1"}
         assert_that(sources, equal_to({VIP: "192.168.0.2", "10.99.0.1": None}))
 
     def test_source_is_never_a_vip(self):
-        """Not even the unmarked address of a hook, which the kernel lists first."""
+        """This includes the unmarked address of a hook, which the kernel lists first."""
         description = described()
         hooks = {"alive": "ip_up", "down": "ip_down", "data": ["192.168.0.50/24"]}
         description["cluster"]["system"]["hooked"] = {"type": "failover", **hooks}
@@ -172,15 +172,14 @@ class AlarmTests(PeerProbeCase):
         assert_that({one[2] for one in self.asked}, equal_to({"192.168.0.2", "fe80::2"}))
 
     @sampled(range(5))
-    def test_found_under_loss(self, seeds):
+    def test_unanswered_vip_is_detected_despite_packet_loss(self, seeds):
         for seed in seeds:
             world = self.begin(seed=seed, dead=[VIP])
             world.network.loss = 0.2
             world.run_until(lambda world=world: unanswered(world["n0"]), 120)
             assert_that(unanswered(world["n0"]), equal_to({"ip": [VIP]}))
 
-    def test_large_system(self):
-        """The rate is bounded, and the sweep reaches every VIP."""
+    def test_large_system_is_swept_completely_at_a_bounded_rate(self):
         data = [f"192.168.0.{number}" for number in range(100, 200)]
         world = self.begin(described(data))
         world.run(29)
@@ -191,15 +190,14 @@ class AlarmTests(PeerProbeCase):
         assert_that(len(self.asked), less_than_or_equal_to(4 * (AT_ONCE + 1)))
         world.run_until(lambda: unanswered(world["n0"]), 45)
 
-    def test_many_clear_together(self):
+    def test_many_unanswered_vips_clear_within_one_sweep(self):
         data = [f"192.168.0.{number}" for number in range(100, 130)]
         world = self.begin(described(data), dead=data)
         world.run_until(lambda: len(unanswered(world["n0"]).get("ip", ())) == len(data), 40)
         world["n0"].stack.filtered.clear()
         world.run_until(lambda: not unanswered(world["n0"]), SWEEP + 2)
 
-    def test_next_peer(self):
-        """A peer that is not on the link gives way to one that is."""
+    def test_next_peer_probes_if_the_first_is_not_on_the_link(self):
 
         def prepare(world):
             give_addresses(world)
@@ -208,12 +206,12 @@ class AlarmTests(PeerProbeCase):
         self.alarmed(described(serving=3), prepare=prepare)
 
 
-class EndTests(PeerProbeCase):
+class AlarmLifetimeTests(PeerProbeCase):
     def assert_cleared(self):
         self.world.run(2)
         assert_that([id for id in self.world.machines if self.alarms(id)], empty())
 
-    def test_moved(self):
+    def test_alarm_clears_when_the_vip_moves(self):
         world = self.alarmed()
         self.inject("drain n0")
         world.await_served("n1", {VIP, OTHER, SIX}, 5)
@@ -221,7 +219,7 @@ class EndTests(PeerProbeCase):
         world.run(2)
         assert_that(self.verified("n1"), equal_to({VIP, OTHER, SIX}))
 
-    def test_changes(self):
+    def test_alarm_clears_when_a_change_ends_the_probing(self):
         for after in (
             described([OTHER]),
             described(peer_probes=False),
@@ -236,7 +234,7 @@ class EndTests(PeerProbeCase):
             world.run(3)
             self.assert_cleared()
 
-    def test_arp_turned_off(self):
+    def test_alarm_clears_when_arp_is_turned_off(self):
         world = self.alarmed()
         stack = world["n0"].stack
         stack.links["eth0"] = stack.links["eth0"]._replace(announces=False)
@@ -244,8 +242,7 @@ class EndTests(PeerProbeCase):
         world.run(SWEEP)
         self.assert_cleared()
 
-    def test_kept(self):
-        """A restart and an unrelated change neither lose nor repeat the alarm."""
+    def test_restart_and_unrelated_change_neither_lose_nor_repeat_the_alarm(self):
         world = self.alarmed()
         before = world["n0"].running_node
         self.inject("upgrade n0")
@@ -262,7 +259,7 @@ class EndTests(PeerProbeCase):
         world.run(SWEEP)
         self.assert_cleared()
 
-    def test_turned_on(self):
+    def test_enabling_peer_probes_takes_effect_without_a_restart(self):
         world = self.begin(described(peer_probes=False), dead=[VIP])
         self.stay_silent(20)
         assert_that(self.asked, empty())
@@ -270,16 +267,16 @@ class EndTests(PeerProbeCase):
         world.run_until(lambda: unanswered(world["n0"]), 45)
 
 
-class SilenceTests(PeerProbeCase):
+class InconclusiveProbeTests(PeerProbeCase):
     """The VIP gets no reply, but that proves nothing."""
 
-    def test_host_does_not_answer(self):
+    def test_no_alarm_if_the_owners_own_address_is_silent_too(self):
         self.begin(dead=[VIP, "192.168.0.1"])
         self.stay_silent()
         assert_that(sum(ip == VIP for _, ip, _ in self.asked), less_than(10))
 
-    def test_hypervisor(self):
-        """It answers for the owner's own address, with the owner's MAC, and forwards nothing."""
+    def test_no_alarm_if_a_hypervisor_answers_for_the_owner(self):
+        """The hypervisor answers for the owner's address, with its MAC, and forwards nothing."""
 
         def replies(asker, address):
             if address.ip in ("192.168.0.1", "fe80::1"):
@@ -290,12 +287,12 @@ class SilenceTests(PeerProbeCase):
         self.stay_silent()
         assert_that(self.asked, is_not(empty()))
 
-    def test_control_answered_by_another_host(self):
+    def test_no_alarm_if_another_host_answers_the_control_probe(self):
         world = self.begin(dead=[VIP, "192.168.0.1"])
         world.strangers["192.168.0.1"] = "02:99:99:99:99:99"
         self.stay_silent(FOUND)
 
-    def test_proxy_arp(self):
+    def test_proxy_arp_neither_verifies_a_vip_nor_raises_the_alarm(self):
         """A router answers a client's request, but not a conflict probe."""
         original, router = kernel.replies, [(0.001, "02:99:99:99:99:99")]
         self.patch(
@@ -305,7 +302,7 @@ class SilenceTests(PeerProbeCase):
         self.stay_silent(FOUND)
         assert_that(self.verified(), equal_to({OTHER, SIX}))
 
-    def test_conflict(self):
+    def test_vip_in_conflict_is_not_probed(self):
         """A request would make the other host answer, and draw traffic."""
         world = self.begin()
         world.strangers[VIP] = "02:99:99:99:99:99"
@@ -314,7 +311,7 @@ class SilenceTests(PeerProbeCase):
         world.run(30)
         assert_that({VIP, OTHER} & {ip for _, ip, _ in self.asked}, equal_to({OTHER}))
 
-    def test_link_without_arp_probes(self):
+    def test_no_alarm_on_a_link_that_drops_arp_probes(self):
         """The control is IPv6, and the switch drops ARP without a sender address."""
         original = kernel.replies
         self.patch(kernel, "replies", lambda by, to: original(by, to) if to.version == 6 else ())
@@ -326,7 +323,7 @@ class SilenceTests(PeerProbeCase):
         self.begin(prepare=prepare)
         self.stay_silent(FOUND)
 
-    def test_fault_of_one_peer(self):
+    def test_no_alarm_if_only_one_peer_gets_no_reply(self):
         original = kernel.replies
 
         def replies(asker, address):
@@ -339,8 +336,7 @@ class SilenceTests(PeerProbeCase):
         self.stay_silent(FOUND)
         assert_that(self.verified(), equal_to({VIP, OTHER, SIX}))
 
-    def test_not_asked(self):
-        """Replicated VIPs are never probed, nor those that the owner has on `lo`."""
+    def test_replicated_and_loopback_vips_are_not_probed(self):
         routed = described()
         routed["servers"]["n0"]["system_config"] = {"ip": {"interface": "lo"}}
         for description in (described(kind="replicate"), routed):
@@ -348,14 +344,14 @@ class SilenceTests(PeerProbeCase):
             self.world.run(35)
             assert_that(self.asked, empty())
 
-    def test_owner_without_quorum(self):
-        """It still reaches the peer, which is not enough."""
+    def test_owner_without_quorum_raises_no_alarm(self):
+        """The owner still reaches the peer, which is not enough."""
         world = self.begin(described() | {"quorum": 3}, dead=[VIP])
         world["n2"].kill()
         self.stay_silent()
         assert_that(world["n0"].held(), equal_to({VIP, OTHER, SIX}))
 
-    def test_missing_releasing_or_disputed(self):
+    def test_missing_releasing_or_disputed_vip_is_not_probed(self):
         """The owner knows that such a VIP need not answer."""
         for name in ("missing", "releasing", "disputed"):
             world = self.begin()
@@ -372,13 +368,12 @@ class SilenceTests(PeerProbeCase):
             world.run(4)
             assert_that({VIP, OTHER} & {ip for _, ip, _ in self.asked}, equal_to({OTHER}), name)
 
-    def test_older_peer(self):
-        """It is sent no message that it does not know."""
+    def test_older_peer_is_not_asked_to_probe(self):
         self.patch(service, "PEER_PROBES", 0)
         self.begin().run(35)
         assert_that(self.asked, empty())
 
-    def test_invalid_messages(self):
+    def test_invalid_probe_messages_are_ignored(self):
         world = self.begin()
         protocol, vip = world["n0"].running_node.parts.membership.protocol, bytes(4)
         for message in (
@@ -395,7 +390,7 @@ class SilenceTests(PeerProbeCase):
 
 class ScheduleTests(PeerProbeCase):
     @sampled(range(10))
-    def test_no_false_alarm(self, sample):
+    def test_random_schedules_raise_no_false_alarm(self, sample):
         """No fault of a random schedule filters ARP for a VIP, so none may raise the alarm."""
         schedules = (one for one in map(generate, count()) if "provider" in str(one.config))
         verified = set()

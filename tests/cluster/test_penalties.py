@@ -73,7 +73,7 @@ class PenaltyCase(ReloadTestCase):
 
 
 class RankingTests(PenaltyCase):
-    def test_lowest_sum_serves(self):
+    def test_node_with_the_lowest_total_penalty_serves(self):
         world = self.begin()
         self.break_checks(n0="cache")
         self.expect_owners("n1")
@@ -91,18 +91,18 @@ class RankingTests(PenaltyCase):
         missing = [*Convergence(world, self.invariants.neighbours).missing()]
         assert_that(missing, has_item("n0 deserves a penalty of 20 for ip but reports 0"))
 
-    def test_demoted_before_unhealthy_and_drained(self):
+    def test_demoted_node_ranks_above_unhealthy_and_drained_ones(self):
         self.begin()
         self.failback("n1").drain(["ip"])
         self.break_checks(n0="web", n2="cache db")
         self.expect_owners("n2")
 
-    def test_all_unfit_does_not_apply(self):
+    def test_penalties_on_all_nodes_do_not_trigger_all_unfit(self):
         self.begin(all_unfit="release")
         self.break_checks(n0="db", n1="db", n2="db")
         self.expect_owners("n0")
 
-    def test_prefer_yields(self):
+    def test_penalty_overrides_prefer(self):
         self.begin(type="shard", data=[{"id": "d0", "prefer": "n2"}])
         self.break_checks(n2="cache")
         assert_that(self.world["n2"].held(), empty())
@@ -115,7 +115,7 @@ class RankingTests(PenaltyCase):
         world["n0"].kill()
         world.run_until(world["n2"].held, SETTLING)
 
-    def test_replicated(self):
+    def test_only_the_least_penalized_nodes_hold_replicas(self):
         self.begin(type="replicate")
         self.break_checks(n0="cache")
         self.expect_owners("n1", "n2")
@@ -130,7 +130,7 @@ class RankingTests(PenaltyCase):
         self.break_checks(n2="")
         assert_that(world["n0"].runs, empty())
 
-    def test_link(self):
+    def test_link_check_moves_the_resource_within_400_ms(self):
         world = self.begin()
         world["n0"].stack.set_link("eth1", up=False)
         assert_that(world.run_until(world["n1"].held, SETTLING), less_than(0.4))
@@ -139,8 +139,7 @@ class RankingTests(PenaltyCase):
 
 
 class FailbackTests(PenaltyCase):
-    def test_manual(self):
-        """A recovered node waits, but not for an owner that is worse off."""
+    def test_manual_failback_does_not_wait_for_a_worse_owner(self):
         self.begin(failback="manual")
         self.break_checks(n0="cache")
         self.break_checks(n0="")
@@ -153,8 +152,7 @@ class FailbackTests(PenaltyCase):
 
 
 class StartTests(PenaltyCase):
-    def test_start_with_a_slow_failing_check(self):
-        """A node whose penalty is not known yet attracts nothing."""
+    def test_node_with_an_unknown_penalty_acquires_nothing(self):
         checks = [CHECKS[0], CHECKS[1] | {"timeout": 5000}]
         self.world = world = self.cluster(self.describe(check=checks))
         world["n0"].ailing.hangs.add("ip/cache")
@@ -183,8 +181,7 @@ class ReconfigurationTests(PenaltyCase):
         self.reload(self.world, self.describe(check=check))
         self.world.run(QUIET)
 
-    def test_state_is_kept(self):
-        """Adding, removing, reordering and renaming checks moves nothing."""
+    def test_adding_removing_or_renaming_checks_moves_nothing(self):
         world = self.begin()
         self.break_checks(n0="cache")
         self.forget_hooks()
@@ -194,7 +191,7 @@ class ReconfigurationTests(PenaltyCase):
         assert_that(self.hooks(world), empty())
         assert_that(self.status("n0")["systems"]["ip"], has_entries(penalty=30))
 
-    def test_penalty_becomes_mandatory_and_is_removed(self):
+    def test_failing_check_can_be_made_mandatory_and_then_removed(self):
         self.begin()
         self.break_checks(n0="cache")
         self.change([{"name": "cache", "tcp": "127.0.0.1:81"}])
@@ -214,7 +211,7 @@ class ReconfigurationTests(PenaltyCase):
         assert_that(self.status("n0")["systems"]["ip"], has_entries(penalty=0))
         self.expect_owners("n0")
 
-    def test_kind_changes(self):
+    def test_check_that_changes_its_kind_is_evaluated_again(self):
         world = self.begin()
         world["n0"].stack.set_link("eth1", up=False)
         self.change([{"name": "web", "link": "eth1"}])
@@ -254,7 +251,7 @@ class ReportingTests(PenaltyCase):
         kinds = [one.kind for one in self.events("n0", "fit", "unfit", "check-passed")]
         assert_that(kinds, equal_to(["fit", "unfit", "unfit", "check-passed", "fit"]))
 
-    def test_reason_for_a_move(self):
+    def test_move_event_names_the_changed_penalty(self):
         self.begin()
         for failing, text in (("db", "raised the penalty of n0 to 20"), ("", "fell from 20 to 0")):
             self.break_checks(n0=failing)

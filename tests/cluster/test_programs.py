@@ -64,42 +64,42 @@ class Call:
 class Programs:
     """The programs of one machine."""
 
-    def __init__(self, lab, id):
-        self.lab, self.id = lab, id
+    def __init__(self, cluster, id):
+        self.cluster, self.id = cluster, id
 
-    def tell(self, told):
-        lab, variables, kind = self.lab, told.variables, told.hook.name
+    def tell(self, invocation):
+        cluster, variables, kind = self.cluster, invocation.variables, invocation.hook.name
         if kind == SCRIPT:
-            wants = {told.words[0]: told.event == "master"}
+            wants = {invocation.words[0]: invocation.event == "master"}
         else:
-            on = told.event == "acquire" or variables.get("FLIP_TO") == self.id
+            on = invocation.event == "acquire" or variables.get("FLIP_TO") == self.id
             mine = self.id in (variables.get("FLIP_FROM"), variables.get("FLIP_TO"))
-            moved = kind == HOOK or (mine and told.event in ("taken", "released"))
+            moved = kind == HOOK or (mine and invocation.event in ("taken", "released"))
             wants = dict.fromkeys(variables["FLIP_ADDRESSES"].split() if moved else (), on)
-        call = Call(self.id, kind, variables["FLIP_SYSTEM"], told.event, wants)
-        for other in lab.calls:
+        call = Call(self.id, kind, variables["FLIP_SYSTEM"], invocation.event, wants)
+        for other in cluster.calls:
             if (other.node, other.kind, other.good) == (self.id, kind, None):
-                lab.overlaps += [(other, call) for _ in other.wants.keys() & wants.keys()]
-        lab.calls.append(call)
+                cluster.overlaps += [(other, call) for _ in other.wants.keys() & wants.keys()]
+        cluster.calls.append(call)
 
         def end(good):
             call.good = good
-            lab.last[self.id, kind] |= dict.fromkeys(wants, call)
+            cluster.last[self.id, kind] |= dict.fromkeys(wants, call)
             done.callback(HookResult(0)) if good else done.errback(HookFailed("broken"))
 
         def kill(_):
             timer.cancel()
             end(False)
 
-        done, good = Deferred(kill), not lab.fails(call)
-        timer = lab.reactor(self.id).callLater(lab.duration(call), end, good)
+        done, good = Deferred(kill), not cluster.fails(call)
+        timer = cluster.reactor(self.id).callLater(cluster.duration(call), end, good)
         return done
 
     def end_all(self):
         return succeed(None)
 
 
-class Lab:
+class ProgramCluster:
     """A cluster whose systems have all three kinds of program.
 
     :ivar last: by node and kind, the call about each address or service that ended last.
@@ -188,7 +188,7 @@ class Lab:
         active = self.world[id].running_node.parts.alarms.active()
         return {one.code: one.message for one in active if one.code in ALARMS.values()}
 
-    def told(self, kind, since=0, id=OWNER):
+    def calls_of(self, kind, since=0, id=OWNER):
         calls = self.calls[since:]
         return [f"{one.system} {one.event}" for one in calls if (one.node, one.kind) == (id, kind)]
 
@@ -218,215 +218,212 @@ class Lab:
         return not all(call.good for call in self.last[id, kind].values())
 
 
-class LabTestCase(SynchronousTestCase):
+class ProgramTestCase(SynchronousTestCase):
     def setUp(self):
-        self.lab = Lab(self, {"web": Service("ip", [X]), "db": Service("db", [Y, Z])})
-        self.world, self.since = self.lab.world, len(self.lab.calls)
+        self.cluster = ProgramCluster(
+            self, {"web": Service("ip", [X]), "db": Service("db", [Y, Z])}
+        )
+        self.world, self.since = self.cluster.world, len(self.cluster.calls)
 
     def converge(self, seconds=10):
         self.world.run(seconds)
-        assert_that(list(self.lab.mismatches()), empty())
-        assert_that(self.lab.overlaps, empty())
+        assert_that(list(self.cluster.mismatches()), empty())
+        assert_that(self.cluster.overlaps, empty())
 
     def fail_over(self, kind, event):
         """Move `ip` to the standby, where one kind of call fails."""
-        self.lab.fails = lambda call: (call.node, call.kind, call.event) == (STANDBY, kind, event)
+        self.cluster.fails = lambda call: (
+            (call.node, call.kind, call.event) == (STANDBY, kind, event)
+        )
         ask(self.world, OWNER, "drain", system="ip")
         self.world.run(5)
 
 
-class AlarmTests(LabTestCase):
-    def test_script(self):
-        """A failed script is an alarm until `flip retry` has run it, and it alone, with success."""
+class AlarmTests(ProgramTestCase):
+    def test_failed_script_is_an_alarm_until_a_retry_succeeds(self):
+        """`flip retry` runs only that script."""
         self.fail_over(SCRIPT, "master")
         expected = {"notify-script-failed": contains_string("MASTER failed")}
         for _ in range(2):
-            assert_that(self.lab.alarms(STANDBY), has_entries(expected))
+            assert_that(self.cluster.alarms(STANDBY), has_entries(expected))
             ask(self.world, STANDBY, "retry")
             ask(self.world, STANDBY, "retry", system="ip")
-            self.lab.duration, self.lab.fails = (lambda call: 1), (lambda call: False)
+            self.cluster.duration, self.cluster.fails = (lambda call: 1), (lambda call: False)
             self.world.run(0.5)
         self.converge(2)
-        assert_that(self.lab.alarms(STANDBY), empty())
-        assert_that(self.lab.told(SCRIPT, self.since, STANDBY), equal_to(["ip master"] * 2))
+        assert_that(self.cluster.alarms(STANDBY), empty())
+        assert_that(self.cluster.calls_of(SCRIPT, self.since, STANDBY), equal_to(["ip master"] * 2))
 
-    def test_superseded(self):
-        """A later transition ends the alarm before its own call ends, and nothing is replayed."""
+    def test_later_transition_clears_the_alarm_and_nothing_is_replayed(self):
+        """The alarm clears before the later call has ended."""
         for kind, event in (SCRIPT, "master"), (HOOK, "acquire"):
             self.fail_over(kind, event)
-            assert_that(list(self.lab.alarms(STANDBY)), equal_to([ALARMS[kind]]))
-            self.lab.duration = lambda call: 4 if call.event in ("backup", "release") else 0.01
+            assert_that(list(self.cluster.alarms(STANDBY)), equal_to([ALARMS[kind]]))
+            self.cluster.duration = lambda call: 4 if call.event in ("backup", "release") else 0.01
             ask(self.world, OWNER, "undrain")
             self.world.run(2)
-            assert_that(self.lab.alarms(STANDBY), empty())
-            since = len(self.lab.calls)
+            assert_that(self.cluster.alarms(STANDBY), empty())
+            since = len(self.cluster.calls)
             ask(self.world, STANDBY, "retry")
             self.converge(5)
-            assert_that(self.lab.told(kind, since, STANDBY), empty())
+            assert_that(self.cluster.calls_of(kind, since, STANDBY), empty())
 
-    def test_superseded_while_running(self):
-        """A script that fails after the next transition has been queued raises no alarm."""
-        self.lab.duration = lambda call: 8 if call.kind == SCRIPT else 0.01
+    def test_script_that_fails_after_being_superseded_raises_no_alarm(self):
+        self.cluster.duration = lambda call: 8 if call.kind == SCRIPT else 0.01
         self.fail_over(SCRIPT, "master")
         ask(self.world, OWNER, "undrain")
         self.world.run(5)
-        assert_that(self.lab.alarms(STANDBY), empty())
+        assert_that(self.cluster.alarms(STANDBY), empty())
 
-    def test_notify(self):
-        """`flip retry` clears a failed notification, and does not repeat it."""
+    def test_retry_clears_a_failed_notification_without_repeating_it(self):
         self.fail_over(NOTIFY, "taken")
-        assert_that(list(self.lab.alarms(STANDBY)), equal_to(["notify-failed"]))
-        since = len(self.lab.calls)
+        assert_that(list(self.cluster.alarms(STANDBY)), equal_to(["notify-failed"]))
+        since = len(self.cluster.calls)
         ask(self.world, STANDBY, "retry", system="db")
-        assert_that(list(self.lab.alarms(STANDBY)), equal_to(["notify-failed"]))
+        assert_that(list(self.cluster.alarms(STANDBY)), equal_to(["notify-failed"]))
         ask(self.world, STANDBY, "retry", system="ip")
         self.world.run(3)
-        assert_that((self.lab.alarms(STANDBY), self.lab.calls[since:]), equal_to(({}, [])))
+        assert_that((self.cluster.alarms(STANDBY), self.cluster.calls[since:]), equal_to(({}, [])))
 
-    def test_former_name(self):
-        """The new name supersedes a failed FAULT of the old; a retry would stop the service."""
-        self.lab.fails = lambda call: call.event == "fault"
-        self.lab.rename()
+    def test_new_system_name_supersedes_a_failed_fault_script(self):
+        """A retry under the former name would stop the service."""
+        self.cluster.fails = lambda call: call.event == "fault"
+        self.cluster.rename()
         self.converge()
-        assert_that(self.lab.alarms(), empty())
+        assert_that(self.cluster.alarms(), empty())
 
-    def test_removed_system(self):
-        """Its failed script can be retried by name, or abandoned."""
-        self.lab.fails = lambda call: call.event == "fault"
-        del self.lab.services["web"]
-        self.lab.apply()
+    def test_failed_script_of_a_removed_system_can_be_retried_or_abandoned(self):
+        self.cluster.fails = lambda call: call.event == "fault"
+        del self.cluster.services["web"]
+        self.cluster.apply()
         self.world.run(5)
         ask(self.world, OWNER, "retry", system="ip")
         self.world.run(1)
-        assert_that(self.lab.told(SCRIPT, self.since), equal_to(["ip fault"] * 2))
-        assert_that(list(self.lab.alarms()), equal_to(["notify-script-failed"]))
+        assert_that(self.cluster.calls_of(SCRIPT, self.since), equal_to(["ip fault"] * 2))
+        assert_that(list(self.cluster.alarms()), equal_to(["notify-script-failed"]))
         ask(self.world, OWNER, "release", system="ip", datum=X, force=True)
-        assert_that(self.lab.alarms(), empty())
+        assert_that(self.cluster.alarms(), empty())
         self.assertRaises(BadRequest, ask, self.world, OWNER, "retry", system="ip")
 
 
-class RestartTests(LabTestCase):
+class RestartTests(ProgramTestCase):
     """A restart does not end the alarm of a failed program, not even for a moment."""
 
     def expect_lasting(self, id, alarms, seconds=4):
         def changed():
-            return self.lab.alarms(id) != alarms
+            return self.cluster.alarms(id) != alarms
 
         end = self.world.now + seconds
         self.world.run_until(lambda: changed() or self.world.now >= end, seconds)
-        assert_that(self.lab.alarms(id), equal_to(alarms))
+        assert_that(self.cluster.alarms(id), equal_to(alarms))
 
     def take_system(self):
         """Take `ip` from its owner, where every program then fails; return the alarms."""
-        self.lab.fails = lambda call: (call.node, call.system) == (OWNER, "ip")
-        self.lab.services["web"].nodes = (STANDBY,)
-        self.lab.apply()
+        self.cluster.fails = lambda call: (call.node, call.system) == (OWNER, "ip")
+        self.cluster.services["web"].nodes = (STANDBY,)
+        self.cluster.apply()
         self.world.run(4)
-        assert_that(sorted(self.lab.alarms()), equal_to(sorted(ALARMS.values())))
-        return self.lab.alarms()
+        assert_that(sorted(self.cluster.alarms()), equal_to(sorted(ALARMS.values())))
+        return self.cluster.alarms()
 
-    def test_held(self):
-        self.lab.fails = lambda call: (call.node, call.system) == (STANDBY, "ip")
+    def test_alarms_of_a_held_system_survive_a_graceful_restart(self):
+        self.cluster.fails = lambda call: (call.node, call.system) == (STANDBY, "ip")
         ask(self.world, OWNER, "drain", system="ip")
         self.world.run(3)
-        alarms = self.lab.alarms(STANDBY)
+        alarms = self.cluster.alarms(STANDBY)
         assert_that(sorted(alarms), equal_to(sorted(ALARMS.values())))
-        self.lab.restart(STANDBY, "upgrade")
+        self.cluster.restart(STANDBY, "upgrade")
         self.expect_lasting(STANDBY, alarms)
 
-    def test_taken_from_node(self):
-        """The alarms outlast any restart, and peers know at once; `flip retry` ends them."""
+    def test_alarms_of_a_lost_system_survive_any_restart_until_retry(self):
+        """The node's record reports the failure as soon as it starts."""
         alarms = self.take_system()
         for how in RESTARTS:
-            self.lab.restart(OWNER, how)
+            self.cluster.restart(OWNER, how)
             record = self.world[OWNER].running_node.parts.membership.own.record
             assert_that(reported(record, ()).failed_program, how)
             self.expect_lasting(OWNER, alarms)
-        self.lab.fails, since = (lambda call: False), len(self.lab.calls)
+        self.cluster.fails, since = (lambda call: False), len(self.cluster.calls)
         ask(self.world, OWNER, "retry", system="ip")
         self.world.run(1)
-        told = [self.lab.told(kind, since) for kind in KINDS]
-        assert_that(told, equal_to([["ip release"], ["ip fault"], []]))
-        assert_that(self.lab.alarms(), empty())
-        self.lab.restart(OWNER, "kill")
-        assert_that(self.lab.alarms(), empty())
+        invocation = [self.cluster.calls_of(kind, since) for kind in KINDS]
+        assert_that(invocation, equal_to([["ip release"], ["ip fault"], []]))
+        assert_that(self.cluster.alarms(), empty())
+        self.cluster.restart(OWNER, "kill")
+        assert_that(self.cluster.alarms(), empty())
 
-    def test_program_removed(self):
-        """A program that was removed while the node was down leaves no alarm."""
-        self.lab.fails = lambda call: (call.node, call.system) == (STANDBY, "ip")
+    def test_program_removed_while_the_node_was_down_leaves_no_alarm(self):
+        self.cluster.fails = lambda call: (call.node, call.system) == (STANDBY, "ip")
         ask(self.world, OWNER, "drain", system="ip")
         self.world.run(3)
-        description = self.lab.description()
+        description = self.cluster.description()
         for setting in "on_acquire", "on_release", "keepalived_notify":
             del description["cluster"]["system"]["ip"][setting]
         self.world[STANDBY].adopt(
             self.world.configuration_of(STANDBY, self.world.configure(description))
         )
-        self.lab.notified = lambda id: {}
-        self.lab.restart(STANDBY, "kill")
-        assert_that(self.lab.alarms(STANDBY), empty())
+        self.cluster.notified = lambda id: {}
+        self.cluster.restart(STANDBY, "kill")
+        assert_that(self.cluster.alarms(STANDBY), empty())
 
-    def test_former_role(self):
-        """`flip retry` does not run the failed MASTER script of a run that was killed."""
+    def test_retry_does_not_run_the_master_script_of_a_killed_run(self):
         self.fail_over(SCRIPT, "master")
         self.patch(Eligibility, "standing", lambda *_: EligibilityState.UNKNOWN)
-        self.lab.restart(STANDBY, "kill")
-        since = len(self.lab.calls)
+        self.cluster.restart(STANDBY, "kill")
+        since = len(self.cluster.calls)
         ask(self.world, STANDBY, "retry")
         self.world.run(0.5)
-        assert_that(self.lab.told(SCRIPT, since, STANDBY), empty())
-        assert_that(list(self.lab.alarms(STANDBY)), equal_to([ALARMS[SCRIPT]]))
+        assert_that(self.cluster.calls_of(SCRIPT, since, STANDBY), empty())
+        assert_that(list(self.cluster.alarms(STANDBY)), equal_to([ALARMS[SCRIPT]]))
 
 
-class OrderTests(LabTestCase):
-    def test_rename(self):
-        """The slow calls under the old name end before those under the new one start."""
-        self.lab.duration = lambda call: 2 if call.system == "ip" else 0.01
-        self.lab.rename()
+class OrderTests(ProgramTestCase):
+    def test_calls_under_the_old_name_end_before_those_under_the_new(self):
+        self.cluster.duration = lambda call: 2 if call.system == "ip" else 0.01
+        self.cluster.rename()
         self.converge()
         expected = ["ip fault", "vip backup", "vip master"]
-        assert_that(self.lab.told(SCRIPT, self.since), equal_to(expected))
+        assert_that(self.cluster.calls_of(SCRIPT, self.since), equal_to(expected))
 
-    def test_late_release(self):
-        """The old name may be released after the new one has been acquired."""
+    def test_programs_converge_if_the_old_name_is_released_last(self):
         machine = self.world[OWNER]
         usual, machine.hook_time = machine.hook_time, Uniform(4, 4)
-        self.lab.rename()
+        self.cluster.rename()
         self.world.run_until(lambda: bool(machine.running_hooks), 1)
         machine.hook_time = usual
         self.converge(15)
 
-    def test_stuck_release(self):
-        """While the node holds a resource under its old name, the new name does not stop it."""
+    def test_new_name_does_not_stop_a_resource_held_under_the_old_one(self):
         self.world[OWNER].failing.add(("down", X))
         ask(self.world, OWNER, "drain", system="db")
-        self.lab.services["web"].nodes = (STANDBY,)
-        self.lab.apply()
+        self.cluster.services["web"].nodes = (STANDBY,)
+        self.cluster.apply()
         self.world[OWNER].failing.add(("alive", X))
-        self.lab.services["web"].nodes = NODES
-        self.lab.rename()
+        self.cluster.services["web"].nodes = NODES
+        self.cluster.rename()
         self.world.run(5)
         wants = [
-            self.lab.last[OWNER, kind][one].wants for kind, one in ((HOOK, X), (SCRIPT, "web"))
+            self.cluster.last[OWNER, kind][one].wants for kind, one in ((HOOK, X), (SCRIPT, "web"))
         ]
         assert_that(wants, equal_to([{X: True}, {"web": True}]))
 
-    def test_taken_from_node(self):
-        self.lab.services["web"].nodes = (STANDBY,)
-        self.lab.apply()
+    def test_programs_report_a_system_that_is_taken_from_the_node(self):
+        self.cluster.services["web"].nodes = (STANDBY,)
+        self.cluster.apply()
         self.converge()
-        assert_that(self.lab.serves(OWNER, NOTIFY), equal_to({Y, Z}))
+        assert_that(self.cluster.serves(OWNER, NOTIFY), equal_to({Y, Z}))
 
-    def test_independent(self):
-        """A slow program delays no other kind, and no other system."""
-        self.lab.duration = lambda call: 25 if (call.kind, call.system) == (HOOK, "ip") else 0.01
+    def test_slow_program_delays_no_other_kind_or_system(self):
+        self.cluster.duration = lambda call: (
+            25 if (call.kind, call.system) == (HOOK, "ip") else 0.01
+        )
         ask(self.world, OWNER, "drain")
         self.world.run(4)
-        waiting = [" ".join(one.split()[:3]) for one in self.lab.mismatches()]
+        waiting = [" ".join(one.split()[:3]) for one in self.cluster.mismatches()]
         assert_that(waiting, equal_to([f"{id} hook {X}:" for id in NODES]))
 
 
-class StopTests(LabTestCase):
+class StopTests(ProgramTestCase):
     def stop(self, programs):
         stopped, began = Deferred.fromCoroutine(programs.stop()), self.world.now
         pending = programs.pending
@@ -434,17 +431,21 @@ class StopTests(LabTestCase):
         self.successResultOf(stopped)
         return pending, self.world.now - began
 
-    def test_slow_release(self):
-        """Without a limit, a stop waits for the final calls, and retries none."""
-        self.lab.duration, self.lab.fails = (lambda call: 20), (lambda call: call.system == "db")
+    def test_stop_waits_for_the_final_calls_and_retries_none(self):
+        self.cluster.duration, self.cluster.fails = (
+            (lambda call: 20),
+            (lambda call: call.system == "db"),
+        )
         pending, seconds = self.stop(self.world[OWNER].running_node.parts.state_hooks)
         assert_that(sorted(pending), equal_to([f"db: on_release {Y}, {Z}", f"ip: on_release {X}"]))
         assert_that(round(seconds), equal_to(20))
-        assert_that(sorted(self.lab.told(HOOK, self.since)), equal_to(["db release", "ip release"]))
+        assert_that(
+            sorted(self.cluster.calls_of(HOOK, self.since)),
+            equal_to(["db release", "ip release"]),
+        )
 
-    def test_backlog(self):
-        """The running script ends, and the transitions between it and STOP are skipped."""
-        self.lab.duration = lambda call: 20 if call.kind == SCRIPT else 0.01
+    def test_stop_finishes_the_running_script_and_skips_the_backlog(self):
+        self.cluster.duration = lambda call: 20 if call.kind == SCRIPT else 0.01
         for command in "drain", "undrain":
             ask(self.world, OWNER, command, system="ip")
             self.world.run(2)
@@ -453,18 +454,18 @@ class StopTests(LabTestCase):
             pending[:2], equal_to([f"ip: keepalived_notify {one}" for one in ("BACKUP", "MASTER")])
         )
         assert_that(
-            self.lab.told(SCRIPT, self.since), equal_to(["ip backup", "db stop", "ip stop"])
+            self.cluster.calls_of(SCRIPT, self.since),
+            equal_to(["ip backup", "db stop", "ip stop"]),
         )
-        assert_that(all(call.good for call in self.lab.calls if call.node == OWNER))
+        assert_that(all(call.good for call in self.cluster.calls if call.node == OWNER))
 
-    def test_removed_system(self):
-        """A node that stops before it has released a removed system still reports FAULT."""
+    def test_stopping_node_reports_fault_for_an_unreleased_removed_system(self):
         self.world[OWNER].hook_time = Uniform(2, 2)
-        self.lab.services["web"].nodes = (STANDBY,)
-        self.lab.apply()
+        self.cluster.services["web"].nodes = (STANDBY,)
+        self.cluster.apply()
         self.world[OWNER].leave()
         self.world.await_end(self.world[OWNER], 30)
-        assert_that(self.lab.told(SCRIPT, self.since), equal_to(["ip fault", "db stop"]))
+        assert_that(self.cluster.calls_of(SCRIPT, self.since), equal_to(["ip fault", "db stop"]))
 
 
 class GeneratedTests(SynchronousTestCase):
@@ -472,50 +473,54 @@ class GeneratedTests(SynchronousTestCase):
 
     SEEDS = range(6)
 
-    def test_sequences(self):
+    def test_programs_match_the_placement_after_random_sequences(self):
         for seed in self.SEEDS:
             self.play(seed)
 
     def play(self, seed):
         rng, broken, steps = random.Random(seed), set(), []
-        lab = Lab(self, {"web": Service("s0", [X]), "db": Service("t0", [Y, Z])}, seed)
-        lab.fails = lambda call: (call.node, call.kind) in broken
-        lab.duration = lambda call: rng.choice((0.01, 0.01, 0.3, 1.5))
+        cluster = ProgramCluster(
+            self, {"web": Service("s0", [X]), "db": Service("t0", [Y, Z])}, seed
+        )
+        cluster.fails = lambda call: (call.node, call.kind) in broken
+        cluster.duration = lambda call: rng.choice((0.01, 0.01, 0.3, 1.5))
         for number in range(1, 13):
-            steps.append(self.step(lab, rng, broken, number))
-            lab.world.run(rng.choice((0.02, 0.2, 1, 3)))
-        story = "\n".join((f"seed {seed}", *steps))
-        lab.duration = lambda call: 0.01
-        lab.world.run(12)
-        assert_that(lab.overlaps, empty(), story)
+            steps.append(self.step(cluster, rng, broken, number))
+            cluster.world.run(rng.choice((0.02, 0.2, 1, 3)))
+        trace = "\n".join((f"seed {seed}", *steps))
+        cluster.duration = lambda call: 0.01
+        cluster.world.run(12)
+        assert_that(cluster.overlaps, empty(), trace)
         for id in NODES:
             for kind in (HOOK, SCRIPT):
-                if lab.failed(id, kind):
-                    assert_that(ALARMS[kind] in lab.alarms(id), f"no {kind} alarm on {id}; {story}")
+                if cluster.failed(id, kind):
+                    assert_that(
+                        ALARMS[kind] in cluster.alarms(id), f"no {kind} alarm on {id}; {trace}"
+                    )
         broken.clear()
-        since = len(lab.calls)
+        since = len(cluster.calls)
         for id in NODES:
-            ask(lab.world, id, "retry")
-        lab.world.run(2)
-        assert_that(list(lab.mismatches()), empty(), story)
+            ask(cluster.world, id, "retry")
+        cluster.world.run(2)
+        assert_that(list(cluster.mismatches()), empty(), trace)
         for id in NODES:
-            assert_that(lab.alarms(id), empty(), story)
-            assert_that(lab.told(NOTIFY, since, id), empty(), story)
-            assert_that(not (lab.failed(id, HOOK) or lab.failed(id, SCRIPT)), story)
+            assert_that(cluster.alarms(id), empty(), trace)
+            assert_that(cluster.calls_of(NOTIFY, since, id), empty(), trace)
+            assert_that(not (cluster.failed(id, HOOK) or cluster.failed(id, SCRIPT)), trace)
 
-    def step(self, lab, rng, broken, number):
+    def step(self, cluster, rng, broken, number):
         id, kind = rng.choice(NODES), rng.choice(KINDS)
-        key, other = rng.sample(sorted(lab.services), 2)
-        service, members = lab.services[key], lambda one: flat(lab.services[one].data)
+        key, other = rng.sample(sorted(cluster.services), 2)
+        service, members = cluster.services[key], lambda one: flat(cluster.services[one].data)
         step = rng.choice(("drain", "break", "retry", "rename", "regroup", "move", "take", "slow"))
-        if step == "drain" and lab.world[id].running_node.parts.reconciler.systems:
-            ask(lab.world, id, rng.choice(("drain", "undrain")))
+        if step == "drain" and cluster.world[id].running_node.parts.reconciler.systems:
+            ask(cluster.world, id, rng.choice(("drain", "undrain")))
         elif step == "break":
             broken ^= {(id, kind)}
         elif step == "retry":
-            ask(lab.world, id, "retry")
+            ask(cluster.world, id, "retry")
         elif step == "slow":
-            lab.world[id].hook_time = Uniform(0.01, 2)
+            cluster.world[id].hook_time = Uniform(0.01, 2)
         elif step == "rename":
             service.name = f"{service.name[0]}{rng.choice((0, number))}"
         elif step == "regroup":
@@ -523,12 +528,12 @@ class GeneratedTests(SynchronousTestCase):
             service.data = rng.choice((plain, [plain]))
         elif step == "move" and len(members(key)) > 1:
             moved, *service.data = members(key)
-            lab.services[other].data = [*members(other), moved]
+            cluster.services[other].data = [*members(other), moved]
         elif step == "take":
             service.nodes = rng.choice((NODES, (OWNER,), (STANDBY,)))
         if step in ("rename", "regroup", "move", "take"):
-            lab.apply()
-        return f"{step} {id} {kind} {[astuple(one) for one in lab.services.values()]}"
+            cluster.apply()
+        return f"{step} {id} {kind} {[astuple(one) for one in cluster.services.values()]}"
 
 
 def flat(data):
@@ -536,8 +541,7 @@ def flat(data):
 
 
 class SubscriberTests(ClusterTestCase):
-    def test_broken_logger(self):
-        """A node fails over although its membership log raises at every change."""
+    def test_failover_works_although_the_membership_logger_raises(self):
         for method in "_changed", "_quorum_changed":
             self.patch(MembershipLogger, method, lambda *arguments: 1 / 0)
         world = self.story()
@@ -554,8 +558,7 @@ class SubscriberTests(ClusterTestCase):
 
             self.patch(MembershipLogger, method, log)
 
-    def test_leases(self):
-        """A node releases and regains its leases although it cannot log why."""
+    def test_leases_are_released_and_regained_although_logging_raises(self):
         self.break_logger()
         world = self.story(exclusive=True)
         world["flip1"].wall_offset += 60

@@ -1,4 +1,4 @@
-"""A server that cannot hold what it is given, in whole clusters on virtual time."""
+"""Quarantine of a node that cannot hold its assigned resources, in simulated clusters."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ RETRY = 5.0  # seconds, `retry_after` of these tests
 
 
 class QuarantineCase(ClusterTestCase):
-    """The story, with a short `retry_after`."""
+    """The example cluster with a short `retry_after`."""
 
     def broken(self, *data: str, **settings: Any) -> World:
-        """flip1 has never been able to take these; the other server has them by now."""
+        """Start with `alive` failing on flip1 for these data points, and wait for the failover."""
         world = self.cluster(system(retry_after=RETRY * 1000, **settings))
         for datum in data or (ONE, TWO):
             world["flip1"].failing.add(("alive", datum))
@@ -36,7 +36,7 @@ class QuarantineCase(ClusterTestCase):
         return world
 
     def moves(self, world: World, seconds: float, id: str = "flip") -> int:
-        """How often a machine lets go of something meanwhile."""
+        """Run for some seconds, and return the number of releases on a machine."""
         before = len(world[id].runs)
         world.run(seconds)
         return sum(event == "down" for _, event, _ in world[id].runs[before:])
@@ -45,19 +45,16 @@ class QuarantineCase(ClusterTestCase):
 class HookTests(QuarantineCase):
     """An `alive` that fails."""
 
-    def test_for_good(self) -> None:
-        """Whoever serves well is left in peace."""
+    def test_permanently_broken_node_does_not_disturb_the_owner(self) -> None:
         world = self.broken()
         assert_that(self.moves(world, 20 * RETRY), equal_to(0))
         (alarm,) = map(str, world["flip1"].running_node.parts.alarms.active())
         assert_that(alarm, contains_string("flip retry ip"))
 
-    def test_some_data(self) -> None:
-        """So it is where it fails for one data point of two."""
+    def test_node_broken_for_one_data_point_stays_quarantined(self) -> None:
         assert_that(self.moves(self.broken(TWO), 20 * RETRY), equal_to(0))
 
-    def test_hangs(self) -> None:
-        """So it is where it hangs until it is killed, and where a system is exclusive."""
+    def test_node_whose_alive_hangs_stays_quarantined(self) -> None:
         for settings in ({}, {"exclusive": True}):
             world = self.cluster(system(retry_after=RETRY * 1000, hook_timeout=2000, **settings))
             world["flip1"].hanging |= {("alive", ONE), ("alive", TWO)}
@@ -66,8 +63,7 @@ class HookTests(QuarantineCase):
             world.run(1)
             assert_that(self.moves(world, 20 * RETRY), equal_to(0))
 
-    def test_group(self) -> None:
-        """A group goes as a whole, whichever member cannot be set; the others are undone."""
+    def test_group_with_a_failing_member_moves_as_a_whole_and_stays(self) -> None:
         world = self.cluster(system(retry_after=RETRY * 1000, data=[[ONE, TWO], "x"]))
         world["flip1"].failing.add(("alive", TWO))
         world.start()
@@ -76,8 +72,7 @@ class HookTests(QuarantineCase):
         world.run(1)
         assert_that(self.moves(world, 20 * RETRY), equal_to(0))
 
-    def test_flapping_check(self) -> None:
-        """A health check that comes and goes lets it in once."""
+    def test_flapping_check_ends_the_quarantine_only_once(self) -> None:
         check = {"tcp": "127.0.0.1:80", "interval": 500, "timeout": 400, "rise": 1, "fall": 1}
         world = self.broken(check=check)
         moves = []
@@ -88,8 +83,7 @@ class HookTests(QuarantineCase):
             moves.append(self.moves(world, 20))
         assert_that(moves, equal_to([1, 0, 0, 0, 0, 0]))
 
-    def test_restarted_all_the_time(self) -> None:
-        """A start may have mended it, but not each one."""
+    def test_repeated_restarts_end_the_quarantine_at_most_once(self) -> None:
         world = self.broken()
         moves = []
         for _ in range(6):
@@ -99,8 +93,7 @@ class HookTests(QuarantineCase):
             moves.append(self.moves(world, 20))
         assert_that(sum(moves[1:]), equal_to(0))
 
-    def test_down_fails_too(self) -> None:
-        """Who cannot even let go for a while has not given the others their time."""
+    def test_time_spent_in_a_failing_release_does_not_count_as_quarantine(self) -> None:
         world = self.cluster(system(retry_after=1000, type="failover"))
         world["flip1"].failing |= {
             (event, one) for event in ("alive", "down") for one in (ONE, TWO)
@@ -111,26 +104,24 @@ class HookTests(QuarantineCase):
         self.await_holdings(world, FLIP1_DOWN, 31)
         assert_that(self.moves(world, 60), equal_to(0))
 
-    def test_retry(self) -> None:
-        """An operator knows."""
+    def test_retry_ends_the_quarantine(self) -> None:
         world = self.broken()
         world["flip1"].failing.clear()
         world["flip1"].running_node.parts.reconciler.retry()
         self.await_holdings(world, ALL_ACTIVE, 2)
 
-    def test_new_start(self) -> None:
-        """So may a new start, once more after many."""
+    def test_first_restart_ends_the_quarantine(self) -> None:
         world = self.broken()
         world["flip1"].kill()
         world["flip1"].failing.clear()
         world["flip1"].start()
         self.await_holdings(world, ALL_ACTIVE)
 
-    def test_becomes_exclusive(self) -> None:
-        """That is no evidence of recovery, but `flip retry` still ends the quarantine."""
-        for mended, expected in ((True, ALL_ACTIVE), (False, FLIP1_DOWN)):
+    def test_becoming_exclusive_does_not_end_the_quarantine(self) -> None:
+        """The change is no evidence of recovery, but `flip retry` still applies."""
+        for fixed, expected in ((True, ALL_ACTIVE), (False, FLIP1_DOWN)):
             world = self.broken()
-            if mended:
+            if fixed:
                 world["flip1"].failing.clear()
             changed = system(retry_after=RETRY * 1000, exclusive=True) | {"config_version": 1}
             base = world.configure(changed)
@@ -143,8 +134,7 @@ class HookTests(QuarantineCase):
             assert_that(holdings(world), equal_to(expected), "\n".join(world.history))
             assert_that(self.moves(world, 20 * RETRY), equal_to(0))
 
-    def test_held_it_before(self) -> None:
-        """Who held it for long is given one more try, of one `alive`, and no other."""
+    def test_previously_stable_owner_gets_exactly_one_more_attempt(self) -> None:
         world = self.story(retry_after=RETRY * 1000)
         world.run(70)
         world["flip1"].failing.add(("alive", TWO))
@@ -154,8 +144,7 @@ class HookTests(QuarantineCase):
         world.await_served("flip", {ONE, TWO}, 20)
         assert_that(self.moves(world, 20 * RETRY), equal_to(1))
 
-    def test_other_dies(self) -> None:
-        """Where nobody else can serve it tries at once, and goes on; once it can it serves."""
+    def test_quarantined_node_retries_when_no_peer_can_serve(self) -> None:
         world = self.broken()
         world["flip"].reboot()
         world.run(10)
@@ -165,8 +154,7 @@ class HookTests(QuarantineCase):
         assert_that(holdings(world), equal_to(everything))
         assert_that(world["flip1"].standing("ip").name, equal_to("FIT"))
 
-    def test_all_broken(self) -> None:
-        """While all fail all try, again and again: whoever can first serves."""
+    def test_first_node_to_recover_serves_when_all_are_broken(self) -> None:
         for first, other in (("flip", "flip1"), ("flip1", "flip")):
             world = self.cluster(system(retry_after=RETRY * 1000))
             for id in (first, other):
@@ -177,8 +165,7 @@ class HookTests(QuarantineCase):
             world.run_until(lambda first=first, world=world: len(world[first].held()) == 2, 60)
             assert_that(self.moves(world, 60, first), equal_to(0))
 
-    def test_fails_nowhere_else(self) -> None:
-        """A data point that nobody can bring up does not make the others move for ever."""
+    def test_data_point_that_fails_everywhere_causes_no_endless_moves(self) -> None:
         world = self.cluster(system(retry_after=RETRY * 1000, data=["x", "y", "z"]))
         for id in ("flip", "flip1"):
             world[id].failing.add(("alive", "x"))
@@ -189,10 +176,10 @@ class HookTests(QuarantineCase):
 
 
 class VanishingTests(QuarantineCase):
-    """What is held goes away again and again."""
+    """Held resources that are removed repeatedly by an external program."""
 
     def provided(self) -> World:
-        """The story, whose addresses flip itself puts."""
+        """Start the example cluster with the address provider."""
         described = system(provider="address", config={"interface": "eth0"})
         for event in ("alive", "down"):
             del described["cluster"]["system"]["ip"][event]
@@ -202,33 +189,29 @@ class VanishingTests(QuarantineCase):
         return world
 
     def remove(self, world: World, id: str, times: int, pause: float) -> None:
-        """Something on this machine removes what it holds."""
+        """Remove everything that a machine serves, as an external program would."""
         for _ in range(times):
             for point in sorted(world[id].served):
                 world[id].take_away(point)
             world.run(pause)
 
-    def test_addresses(self) -> None:
-        """It yields to a server that keeps them, and stays out."""
+    def test_node_that_keeps_losing_addresses_is_quarantined(self) -> None:
         world = self.provided()
         self.remove(world, "flip1", 4, 3)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
         assert_that(self.moves(world, 300), equal_to(0))
 
-    def test_now_and_then(self) -> None:
-        """What happens now and then is put back."""
+    def test_occasionally_removed_address_is_restored_in_place(self) -> None:
         world = self.provided()
         self.remove(world, "flip1", 4, 70)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_verify(self) -> None:
-        """So it is for what a hook looks after."""
+    def test_node_whose_verify_hook_keeps_failing_is_quarantined(self) -> None:
         world = self.story(verify="looks", check_interval=5000)
         self.remove(world, "flip1", 10, 7)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
 
-    def test_everywhere(self) -> None:
-        """Where all are equally bad it stays with the last."""
+    def test_addresses_stop_moving_when_every_node_loses_them(self) -> None:
         world = self.provided()
         for _ in range(10):
             self.remove(world, "flip1", 1, 2)
@@ -242,8 +225,7 @@ class VanishingTests(QuarantineCase):
                 moves.append(holdings(world)[id] != before)
         assert_that(sum(moves), less_than(3))
 
-    def test_not_put_back(self) -> None:
-        """What the kernel refuses to put back goes to who can hold it."""
+    def test_address_that_cannot_be_restored_fails_over(self) -> None:
         world = self.provided()
         world["flip1"].failing.add(("alive", TWO))
         self.remove(world, "flip1", 1, 5)

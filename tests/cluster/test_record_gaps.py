@@ -23,9 +23,9 @@ class RecordGapTests(ClusterTestCase):
         world.run(10)
         assert_that(self.alive_hooks(owner), equal_to(before + 1))
 
-    def test_probed_peer(self):
+    def test_version_gap_of_a_probed_peer_causes_no_reannouncement(self):
         self.assert_no_reannouncement("flip1")
 
-    def test_passively_monitored_peer(self):
-        """Its latest response is to a challenge that is more than an interval old."""
+    def test_version_gap_of_a_passive_peer_causes_no_reannouncement(self):
+        """The peer's latest response is to a challenge that is more than an interval old."""
         self.assert_no_reannouncement("flip2")

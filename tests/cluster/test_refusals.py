@@ -64,7 +64,9 @@ class RefusalCase(ReconfigurationCase):
         return world
 
     def stays_passive(self, cause):
-        """Start n1; it acquires nothing, casts no vote, and reports only the refusal."""
+        """Start n1, and assert that it acquires nothing, casts no vote and reports only the
+        refusal.
+        """
         world = self.world
         world.start("n1")
         world.run(LONG)
@@ -79,23 +81,23 @@ class RefusalCase(ReconfigurationCase):
 class CauseTests(RefusalCase):
     """A starting node does not outvote a peer that refuses it, for whatever reason."""
 
-    def test_unknown_id(self):
+    def test_node_with_an_unknown_id_stays_passive(self):
         self.serving(without_n1())
         self.stays_passive("n0 is running but rejects this node")
 
-    def test_wrong_key(self):
+    def test_node_with_a_wrong_key_stays_passive(self):
         self.serving(PAIR | {"key": "another"})
         self.stays_passive("n0 is running but rejects this node")
 
-    def test_key_that_only_the_peer_encrypts_with(self):
+    def test_node_that_lacks_the_peers_encryption_key_stays_passive(self):
         self.serving(PAIR | {"key": ["another", "secret"]})
         self.stays_passive("n0 is running but does not answer")
 
-    def test_changed_address(self):
+    def test_node_with_a_changed_address_stays_passive(self):
         self.serving(with_n1_elsewhere())
         self.stays_passive("it has a different address for n1")
 
-    def test_protocol_version(self):
+    def test_node_with_an_unknown_protocol_version_stays_passive(self):
         def unseal(packet, channel):
             raise UnknownProtocolVersion("(version 1)")
 
@@ -103,7 +105,7 @@ class CauseTests(RefusalCase):
         self.node("n0")._seal.unseal = unseal
         self.stays_passive("protocol version")
 
-    def test_different_node_at_the_address(self):
+    def test_different_node_at_the_peers_address_blocks_until_removed(self):
         self.world = world = self.unchecked(PAIR)
         stale = copy.deepcopy(PAIR)
         stale["servers"]["former"] = stale["servers"].pop("n0")
@@ -120,8 +122,7 @@ class CauseTests(RefusalCase):
         membership.refusals.removed = {"n0"}  # as a revision that has removed n0 does
         world.await_served("n1", ALL, LONG)
 
-    def test_half_of_four(self):
-        """Two starting nodes do not outvote two that serve."""
+    def test_two_starting_nodes_do_not_outvote_two_that_serve(self):
         file = larger(4, 2, **GATEWAY)
         world = self.unchecked(file)
         world.agree(file)
@@ -136,7 +137,7 @@ class CauseTests(RefusalCase):
 
 
 class SilenceTests(RefusalCase):
-    """A refusal ends when the daemon stops reacting."""
+    """A refusal ends when the peer's daemon stops responding."""
 
     def fails_over_after(self, fault):
         world = self.refused_by(without_n1())
@@ -144,27 +145,27 @@ class SilenceTests(RefusalCase):
         world.await_served("n1", ALL, 2 * DETECTION + 0.5)
         assert_that(self.alarms("n1"), is_not(has_key("node-rejected")))
 
-    def test_killed(self):
+    def test_refused_node_takes_over_when_the_peer_is_killed(self):
         self.fails_over_after(lambda machine: machine.kill())
 
-    def test_stalled(self):
+    def test_refused_node_takes_over_when_the_peer_stalls(self):
         self.fails_over_after(lambda machine: machine.freeze())
 
-    def test_killed_after_answering(self):
+    def test_votes_of_the_refusing_peer_do_not_delay_the_takeover(self):
         """The peer's votes do not make the refused node slow, or a flapping node."""
         world = self.refused_by(with_n1_elsewhere())
         world.run(20)
         world["n0"].kill()
         world.await_served("n1", ALL, 2 * DETECTION + 0.5)
 
-    def test_powered_off(self):
+    def test_refused_node_takes_over_when_the_peer_loses_power(self):
         def power_off(machine):
             machine.reboot()
             self.world.cut(["n0"], ["n1"])
 
         self.fails_over_after(power_off)
 
-    def test_stalled_before_the_start(self):
+    def test_peer_that_is_already_stalled_does_not_count_as_refusing(self):
         """Neither a connection that the kernel accepts nor its timeout is a refusal."""
         world = self.serving(without_n1())
         world["n0"].freeze()
@@ -173,8 +174,8 @@ class SilenceTests(RefusalCase):
         world.run(15)
         assert_that(self.alarms("n1"), is_not(has_key("node-rejected")))
 
-    def test_other_programs(self):
-        """A proxy without a backend, or another server on the port, does not block a failover."""
+    def test_other_program_on_the_peers_port_does_not_block_failover(self):
+        """Examples are a proxy without a backend and an unrelated server."""
 
         class Closes(Protocol):
             def connectionMade(self):
@@ -201,8 +202,7 @@ class SilenceTests(RefusalCase):
             world.start("n1")
             world.await_served("n1", ALL, LONG)
 
-    def test_inquiries_end(self):
-        """They are rare while a refusal lasts, and a ready node makes none."""
+    def test_inquiries_are_rare_and_end_once_the_node_is_ready(self):
         world = self.refused_by(without_n1())
         inquiries, ask = [], self.node("n1").parts.membership.refusals._ask
         self.node("n1").parts.membership.refusals._ask = lambda peer: inquiries.append(ask(peer))
@@ -218,8 +218,8 @@ class SilenceTests(RefusalCase):
 class LimitTests(RefusalCase):
     """The peers that the rule does not protect, and the nodes that it does not restrain."""
 
-    def test_serving_node(self):
-        """It keeps its quorum when a peer starts that refuses it, also across a restart."""
+    def test_serving_node_stays_ready_when_a_refusing_peer_starts(self):
+        """This also holds across a graceful restart."""
         world = self.refused_by(PAIR | {"key": "another"})
         assert_that(self.node("n0").parts.membership.settled, equal_to(True))
         before = self.node("n0")
@@ -229,14 +229,13 @@ class LimitTests(RefusalCase):
         assert_that(self.node("n0").parts.membership.settled, equal_to(True))
         assert_that(holdings(world), equal_to({"n0": ALL, "n1": set()}))
 
-    def test_corrected(self):
-        """The node joins without a restart once its peer accepts it."""
+    def test_node_joins_without_a_restart_once_its_peer_accepts_it(self):
         world = self.refused_by(PAIR | {"key": "another"})
         self.restart("n0", PAIR, lose_state=True)
         self.await_holdings(world, {"n0": {"d0"}, "n1": {"d1"}})
         assert_that(self.alarms("n1"), is_not(has_key("node-rejected")))
 
-    def test_confirmed_down(self):
+    def test_confirm_down_overrides_a_refusal(self):
         world = self.refused_by(without_n1())
         confirm(world, "n1", "n0")
         world.await_served("n1", ALL, LONG)
@@ -249,14 +248,14 @@ class LimitTests(RefusalCase):
         self.drop_key()
         self.world.run(1)
 
-    def test_peer_with_a_revoked_key(self):
+    def test_peer_with_a_revoked_key_is_outvoted(self):
         self.revoke()
         self.world["n0"].reboot()
         self.restart("n1", PAIR, lose_state=True)
         self.world.start("n0")
         self.world.await_served("n0", ALL, LONG)
 
-    def test_peer_that_has_revoked_the_same_key(self):
+    def test_peer_that_has_revoked_the_same_key_is_not_outvoted(self):
         """Its notice about that key does not mean that it uses the key."""
         self.revoke()
         self.world["n1"].reboot()
@@ -265,8 +264,8 @@ class LimitTests(RefusalCase):
         self.node("n0")._seal.switch([bytes(32)], ["n0", "n1"])
         self.stays_passive("rejects this node")
 
-    def test_removed_peer(self):
-        """A node whose removal is committed is still a member until a later revision."""
+    def test_peer_whose_removal_is_committed_is_outvoted(self):
+        """Such a peer is still a member until a later revision."""
         self.begin(self.unchecked(PAIR), PAIR)
         world, alone = self.world, copy.deepcopy(PAIR)
         del alone["servers"]["n1"]
@@ -299,24 +298,24 @@ class TieBreakTests(RefusalCase):
         listener = network.listener
         network.listener = lambda to: None if to[0] == address else listener(to)
 
-    def only(self, id=None):
-        """One node serves everything, and the other has never acquired anything."""
+    def expect_sole_owner(self, id=None):
+        """Assert that one node serves everything, and that the other never acquired anything."""
         world = self.world
         world.run_until(lambda: ALL in holdings(world).values(), 2 * LONG)
         world.run(2 * DETECTION)
         (owner,) = (one for one in world.machines if acquired(world[one]))
         assert_that((owner, holdings(world)[owner]), equal_to((id or owner, ALL)))
 
-    def test_together(self):
-        """The lower ID serves, the other node names the cause, and both share once UDP works."""
+    def test_lower_id_serves_alone_until_udp_works(self):
+        """The other node's alarm names the cause."""
         world = self.blocked()
         world.start()
-        self.only("n0")
+        self.expect_sole_owner("n0")
         assert_that(self.alarms("n1"), has_entry("node-rejected", contains_string("UDP")))
         world.network.let_through()
         self.await_holdings(world, {"n0": {"d0"}, "n1": {"d1"}})
 
-    def test_any_order_and_direction(self):
+    def test_one_node_serves_in_any_start_order_and_block_direction(self):
         for seed in range(10):
             rng = Random(seed)
             world = self.blocked(rng.sample(self.BOTH, rng.choice([1, 2])))
@@ -324,64 +323,62 @@ class TieBreakTests(RefusalCase):
             world.start(first)
             world.run(rng.uniform(0, 4))
             world.start(second)
-            self.only()
+            self.expect_sole_owner()
 
-    def test_serving_peer(self):
-        """The lower ID does not win against a node that is ready."""
+    def test_lower_id_does_not_win_against_a_ready_peer(self):
         world = self.blocked()
         world.start("n1")
         world.await_served("n1", ALL, LONG)
         world.start("n0")
-        self.only("n1")
+        self.expect_sole_owner("n1")
 
-    def test_one_way_connections(self):
-        """A starting node that finds its peer silent will serve, so it does not yield."""
+    def test_node_that_cannot_connect_to_its_peer_does_not_yield(self):
+        """A starting node that finds its peer silent is going to serve."""
         for unreachable, owner in self.BOTH:
             world = self.blocked()
             self.block_connections(unreachable)
             world.start()
-            self.only(owner)
+            self.expect_sole_owner(owner)
 
-    def test_lower_id_without_witness(self):
+    def test_lower_id_yields_if_it_reaches_no_witness(self):
         for (first, second), delay in product(self.BOTH, (0.1, 0.6)):
             world = self.blocked()
             world.network.cut(world.addresses("n0"), GATEWAY["witness"]["ping"])
             world.start(first)
             world.run(delay)
             world.start(second)
-            self.only("n1")
+            self.expect_sole_owner("n1")
 
-    def test_witness_returns(self):
-        """Both may yield for a moment when the lower ID's witness returns; only one gets ready."""
+    def test_only_one_node_serves_when_the_witness_returns(self):
+        """Both may yield for a moment when the lower ID reaches its witness again."""
         for step in range(10):
             world = self.blocked()
             world.network.cut(world.addresses("n0"), GATEWAY["witness"]["ping"])
             world.start()
             world.run(0.4 * step)
             world.network.heal()
-            self.only()
+            self.expect_sole_owner()
 
-    def test_restart(self):
-        """The waiting node sits out a slow `flip restart`, and still takes over after a crash."""
+    def test_waiting_node_takes_over_after_a_crash_but_not_a_restart(self):
         world = self.blocked()
         world.start()
-        self.only("n0")
+        self.expect_sole_owner("n0")
         for seconds in (2, 6):
             schedule_faults(world, [read(f"upgrade n0@{world.now:.3f}-{world.now + seconds:.3f}")])
             world.run(seconds + LONG)
-            self.only("n0")
+            self.expect_sole_owner("n0")
         world["n0"].kill()
         world.await_served("n1", ALL, LONG)
 
-    def test_older_peer(self):
-        """A response without the field is no permission."""
+    def test_older_peer_never_counts_as_yielding(self):
+        """Its response lacks the field."""
         world = self.blocked()
         world.start()
         self.node("n1").parts.membership.sync.yields = lambda peer: False
         world.run(LONG)
         assert_that(acquired(world["n0"]), empty())
 
-    def test_halves(self):
+    def test_halves_of_four_nodes_do_not_break_the_tie(self):
         """One node cannot yield for its half, which may not reach the same opponents."""
         udp = [("n0", "n2"), ("n0", "n3"), ("n1", "n2"), ("n1", "n3")]
         world = self.blocked(udp, larger(4, 2, **GATEWAY))
@@ -391,8 +388,7 @@ class TieBreakTests(RefusalCase):
 
 
 class ThirdNodeTests(ReconfigurationCase):
-    def test_minority(self):
-        """A pair's witness gives none of three nodes a quorum, and adds no vote."""
+    def test_witness_gives_no_quorum_or_vote_once_a_third_node_joins(self):
         three = larger(3, 3, **GATEWAY)
         world = self.running(larger(2, 3, **GATEWAY), founded=False)
         self.apply(three)

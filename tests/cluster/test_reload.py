@@ -1,4 +1,4 @@
-"""Nodes that go by another configuration while they run."""
+"""Nodes that switch to a different configuration at run time."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from flip.config import Config
 from flip.monitoring.status import status
 from flip.simulation.world import World
 from tests.cluster.case import SETTLING, ClusterTestCase, holdings, larger
-from tests.cluster.test_changes import Dark
+from tests.cluster.test_changes import OutageTimer
 from tests.matchers import has_item
 
 
 def planned(config: Config) -> dict[str, set[str]]:
-    """What each server should serve."""
+    """Return the data points that each server should serve."""
     return {id: set(data) for id, data in plan(config)["ip"].items()}
 
 
 class ReloadTestCase(ClusterTestCase):
-    """A cluster at rest that gets another file."""
+    """Base class for tests that reload a converged cluster."""
 
     def running(self, description: dict[str, Any]) -> World:
-        """A cluster that serves what it should."""
+        """Start a cluster, and wait until it serves the planned placement."""
         world = self.cluster(description)
         world.start()
         self.await_holdings(world, planned(world.base))
@@ -32,7 +32,7 @@ class ReloadTestCase(ClusterTestCase):
         return world
 
     def reload(self, world: World, description: dict[str, Any], pause: float = 0.1) -> Config:
-        """Give every running node another file, one after the other."""
+        """Reload each running node in turn with a new file."""
         base = world.configure(description)
         for machine in world.machines.values():
             if machine.id in base.servers and machine.node is not None:
@@ -41,7 +41,7 @@ class ReloadTestCase(ClusterTestCase):
         return base
 
     def hooks(self, world: World) -> list[tuple[str, str, str]]:
-        """What ran where, in order."""
+        """Return the node, event and data point of each hook run, in order."""
         runs = [
             (at, id, event, datum) for id in world.machines for at, event, datum in world[id].runs
         ]
@@ -49,10 +49,10 @@ class ReloadTestCase(ClusterTestCase):
 
 
 class DataTests(ReloadTestCase):
-    """Data points that come, go and change."""
+    """Data points that are added, removed or changed."""
 
     def change(self, before: dict[str, Any], after: dict[str, Any]) -> list[tuple[str, str, str]]:
-        """Go from one file to another; returns the hooks that this takes."""
+        """Switch from one file to another, and return the hooks that ran."""
         world = self.running(before)
         ran = len(self.hooks(world))
         base = self.reload(world, after)
@@ -61,22 +61,19 @@ class DataTests(ReloadTestCase):
         assert_that(holdings(world), equal_to(planned(base)))
         return self.hooks(world)[ran:]
 
-    def test_more(self) -> None:
-        """A data point more is taken by one server, and tidied up on the others."""
+    def test_added_data_point_is_acquired_once_and_cleaned_up_elsewhere(self) -> None:
         assert_that(
             self.change(larger(3, 6), larger(3, 7, config_version=1)),
             contains_inanyorder(("n0", "alive", "d6"), ("n1", "down", "d6"), ("n2", "down", "d6")),
         )
 
-    def test_less(self) -> None:
-        """A data point less is let go of by its owner; no other hook runs."""
+    def test_removed_data_point_is_released_only_by_its_owner(self) -> None:
         assert_that(
             self.change(larger(3, 7), larger(3, 6, config_version=1)),
             equal_to([("n0", "down", "d6")]),
         )
 
-    def test_config(self) -> None:
-        """Another config for its hooks: the old one is let go of, then the new one is made."""
+    def test_changed_config_releases_and_reacquires_the_data_point(self) -> None:
         after = larger(3, 6)
         after["cluster"]["system"]["ip"]["data"][4] = {"id": "d4", "config": {"interface": "b"}}
         assert_that(
@@ -84,8 +81,7 @@ class DataTests(ReloadTestCase):
             equal_to([("n1", "down", "d4"), ("n1", "alive", "d4")]),
         )
 
-    def test_other_hook(self) -> None:
-        """Another program for `alive` runs once for what is held, as after a restart."""
+    def test_changed_alive_program_runs_once_per_held_data_point(self) -> None:
         after = larger(3, 3)
         after["cluster"]["system"]["ip"]["alive"] = "other"
         world = self.running(larger(3, 3))
@@ -95,34 +91,32 @@ class DataTests(ReloadTestCase):
         expected = [(f"n{n}", "alive", f"d{n}") for n in range(3)]
         assert_that(self.hooks(world)[ran:], equal_to(expected))
 
-    def test_one_owner(self) -> None:
-        """Of what all had, whoever keeps it has the last word to the neighbours (R6)."""
+    def test_remaining_owner_of_a_former_replica_reannounces(self) -> None:
+        """Rule R6."""
         before = larger(3, 3)
         before["cluster"]["system"]["ip"]["type"] = "replicate"
         self.change(before, larger(3, 3, config_version=1))
         owners = {datum: id for (_, datum), id in self.invariants.neighbours.pointing.items()}
         assert_that(owners, equal_to({"d0": "n0", "d1": "n1", "d2": "n2"}))
 
-    def test_times(self) -> None:
-        """Other times concern no data point."""
+    def test_changed_timing_settings_run_no_hook(self) -> None:
         after = larger(3, 6, gossip_interval=200, ping_timeout=400)
         after["cluster"]["system"]["ip"] |= {"hook_timeout": 3000, "delay": 100}
         assert_that(self.change(larger(3, 6), after), equal_to([]))
 
 
 class ServerTests(ReloadTestCase):
-    """Servers that come and go."""
+    """Servers that are added or removed."""
 
-    def test_more(self) -> None:
-        """A new server is given what it can take, so that nothing is dark for long."""
+    def test_adding_a_server_interrupts_no_longer_than_a_handover(self) -> None:
         world = self.cluster(larger(4, 8, config_version=1))
         former = world.configure(larger(3, 8))
         for id in former.servers:
             world[id].start(world.configuration_of(id, former))
         self.await_holdings(world, planned(former) | {"n3": set()})
         world.run(3)
-        dark = Dark(world, [f"d{n}" for n in range(8)])
-        world.observe(dark)
+        outages = OutageTimer(world, [f"d{n}" for n in range(8)])
+        world.observe(outages)
         for id in former.servers:
             world.reload(id, world.base)
             world.run(0.1)
@@ -131,29 +125,28 @@ class ServerTests(ReloadTestCase):
         self.await_holdings(world, planned(world.base))
         world.run(5)
         self.expect(world, planned(world.base))
-        assert_that(dark.longest, less_than(0.1))
+        assert_that(outages.longest, less_than(0.1))
 
-    def test_less(self) -> None:
-        """A server that was stopped is taken out, and nothing is dark for long."""
+    def test_removing_a_stopped_server_interrupts_no_longer_than_a_handover(self) -> None:
         world = self.running(larger(4, 8))
         world["n3"].leave()
         world.await_end(world["n3"], 10)
         world.run(5)
-        dark = Dark(world, [f"d{n}" for n in range(8)])
-        world.observe(dark)
+        outages = OutageTimer(world, [f"d{n}" for n in range(8)])
+        world.observe(outages)
         base = world.configure(larger(3, 8, config_version=1))
         for id in base.servers:
             world.reload(id, base)
             world.run(0.1)
         self.await_holdings(world, planned(base) | {"n3": set()})
-        assert_that(dark.longest, less_than(0.1))
+        assert_that(outages.longest, less_than(0.1))
 
 
 class SystemTests(ReloadTestCase):
-    """Systems that come, go, and are kept in another way."""
+    """Systems that are added or removed, or change their mode."""
 
     def two(self, **other: Any) -> dict[str, Any]:
-        """A configuration with another system beside the one that all tests have."""
+        """Return a configuration with a second system, `job`."""
         description = larger(3, 3, config_version=1)
         hooks = {"alive": "up", "down": "off", "type": "failover", "data": ["x", "y"]}
         description["cluster"]["system"]["job"] = hooks | other
@@ -162,11 +155,10 @@ class SystemTests(ReloadTestCase):
         return description
 
     def serving(self, world: World) -> list[str]:
-        """The data points of that system that somebody serves."""
+        """Return the data points of `job`, once for each node that serves them."""
         return sorted(datum for id in world.machines for datum in world[id].held("job"))
 
-    def test_comes_and_goes(self) -> None:
-        """It is served, then let go of, and forgotten."""
+    def test_added_system_is_served_and_a_removed_one_forgotten(self) -> None:
         world = self.running(larger(3, 3))
         self.reload(world, self.two())
         world.run_until(lambda: self.serving(world) == ["x", "y"], SETTLING)
@@ -178,8 +170,7 @@ class SystemTests(ReloadTestCase):
             assert_that(machine.running_node.parts.config, equal_to(machine.config))
         self.expect(world, planned(world.base))
 
-    def test_no_longer_replicated(self) -> None:
-        """The surplus replicas are reported as released, and nothing as unserved."""
+    def test_surplus_replicas_are_reported_as_released_not_unserved(self) -> None:
         world = self.running(self.two(type="replicate"))
         self.reload(world, self.two() | {"config_version": 2})
         world.run(15)
@@ -200,16 +191,13 @@ class SystemTests(ReloadTestCase):
         assert_that(list(answer["systems"]["job"]["failed"]), equal_to(["x"]))
         assert_that([one["code"] for one in answer["troubles"]], has_item("release-failed"))
 
-    def test_status_of_removed(self) -> None:
-        """The status shows a removed system until its data points are released."""
+    def test_status_shows_a_removed_system_until_it_is_released(self) -> None:
         self.assert_status_of_removed()
 
-    def test_status_of_removed_exclusive(self) -> None:
-        """The same applies to an exclusive system."""
+    def test_status_shows_a_removed_exclusive_system_until_released(self) -> None:
         self.assert_status_of_removed(exclusive=True)
 
-    def test_exclusive(self) -> None:
-        """It becomes exclusive, and ordinary again, without two owners at any time."""
+    def test_system_becomes_exclusive_and_back_without_two_owners(self) -> None:
         world = self.running(self.two())
         for version, exclusive in ((2, True), (3, False)):
             changed = self.two(exclusive=exclusive) | {"config_version": version}

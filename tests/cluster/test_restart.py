@@ -100,42 +100,40 @@ class UndisturbedTests(RestartTestCase):
             assert_that(world[id].running_node.parts.membership.settled)
         return world
 
-    def test_hooks(self):
+    def test_restart_runs_no_hook(self):
         world = self.check()
         assert_that([run for id in IDS for run in world[id].runs], empty())
         assert_that(self.kinds("flip"), has_item("restarting"))
 
-    def test_addresses(self):
-        """The restart takes twice the kernel lease."""
+    def test_addresses_survive_a_restart_of_twice_the_kernel_lease(self):
         self.check(**vips())
 
-    def test_shared_lease(self):
+    def test_restart_keeps_the_anchors_of_a_shared_lease(self):
         """Linux would have to remove an address in order to change its anchor."""
         world = self.check(**vips(shared_lease=True))
         anchors = world["flip1"].running_node.parts.addresses.anchors
         assert_that(anchors, equal_to(self.before["flip1"].parts.addresses.anchors))
 
-    def test_long_lease_with_wait(self):
+    def test_long_lease_with_wait_for_lease_needs_no_handover(self):
         self.check(**vips(kernel_lease=10000, wait_for_lease=True))
 
-    def test_manual_failback(self):
+    def test_restart_does_not_start_a_manual_failback_wait(self):
         self.check(failback="manual")
 
-    def test_health_check(self):
+    def test_node_with_a_health_check_stays_eligible(self):
         self.check(check={"tcp": "127.0.0.1:80"}, failback="manual")
 
-    def test_remove_on_start(self):
+    def test_restart_skips_remove_on_start(self):
         assert_that(self.check(remove_on_start=True)["flip1"].runs, empty())
 
-    def test_all_at_once(self):
-        """Nodes that are told to restart at the same moment take turns."""
+    def test_simultaneous_restarts_of_all_nodes_move_nothing(self):
+        """The nodes take turns."""
         self.check(",".join(IDS), None, **vips())
 
-    def test_arbiter(self):
+    def test_arbiter_restarts_gracefully(self):
         assert_that(self.check("flip2")["flip2"].running_node.parts.adopted)
 
-    def test_state_hooks(self):
-        """Neither state hook runs for a resource that stays."""
+    def test_restart_runs_no_state_hook_for_a_kept_resource(self):
         world = self.begin(on_acquire="acquire", on_release="release", **vips())
         world["flip1"].state_calls.clear()
         self.upgrade("flip1")
@@ -145,8 +143,8 @@ class UndisturbedTests(RestartTestCase):
         world.await_end(world["flip1"], 10)
         assert_that(world["flip1"].state_calls[("ip", TWO)], equal_to("release"))
 
-    def test_peers_die(self):
-        """The new run renews its addresses even without quorum, as the old one would."""
+    def test_new_run_renews_its_addresses_without_quorum(self):
+        """The previous run would have done the same."""
         world = self.begin(**vips())
         self.upgrade("flip1", 3)
         world.await_end(world["flip1"], 2)
@@ -159,8 +157,7 @@ class UndisturbedTests(RestartTestCase):
 class FailureTests(RestartTestCase):
     """The new process does not come up in time."""
 
-    def test_not_back(self):
-        """The failover and the end of the kernel lease come at the end of the grace period."""
+    def test_failover_and_lease_expiry_follow_the_grace_period(self):
         world = self.begin(**vips())
         self.upgrade("flip1", 60)
         waited = world.await_served("flip", {ONE, TWO}, 20)
@@ -170,15 +167,14 @@ class FailureTests(RestartTestCase):
         world.run(70)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_late(self):
-        """An expired ticket is ignored: nothing is adopted, and the failback policy applies."""
+    def test_late_start_is_subject_to_the_failback_policy(self):
+        """The expired ticket is ignored, so nothing is adopted."""
         world = self.begin(failback="manual")
         self.upgrade("flip1", 15)
         world.run(30)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
 
-    def test_unconfirmed(self):
-        """Records from before a reboot are not adopted by a restart that follows at once."""
+    def test_restart_does_not_adopt_records_from_before_a_reboot(self):
         world = self.begin()
         world["flip2"].reboot()
         world["flip1"].reboot()
@@ -188,8 +184,7 @@ class FailureTests(RestartTestCase):
         world.run(15)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_grace_ends(self):
-        """After the restart, a crash is detected as fast as ever."""
+    def test_crash_after_a_restart_is_detected_without_grace(self):
         world = self.begin()
         self.upgrade("flip1")
         world.run(3)
@@ -198,7 +193,7 @@ class FailureTests(RestartTestCase):
 
 
 class HandoverTests(RestartTestCase):
-    """Resources that cannot stay."""
+    """Resources that must be handed over before a restart."""
 
     def check(self, **settings):
         world = self.begin(**settings)
@@ -210,13 +205,13 @@ class HandoverTests(RestartTestCase):
         world.run(20)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_exclusive(self):
+    def test_exclusive_resources_are_handed_over(self):
         self.check(exclusive=True)
 
-    def test_short_lease_with_wait(self):
+    def test_short_lease_with_wait_for_lease_is_handed_over(self):
         self.check(**vips(wait_for_lease=True))
 
-    def test_older_peer(self):
+    def test_older_peer_prevents_a_graceful_restart(self):
         world = self.begin()
         own = world["flip2"].running_node.parts.membership.own
         own.record = replace(own.record, restart=0)
@@ -226,7 +221,7 @@ class HandoverTests(RestartTestCase):
             self.successResultOf(self.prepare("flip1")), contains_string("flip2 is too old")
         )
 
-    def test_unheard(self):
+    def test_missing_acknowledgement_prevents_a_graceful_restart(self):
         """A peer that does not acknowledge the announcement could vote during the restart."""
         world = self.begin()
         world.cut(["flip1"], ["flip2"])
@@ -234,8 +229,7 @@ class HandoverTests(RestartTestCase):
         world.await_fired(prepared, 5)
         assert_that(self.successResultOf(prepared), contains_string("flip2 did not acknowledge"))
 
-    def test_stopped_meanwhile(self):
-        """A stop signal wins over a restart, and releases everything."""
+    def test_stop_signal_overrides_a_restart_and_releases_everything(self):
         world = self.begin()
         prepared = self.prepare("flip1")
         self.failureResultOf(self.prepare("flip1"), CannotRestart)
@@ -246,9 +240,9 @@ class HandoverTests(RestartTestCase):
 
 
 class WaitingTests(RestartTestCase):
-    """What a restart waits for, and what it promises meanwhile."""
+    """The preconditions of a restart, and its guarantees while it waits."""
 
-    def test_unwritable_database(self):
+    def test_unwritable_database_prevents_a_graceful_restart(self):
         """The next run could not know what this one holds."""
         world = self.begin()
         world["flip1"].disk.writable = False
@@ -257,7 +251,7 @@ class WaitingTests(RestartTestCase):
         world.await_fired(prepared, 1)
         assert_that(self.successResultOf(prepared), contains_string("cannot be written"))
 
-    def test_running_hook(self):
+    def test_restart_waits_for_a_running_hook(self):
         world = self.begin(hook_timeout=3000)
         world["flip1"].slow.add(("alive", ONE))
         world["flip"].leave()
@@ -267,15 +261,15 @@ class WaitingTests(RestartTestCase):
             world["flip1"].running_node.parts.reconciler.claims()["ip"][ONE], is_(Phase.HELD)
         )
 
-    def test_restarting_peer(self):
-        """The wait lasts until the peer is active again, because it may need this node."""
+    def test_restart_waits_until_a_restarting_peer_is_active(self):
+        """The peer may need this node."""
         world = self.begin(delay=1000)
         self.upgrade("flip", 4)
         world.await_end(world["flip"], 1)
         world.await_fired(self.prepare("flip1"), 8)
         assert_that(world["flip"].running_node.parts.reconciler.readiness.open)
 
-    def test_no_action_after_the_announcement(self):
+    def test_no_hook_starts_after_the_restart_is_announced(self):
         """A hook that began now would be killed by the exit."""
         world = self.begin()
         world.await_fired(self.prepare("flip1"), 1)
@@ -292,29 +286,29 @@ class WaitingTests(RestartTestCase):
         roster.accuse("flip1", roster["flip1"].incarnation, ["flip2"])
         world.await_served("flip", {ONE, TWO}, 4)
 
-    def test_expired_ticket(self):
+    def test_expired_ticket_is_not_adopted(self):
         world = self.begin()
         self.upgrade("flip1", 9)
         world.run(9.1)
         assert_that(world["flip1"].running_node.parts.adopted, is_(False))
 
-    def test_isolated(self):
-        """No run would release the resource while a peer acquires it."""
+    def test_isolated_node_with_release_policy_releases_before_exit(self):
+        """Otherwise no run would release the resource while a peer acquires it."""
         world = self.begin(on_isolation="release")
         world.cut(["flip1"], ["flip", "flip2"])
         self.upgrade("flip1", 8)
         world.await_end(world["flip1"], 6)
         assert_that(world["flip1"].served, empty())
 
-    def test_handovers_take_turns(self):
-        """If every owner released at once, nobody could take over."""
+    def test_owners_that_must_hand_over_take_turns(self):
+        """If every owner released at once, no node could take over."""
         world = self.begin(exclusive=True)
         self.upgrade("flip,flip1")
         world.await_end(world["flip"], 10)
         assert_that(world["flip1"].held(), equal_to({ONE, TWO}))
 
-    def test_handover_of_a_peer(self):
-        """The peer's turn begins with its handover, of which this node is the next owner."""
+    def test_next_owner_waits_for_the_handover_of_a_restarting_peer(self):
+        """The peer's turn begins with its handover."""
         world = self.begin(exclusive=True, hook_timeout=2000)
         world["flip"].slow.add(("down", ONE))
         self.upgrade("flip")
@@ -323,7 +317,7 @@ class WaitingTests(RestartTestCase):
         world.await_served("flip1", {ONE, TWO}, 3)
         world.await_end(world["flip1"], 8)
 
-    def test_next_owner_needs_this_voter(self):
+    def test_needed_voter_stays_until_the_next_owner_has_its_lease(self):
         world = self.begin(exclusive=True)
         world["flip2"].reboot()
         world.run(4)
@@ -332,7 +326,7 @@ class WaitingTests(RestartTestCase):
         world.await_end(world["flip1"], 3)
         assert_that(world["flip"].held(), equal_to({ONE, TWO}))
 
-    def test_no_sync_alarm(self):
+    def test_failed_sync_with_a_restarting_peer_is_not_an_error(self):
         """A peer that restarts accepts no connections."""
         world = self.begin()
         self.upgrade("flip1", 3)
@@ -355,7 +349,7 @@ class RefusalTests(RestartTestCase):
         assert_that(parts.membership.own.record.restart, equal_to(RestartState.SUPPORTED))
         assert_that(parts.reconciler.eligibility.exclusions, empty())
 
-    def test_no_next_owner(self):
+    def test_restart_is_refused_without_a_next_owner(self):
         world = self.begin(exclusive=True)
         world["flip"].leave()
         world.await_served("flip1", {ONE, TWO}, 3)
@@ -363,7 +357,7 @@ class RefusalTests(RestartTestCase):
         self.refused(self.prepare("flip1"), "no other node can take over")
         assert_that(world["flip1"].held(), equal_to({ONE, TWO}))
 
-    def test_no_quorum(self):
+    def test_handover_is_refused_without_quorum(self):
         """Without quorum, the next run could not acquire what this one hands over."""
         world = self.begin()
         world.cut(["flip1"], ["flip", "flip2"])
@@ -372,7 +366,7 @@ class RefusalTests(RestartTestCase):
         world["flip1"].running_node.journal.note_event("test", "this write fails")
         self.refused(self.prepare("flip1"), "no quorum")
 
-    def test_last_voter(self):
+    def test_slow_restart_of_an_indispensable_voter_is_refused(self):
         """The next run would start too late to renew the leases of the next owner."""
         world = self.begin(exclusive=True)
         world["flip2"].reboot()
@@ -380,7 +374,7 @@ class RefusalTests(RestartTestCase):
         slow = partial(deferLater, world["flip1"].reactor, 4)
         self.refused(self.prepare("flip1", slow), "its voter flip2 is missing")
 
-    def test_failing_release(self):
+    def test_restart_is_refused_if_a_release_fails(self):
         world = self.begin(exclusive=True)
         world["flip1"].failing.add(("down", TWO))
         self.refused(self.prepare("flip1"), "Fix the down hook", 12)
@@ -388,8 +382,7 @@ class RefusalTests(RestartTestCase):
         world["flip1"].failing.clear()
         self.await_holdings(world, ALL_ACTIVE)
 
-    def test_edited_file(self):
-        """A file that was written after the check is checked again."""
+    def test_file_edited_after_the_check_is_checked_again(self):
         self.begin()
         checks = []
 
@@ -401,8 +394,8 @@ class RefusalTests(RestartTestCase):
 
         self.refused(self.prepare("flip1", check), "cannot start")
 
-    def test_changed_configuration(self):
-        """The check is repeated, and the system that was vacated comes back."""
+    def test_change_during_the_handover_repeats_the_check(self):
+        """After the refusal, the vacated system returns."""
         world, checks = self.begin(exclusive=True), []
 
         async def check():
@@ -419,8 +412,8 @@ class RefusalTests(RestartTestCase):
         world.await_fired(self.prepare("flip1"), 5)
 
 
-class MemoryTests(RestartTestCase):
-    """Examples of what a run passes on; `tests.laws.test_restart` generates more."""
+class CarriedStateTests(RestartTestCase):
+    """Examples of state that survives a restart; `tests.laws.test_restart` generates more."""
 
     def restart(self, id):
         world, before = self.world, self.world[id].node
@@ -428,8 +421,7 @@ class MemoryTests(RestartTestCase):
         world.run_until(lambda: world[id].node not in (None, before), 10)
         return world[id].running_node.parts
 
-    def test_confirmations(self):
-        """They outlast even a restart that hands everything over."""
+    def test_confirmations_survive_even_a_restart_with_handover(self):
         world = self.begin(on_isolation="release")
         world["flip"].reboot()
         world["flip2"].reboot()
@@ -444,8 +436,7 @@ class MemoryTests(RestartTestCase):
         world.run(9.1)
         assert_that(world["flip1"].running_node.parts.membership.in_touch)
 
-    def test_dead_peer(self):
-        """The node does not wait for its probe of a peer that it knows to be down."""
+    def test_new_run_does_not_wait_for_a_peer_known_to_be_down(self):
         world = self.begin()
         world["flip2"].reboot()
         world.run(5)
@@ -454,14 +445,14 @@ class MemoryTests(RestartTestCase):
         world.run_until(lambda: membership.settled, 0.2)
         assert_that((membership.settled, self.kinds("flip1") & MOVES), equal_to((True, set())))
 
-    def test_check_counters(self):
+    def test_health_check_counters_survive_a_restart(self):
         world = self.begin(check={"tcp": "127.0.0.1:80", "interval": 2000, "fall": 5})
         schedule_faults(world, [read(f"fail-check flip1/ip@{world.now + 0.1:.1f}")])
         world.run(4.5)
         before = world["flip1"].running_node.parts.health.conditions
         assert_that(self.restart("flip1").health.conditions, equal_to(before))
 
-    def test_backoff(self):
+    def test_release_backoff_and_its_alarm_survive_a_restart(self):
         world = self.begin()
         world["flip1"].failing.add(("down", TWO))
         world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
@@ -472,8 +463,7 @@ class MemoryTests(RestartTestCase):
         assert_that(world["flip1"].runs, empty())
         assert_that(parts.alarms.active()[0].code, equal_to(AlarmCode.RELEASE_FAILED))
 
-    def test_conflict(self):
-        """The alarm lasts, and the history has no second event about it."""
+    def test_conflict_alarm_survives_without_a_second_event(self):
         world = self.begin(**vips())
         schedule_faults(world, [read(f"conflict {TWO}@{world.now + 0.1:.1f}")])
         world.run(12)
@@ -484,7 +474,7 @@ class MemoryTests(RestartTestCase):
             assert_that([one.code for one in alarms.active()], has_item("address-conflict"))
         assert_that(self.kinds("flip1") & {"alarm", "alarm-ended", "address-conflict"}, empty())
 
-    def test_voter_hold_down(self):
+    def test_voter_hold_down_keeps_its_deadline(self):
         self.world = world = self.cluster(system(exclusive=True))
         world.start()
         world.run(1)

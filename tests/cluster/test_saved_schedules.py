@@ -14,8 +14,7 @@ FILES = sorted((Path(__file__).parent.parent / "schedules").glob("*.json"))
 
 
 class SavedScheduleTests(SynchronousTestCase):
-    def test_rules(self):
-        """Every schedule that names a rule keeps the invariants."""
+    def test_every_schedule_that_names_a_rule_keeps_the_invariants(self):
         schedules = [one for one in map(Schedule.load, FILES) if one.rule is not None]
         for schedule in schedules:
             play(schedule)

@@ -23,7 +23,7 @@ from flip.simulation.faults.schedule import schedule_faults
 from tests.cluster.case import ONE, TWO, ClusterTestCase, at_rest, system
 from tests.cluster.test_systemd_reporter import RecordingLink
 
-OWNER, HEIR = "flip1", "flip"  # of TWO
+OWNER, NEXT_OWNER = "flip1", "flip"  # of TWO
 
 
 class ShutdownTestCase(ClusterTestCase):
@@ -39,7 +39,7 @@ class ShutdownTestCase(ClusterTestCase):
         """Return the seconds until the owner exits; no data point may be on two machines."""
 
         def exited():
-            assert_that(self.world[OWNER].held() & self.world[HEIR].held(), empty())
+            assert_that(self.world[OWNER].held() & self.world[NEXT_OWNER].held(), empty())
             return self.world[OWNER].node is None
 
         return self.world.run_until(exited, limit)
@@ -48,8 +48,9 @@ class ShutdownTestCase(ClusterTestCase):
 class SlowHookTests(ShutdownTestCase):
     @settings(max_examples=8, deadline=None, derandomize=True, database=None)
     @given(st.integers(9, 14), st.booleans(), st.integers(1, 2), st.integers(1, 2), st.booleans())
-    def test_any_hooks(self, seconds, exclusive, points, members, running_alive):
-        """Queued hooks, groups and a running `alive` all end before the handover."""
+    def test_stop_waits_for_queued_grouped_and_running_hooks(
+        self, seconds, exclusive, points, members, running_alive
+    ):
         data = [[f"d{point}-{member}" for member in range(members)] for point in range(points)]
         limits = {"hook_timeout": 15000 * members, "hook_concurrency": 1}
         owner = self.begin(system(type="failover", data=data, exclusive=exclusive, **limits))
@@ -61,28 +62,26 @@ class SlowHookTests(ShutdownTestCase):
         took = self.run_until_exit(200)
         assert_that(took, greater_than(seconds * points * members))
         assert_that((owner.held(), self.node.shutdown.left), equal_to((set(), True)))
-        self.world.await_served(HEIR, held, 1)
+        self.world.await_served(NEXT_OWNER, held, 1)
 
-    def test_others_move_at_once(self):
-        """A slow system delays neither a different one nor its notify scripts."""
+    def test_slow_system_delays_no_other_system_or_its_scripts(self):
         description = system(type="failover", data=[ONE], keepalived_notify=[{"notify_stop": "s"}])
         slow = {"alive": "up", "down": "off", "type": "failover", "data": [TWO]}
         description["cluster"]["system"]["db"] = slow | {"hook_timeout": 20000}
         description["cluster"]["system"]["ip"]["keepalived_notify"][0]["name"] = "VI"
-        for id in (OWNER, HEIR):
+        for id in (OWNER, NEXT_OWNER):
             description["servers"][id]["systems"] = ["ip", "db"]
         owner = self.begin(description)
         owner.slow.add(("down", TWO))
         owner.leave()
         self.world.run(1)
-        assert_that(self.world[HEIR].held(), equal_to({ONE}))
+        assert_that(self.world[NEXT_OWNER].held(), equal_to({ONE}))
         early = [line for line in self.world.history if f"{OWNER}: script s" in line]
         self.run_until_exit(25)
         late = [line for line in self.world.history if f"{OWNER}: script s" in line]
         assert_that([len(early), len(late)], equal_to([1, 1]))
 
-    def test_state_hook(self):
-        """The node stays in the cluster until a slow `on_release` has ended."""
+    def test_node_stays_a_member_until_on_release_has_ended(self):
         owner = self.begin(system(on_release="withdraw", hook_timeout=20000))
         self.world.run(5)
         owner.hook_time = Uniform(12, 12)
@@ -94,8 +93,7 @@ class SlowHookTests(ShutdownTestCase):
         self.run_until_exit(6)
         assert_that(owner.state_calls["ip", TWO], equal_to("release"))
 
-    def test_programs_of_different_kinds(self):
-        """`notify_stop` does not wait for a slow `on_release`."""
+    def test_notify_stop_does_not_wait_for_a_slow_on_release(self):
         scripts = [{"name": "VI_1", "notify_stop": "stopped"}]
         settings = {"type": "failover", "on_release": "withdraw", "hook_timeout": 20000}
         owner = self.begin(system(keepalived_notify=scripts, **settings))
@@ -106,8 +104,7 @@ class SlowHookTests(ShutdownTestCase):
         assert_that(status(self.node.parts)["awaited"], has_item(contains_string("on_release")))
         assert_that(list(self.world.history), has_item(contains_string("flip1: script stopped")))
 
-    def test_reports(self):
-        """systemd's limits are extended throughout, and it and the alarm name the hook."""
+    def test_slow_stop_extends_systemd_timeouts_and_names_the_hook(self):
         owner, link = self.begin(system(hook_timeout=20000)), RecordingLink()
         reporter = SystemdReporter(self.node.parts.clock, link)
         reporter.start(self.node.parts)
@@ -122,24 +119,22 @@ class SlowHookTests(ShutdownTestCase):
         texts = [one["text"] for one in status(self.node.parts)["troubles"]]
         assert_that(texts, has_item(contains_string(awaited)))
 
-    def test_not_cancelled(self):
-        """A revision that readmits the node does not end its releases, even without an heir."""
+    def test_readmission_does_not_cancel_the_releases_of_a_stop(self):
+        """This holds even without a next owner."""
         owner = self.begin(system())
-        self.world.await_fired(self.world[HEIR].leave(), 5)
+        self.world.await_fired(self.world[NEXT_OWNER].leave(), 5)
         owner.leave()
         self.node.parts.reconciler.readiness.stay()
         self.run_until_exit(3)
         assert_that(owner.held(), empty())
 
-    def test_restart(self):
-        """`flip restart` waits for a slow exclusive release, and stays graceful."""
+    def test_restart_waits_for_a_slow_exclusive_release(self):
         self.begin(system(exclusive=True, hook_timeout=35000)).slow.add(("down", TWO))
         prepared = Deferred.fromCoroutine(self.node.restart.prepare())
         self.world.run_until(lambda: prepared.called, 40)
         assert_that(self.successResultOf(prepared), equal_to(None))
 
-    def test_simulated_start(self):
-        """A simulated node that is still stopping at the fault's end time starts afterwards."""
+    def test_simulator_starts_a_node_only_after_its_slow_stop(self):
         owner = self.begin(system())
         owner.slow.add(("down", TWO))
         now = round(self.world.now)
@@ -157,22 +152,19 @@ class FailingHookTests(ShutdownTestCase):
     def seconds_until_exit(self, owner):
         return self.world.run_until(lambda: owner.node is None, 40)
 
-    def test_hung(self):
-        """A hook that has used up its timeout is not awaited again."""
+    def test_stop_gives_up_on_a_hanging_hook_after_one_timeout(self):
         owner = self.leave("hanging", hook_timeout=20000)
         assert_that(self.seconds_until_exit(owner), close_to(20, 0.5))
         assert_that(self.node.shutdown.left, equal_to(False))
 
-    def test_retried(self):
-        """A failing hook is retried within its timeout."""
+    def test_failing_hook_is_retried_within_its_timeout(self):
         owner = self.leave("failing", hook_timeout=20000)
         self.world.run(12)
         owner.failing.clear()
         self.run_until_exit(6)
         assert_that(self.node.shutdown.left, equal_to(True))
 
-    def test_failed_before(self):
-        """A hook that was failing before the stop gets a new attempt at once."""
+    def test_stop_retries_an_already_failing_hook_at_once(self):
         owner = self.begin(system())
         owner.failing.add(("down", TWO))
         self.node.parts.reconciler.failback.drain(["ip"])
@@ -182,27 +174,24 @@ class FailingHookTests(ShutdownTestCase):
         self.run_until_exit(2)
         assert_that(owner.held(), empty())
 
-    def test_exclusive(self):
-        """The claim and the lease stay until the operator forces the release."""
+    def test_exclusive_claim_stays_until_the_release_is_forced(self):
         owner = self.leave("failing", exclusive=True)
         self.world.run(30)
         assert_that(status(self.node.parts)["awaited"], has_item(contains_string("which fails")))
-        assert_that(self.world[HEIR].held(), equal_to({ONE}))
+        assert_that(self.world[NEXT_OWNER].held(), equal_to({ONE}))
         owner.cease(("ip", TWO))
         self.node.parts.reconciler.forsake("ip", TWO)
-        self.world.await_served(HEIR, {ONE, TWO}, 1)
+        self.world.await_served(NEXT_OWNER, {ONE, TWO}, 1)
         assert_that(self.seconds_until_exit(owner), less_than(2))
 
-    def test_forced_while_running(self):
-        """The lease is returned although the release was forced while the hook ran."""
+    def test_release_forced_during_the_hook_returns_the_lease(self):
         owner = self.leave("hanging", exclusive=True, hook_timeout=10000)
         self.world.run(2)
         owner.cease(("ip", TWO))
         self.node.parts.reconciler.forsake("ip", TWO)
-        self.world.await_served(HEIR, {ONE, TWO}, 10)
+        self.world.await_served(NEXT_OWNER, {ONE, TWO}, 10)
 
-    def test_host_stopping(self):
-        """A host that shuts down waits only for the hook's timeout."""
+    def test_host_shutdown_waits_only_for_the_hook_timeout(self):
         for fault in ("hanging", "failing"):
             owner = self.leave(fault, exclusive=True, hook_timeout=4000)
             self.node.shutdown.policy = RetryPolicy.HOST_STOPPING

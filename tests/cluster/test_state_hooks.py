@@ -33,21 +33,19 @@ class StateHookTests(ClusterTestCase):
         self.world.run(seconds)
         assert_that(list(state_hook_mismatches(self.world)), empty())
 
-    def test_initial_state(self):
-        """A starting node is also told what it does not hold."""
+    def test_starting_node_runs_on_release_for_what_it_does_not_hold(self):
         expected = {("ip", ONE): "acquire", ("ip", TWO): "release"}
         assert_that(self.world["flip"].state_calls, equal_to(expected))
 
-    def test_split_brain(self):
-        """The node that keeps the resource is called again, after the one that lost it."""
+    def test_remaining_owner_runs_on_acquire_last_after_a_split_brain(self):
         self.world["flip1"].freeze()
         self.world.run_until(lambda: self.world.last_acquirer["ip", TWO] == "flip", 10)
         self.world["flip1"].thaw()
         self.converge()
         assert_that(self.world.last_acquirer["ip", TWO], equal_to("flip1"))
 
-    def test_slow_acquire(self):
-        """It is killed when the resource is lost, or it would finish after the next owner's."""
+    def test_slow_on_acquire_is_killed_when_the_resource_is_lost(self):
+        """Otherwise it would finish after the next owner's hook."""
         world, machine = self.world, self.world["flip"]
         drain(world["flip1"])
         self.await_holdings(world, FLIP1_DOWN)
@@ -58,13 +56,12 @@ class StateHookTests(ClusterTestCase):
         world.fault("drain of flip1", began=False)
         self.converge()
 
-    def test_stop(self):
+    def test_stop_runs_on_release_for_every_resource(self):
         self.world["flip1"].leave()
         self.converge()
         assert_that(set(self.world["flip1"].state_calls.values()), equal_to({"release"}))
 
-    def test_removed_while_killed(self):
-        """The recorded program releases what the configuration no longer has."""
+    def test_recorded_on_release_runs_for_a_resource_removed_while_down(self):
         machine = self.world["flip1"]
         machine.kill()
         machine.start(
@@ -73,8 +70,7 @@ class StateHookTests(ClusterTestCase):
         self.world.run(10)
         assert_that(machine.state_calls["ip", TWO], equal_to("release"))
 
-    def test_failure(self):
-        """A failing member is an alarm until it succeeds, and blocks no other member."""
+    def test_failing_member_is_an_alarm_and_blocks_no_other_member(self):
         machine = self.world["flip1"]
         machine.failing.add(("acquire", "b"))
         reconfigure(self.world, system(data=[["a", "b", "c"], ONE], **HOOKS))
@@ -86,8 +82,7 @@ class StateHookTests(ClusterTestCase):
         self.converge(31)
         assert_that(alarms(machine), empty())
 
-    def test_failing_release(self):
-        """It delays no takeover, and an operator can abandon it."""
+    def test_failing_on_release_delays_no_takeover_and_can_be_abandoned(self):
         machine = self.world["flip1"]
         machine.failing.add(("release", TWO))
         control = commands(lambda: machine.running_node.parts, None)
@@ -98,8 +93,7 @@ class StateHookTests(ClusterTestCase):
         control["release"]({"system": "ip", "datum": TWO, "force": True})
         assert_that(alarms(machine), empty())
 
-    def test_renamed_system(self):
-        """A late release under the old name is followed by another acquire under the new one."""
+    def test_late_on_release_of_a_renamed_system_repeats_on_acquire(self):
         world, renamed = self.world, system(**HOOKS)
         renamed["cluster"]["system"] = {"vip": renamed["cluster"]["system"]["ip"]}
         for id in ("flip", "flip1"):
@@ -131,14 +125,13 @@ class LocalMoveTests(ClusterTestCase):
         newest = journal.newest_event
         return world, lambda: self.moves(journal, newest)
 
-    def test_handover(self):
-        """An ordinary move remains one event."""
+    def test_handover_is_reported_as_one_event(self):
         world, moves = self.begin()
         drain(world["flip1"])
         world.run(10)
         assert_that(moves(), equal_to([("taken", (TWO,), "flip1", "flip", "drained")]))
 
-    def test_kept_after_stall(self):
+    def test_resource_kept_after_a_stall_is_reported_as_reannounced(self):
         world, moves = self.begin()
         world["flip1"].freeze()
         world.run(2 * DETECTION)
@@ -146,7 +139,7 @@ class LocalMoveTests(ClusterTestCase):
         world.run(10)
         assert_that(moves()[-1], equal_to(("taken", (TWO,), "flip1", "flip1", "reannounced")))
 
-    def test_no_next_owner(self):
+    def test_release_without_a_next_owner_is_reported(self):
         world, moves = self.begin(check={"tcp": "127.0.0.1:80"}, all_unfit="release")
         for id in ("flip", "flip1"):
             world[id].ailing.fails.add("ip")
@@ -157,7 +150,7 @@ class LocalMoveTests(ClusterTestCase):
             (kind, set(members), *rest), equal_to(("released", {ONE, TWO}, "flip1", None, "check"))
         )
 
-    def test_last_to_stop(self):
+    def test_last_owner_to_stop_reports_its_releases(self):
         world, _ = self.begin()
         world["flip"].leave()
         world.run(5)

@@ -71,14 +71,14 @@ class SuccessionTests(VerdictCase):
         return world
 
     @sampled((*range(60), 112, 164), (7, 112, 164))
-    def test_random_sequences(self, seeds):
+    def test_random_changes_never_put_a_resource_on_two_hosts(self, seeds):
         """See `change_sequences`."""
         for seed in seeds:
             assert_that(change_sequences.play(seed), empty(), f"seed {seed}")
 
     @sampled(CASES, FEW)
-    def test_one_host_and_no_lease_wait(self, cases):
-        """The next owner waits for the release, but no longer, and no node reports an outage."""
+    def test_next_owner_waits_for_the_release_but_not_for_a_lease(self, cases):
+        """No node reports an outage meanwhile."""
         for (before, after), displace, exclusive in cases:
             case = f"{before} to {after}, n0 {displace.__name__}, exclusive: {exclusive}"
             changed = displace(cluster(*after, exclusive=exclusive))
@@ -99,7 +99,7 @@ class SuccessionTests(VerdictCase):
         assert_that(self.watch(world, 13, "critical"), empty())
         assert_that(world["n1"].held("web"), equal_to({"x"}))
 
-    def test_release_outlasts_several_changes(self):
+    def test_wait_for_a_release_outlasts_several_changes(self):
         """The status names the node that the next owner waits for, until that node fails."""
         both, without = cluster([["x"], ["y"]], ["ip", "db"]), cluster([["y"]], ["db"])
         again = demoted(cluster([["x"], ["y"]], ["web", "db"]))
@@ -114,8 +114,8 @@ class SuccessionTests(VerdictCase):
         world["n0"].reboot()
         world.run_until(lambda: hosts(world) == ["n1"], 10)
 
-    def test_node_that_missed_the_change(self):
-        """It catches up with the revision before it knows what its peers claim."""
+    def test_node_that_missed_the_change_still_waits_for_the_release(self):
+        """The node catches up with the revision before it knows its peers' claims."""
         world = self.healthy(cluster([["x"]]), renamed=demoted(cluster([["x"]], ["web"])))
         world["n1"].kill()
         world["n0"].failing.add(("down", "x"))
@@ -126,8 +126,8 @@ class SuccessionTests(VerdictCase):
         world.run(12)
         assert_that(hosts(world), equal_to(["n0"]))
 
-    def test_unrelated_change_during_the_wait(self):
-        """It makes the old owner's claims unreadable for a moment, which does not end them."""
+    def test_unrelated_change_does_not_end_the_wait(self):
+        """The change makes the old owner's claims unreadable for a moment."""
         steps = [["x", "y"], ["z"]], [["y"], ["z", "x"]], [["new", "y"], ["z", "x"]]
         first, moved, more = (cluster(data, ["ip", "web"]) for data in steps)
         for description in (first, moved, more):
@@ -141,8 +141,7 @@ class SuccessionTests(VerdictCase):
                 world.run(2)
             assert_that(hosts(world), equal_to(["n0"]))
 
-    def test_next_owner_restarts(self):
-        """It has not seen the change, and infers it from the claim under the former name."""
+    def test_restarted_next_owner_infers_the_wait_from_the_old_claim(self):
         both, without = cluster([["x"], ["y"]], ["ip", "db"]), cluster([["y"]], ["db"])
         again = demoted(cluster([["x"], ["y"]], ["web", "db"]))
         for steps in (("again", None), ("without", None, "again")):
@@ -160,7 +159,7 @@ class SuccessionTests(VerdictCase):
             world.run_until(lambda world=world: hosts(world) == ["n1"], 40)
 
     @sampled(CHANGES[1:], (RENAMED, UNGROUPED))
-    def test_cleanup_under_the_former_name(self, changes):
+    def test_acquisition_waits_for_a_cleanup_under_the_former_name(self, changes):
         """The next owner's own `down` must not end after its `alive`, or it would undo it."""
         for before, after in changes:
             world = self.healthy(cluster(*before), changed=demoted(cluster(*after)))
@@ -187,8 +186,8 @@ class SuccessionTests(VerdictCase):
         world["n0"].failing.clear()
         world.run_until(lambda: hosts(world) == ["n0"], 20)
 
-    def test_same_name_in_an_unchanged_system(self):
-        """It is a different resource, so a failing release does not block its failover."""
+    def test_same_name_in_an_unchanged_system_is_a_different_resource(self):
+        """A failing release therefore does not block its failover."""
         both, without = cluster([["x"], ["x"]], ["ip", "db"]), cluster([["x"]], ["db"])
         for description in (both, without):
             description["servers"]["n0"]["systems"].remove("db")
@@ -217,8 +216,8 @@ class NewlyExclusiveTests(VerdictCase):
         shown = str(status(world["n1"].running_node.parts)["systems"][system])
         assert_that(shown, contains_string("flip confirm-down n0"))
 
-    def test_holder_is_killed(self):
-        """The next owner waits beyond any lease and its own crash, until the holder releases."""
+    def test_next_owner_waits_until_a_killed_holder_has_released(self):
+        """The wait outlasts any lease, and a crash of the next owner."""
         world = self.releasing(["web"])
         world["n0"].kill()
         world.run(5)
@@ -229,8 +228,7 @@ class NewlyExclusiveTests(VerdictCase):
         world.start("n0")
         world.run_until(lambda: hosts(world) == ["n1"], 20)
 
-    def test_next_owner_knows_nothing(self):
-        """The voters wait too, so a node that has forgotten the holder gets no lease."""
+    def test_voters_deny_a_lease_to_a_node_that_forgot_the_holder(self):
         world = self.releasing()
         world["n0"].kill()
         world["n1"].kill()  # before the verdict, at which it would have stored the wait
@@ -243,8 +241,8 @@ class NewlyExclusiveTests(VerdictCase):
         world.start("n0")
         world.run_until(lambda: hosts(world) == ["n1"], 20)
 
-    def test_holder_is_cut_off(self):
-        """The wait survives a restart of the next owner, and ends with a confirmation."""
+    def test_wait_for_a_partitioned_holder_ends_with_confirm_down(self):
+        """The wait survives a restart of the next owner."""
         world = self.releasing()
         previous = world["n1"].running_node
         self.inject(world, "upgrade n1")
@@ -256,8 +254,8 @@ class NewlyExclusiveTests(VerdictCase):
         world["n2"].running_node.parts.membership.confirm_down(["n0"])
         world.run_until(lambda: hosts(world) == ["n1"], 10)
 
-    def test_holder_has_acquired_a_lease(self):
-        """Its failure is then an ordinary one, also for a peer that missed its release."""
+    def test_holder_that_acquired_a_lease_fails_over_as_usual(self):
+        """This also holds for a peer that missed its release."""
         changed = cluster([["x"]], exclusive=True)
         world = self.healthy(cluster([["x"]]), changed=changed)
         world["n0"].hook_time = Uniform(HOOK, HOOK)
@@ -271,7 +269,7 @@ class NewlyExclusiveTests(VerdictCase):
         world["n0"].kill()
         world.run_until(lambda: hosts(world) == ["n1"], 30)
 
-    def test_stored_wait_is_outdated(self):
+    def test_outdated_stored_wait_does_not_block_a_failover(self):
         """The holder returns, gets a lease and fails again, all while the next owner is stopped."""
         world = self.releasing()
         world["n0"].reboot()
@@ -288,8 +286,8 @@ class NewlyExclusiveTests(VerdictCase):
         world.start("n1")
         world.run_until(lambda: hosts(world) == ["n1"], 40)
 
-    def test_voter_has_missed_everything(self):
-        """It is cut off while the holder gets a lease, and returns after that node has failed."""
+    def test_voter_that_missed_the_change_does_not_block_a_failover(self):
+        """The voter is partitioned while the holder gets a lease, and until the holder fails."""
         changed = cluster([["x"]], servers=3, exclusive=True)
         world = self.healthy(cluster([["x"]], servers=3), changed=changed)
         world.cut(["n2"], world.others("n2"))
@@ -302,8 +300,7 @@ class NewlyExclusiveTests(VerdictCase):
         world.heal()
         world.run_until(lambda: hosts(world) == ["n1"], 40)
 
-    def test_peer_has_acquired_a_lease(self):
-        """That ends the wait of a node that has missed the confirmation."""
+    def test_lease_of_a_peer_ends_the_wait_without_a_confirmation(self):
         world = self.releasing(servers=5)
         world["n0"].reboot()
         world.run(5)
@@ -311,14 +308,17 @@ class NewlyExclusiveTests(VerdictCase):
         world.run_until(lambda: not world["n1"].running, 10)
         world["n2"].running_node.parts.membership.confirm_down(["n0"])
         world.run(10)
-        for action in (lambda id: world[id].reboot(), world.start):  # which forgets it
+        for action in (
+            lambda id: world[id].reboot(),
+            world.start,
+        ):  # the nodes forget the confirmation
             for id in ("n2", "n3", "n4"):
                 action(id)
         world.run_until(lambda: hosts(world) == ["n2"], 60)
         world.start("n1")
         world.run_until(lambda: hosts(world) == ["n1"], 40)
 
-    def test_holder_fails_before_it_reacts(self):
+    def test_holder_that_fails_before_it_reacts_is_still_awaited(self):
         """Its last record has the new configuration, but still the hold from before."""
         changed = demoted(cluster([["x"]], exclusive=True))
         world = self.healthy(cluster([["x"]]), changed=changed)
@@ -332,8 +332,8 @@ class NewlyExclusiveTests(VerdictCase):
         world["n0"].kill()
         self.assert_waits(world)
 
-    def test_holder_is_stopping(self):
-        """Its successful `down` is its last, so the lower `hook_timeout` never applies to it."""
+    def test_stopping_holder_is_exempt_from_the_lower_hook_timeout(self):
+        """Its successful `down` is its last hook."""
         changed = cluster([["x"]], exclusive=True)
         changed["cluster"]["system"]["ip"]["hook_timeout"] = 1000
         world = self.healthy(cluster([["x"]]), changed=changed)
@@ -380,7 +380,7 @@ class HistoryTests(VerdictCase):
         assert_that(self.changes(world, *files), equal_to(["n1", "n0"]))
 
     def test_drain_survives_missed_revisions(self):
-        """The system gets other resources and then another name, while the node is off."""
+        """The system gets different resources and then a different name, while the node is off."""
         for missed, expected in ((True, "n1"), (False, "n0")):
             files = {"data": cluster([["x"]]), "name": cluster([["x"]], ["web"])}
             world = self.healthy(cluster([["old"]]), **files)
@@ -395,7 +395,7 @@ class HistoryTests(VerdictCase):
             events = world["n0"].running_node.journal.events(100)
             assert_that(any("may continue" in one.text for one in events), equal_to(missed))
 
-    def test_failback_wait_resumes(self):
+    def test_failback_wait_resumes_when_a_node_is_readded(self):
         """The system or the membership is taken from a returned node, and given back."""
         for displace in (unlisted, removed):
             manual = cluster([["x"]], failback="manual")
@@ -409,7 +409,7 @@ class HistoryTests(VerdictCase):
 
 
 class ReplicationTests(VerdictCase):
-    def test_owner_keeps_its_replica(self):
+    def test_owner_keeps_its_resource_when_it_becomes_replicated(self):
         """The owner applies the change last, and does not yield to the new replicas."""
         world = self.cluster(cluster([["x"]]))
         world.start()
@@ -424,8 +424,7 @@ class ReplicationTests(VerdictCase):
 
 
 class LocalSuccessionTests(VerdictCase):
-    def test_renamed_with_different_hooks(self):
-        """The former `down` has ended before the new `alive` starts on the same host."""
+    def test_former_down_ends_before_the_new_alive_on_the_same_host(self):
         renamed = cluster([["x"]], ["web"], alive="start", down="stop")
         world = self.healthy(cluster([["x"]]), renamed=renamed)
         owner = world["n0"]

@@ -1,4 +1,4 @@
-"""What simulated nodes report to systemd."""
+"""The systemd notifications of simulated nodes."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ class ReporterTests(ClusterTestCase):
         return world.run_until(lambda: bool(link.values("READY")), limit)
 
     @sampled(range(5))
-    def test_rolling_restart(self, seeds):
-        """At READY the failback is complete, and every peer knows that the node is active."""
+    def test_ready_is_sent_only_after_the_failback_is_complete(self, seeds):
+        """By then, every peer knows that the node is active."""
         for seed in seeds:
             world = self.cluster(larger(3, 6), seed)
             world.start()
@@ -61,8 +61,7 @@ class ReporterTests(ClusterTestCase):
                     record = machine.running_node.parts.membership.roster[id].record
                     assert_that(record.status, equal_to(Status.ACTIVE))
 
-    def test_status(self):
-        """The status line says what the start waits for, and then follows the cluster."""
+    def test_status_line_shows_the_startup_and_then_the_cluster(self):
         world = self.story()
         link = self.restart(world, "flip1")
         self.await_ready(world, link)
@@ -74,22 +73,20 @@ class ReporterTests(ClusterTestCase):
         world.run_until(lambda: link.values("STATUS")[-1] == expected, SETTLING)
         assert_that(link.values("READY"), equal_to(["1"]))
 
-    def test_failback_not_due(self):
-        """A node does not wait for a deferred failback."""
+    def test_ready_does_not_wait_for_a_deferred_failback(self):
         world = self.story(failback="manual")
         link = self.restart(world, "flip1")
         assert_that(self.await_ready(world, link), less_than(QUORUM_WAIT))
         assert_that(link.values("STATUS")[-1], contains_string("not eligible for ip"))
 
-    def test_peer_down(self):
-        """A node with quorum does not wait for a peer that is down."""
+    def test_ready_does_not_wait_for_a_dead_peer(self):
         world = self.story()
         world["flip2"].reboot()
         world.run(SETTLING)
         self.await_ready(world, self.restart(world, "flip1"))
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_voter_hold_down(self):
+    def test_ready_waits_for_the_voter_hold_down(self):
         """A lease voter that cannot vote yet could not replace the next node in a quorum."""
         world = self.cluster(system(exclusive=True))
         world.start()
@@ -99,22 +96,20 @@ class ReporterTests(ClusterTestCase):
         self.await_ready(world, self.start(world, "flip2"), STARTUP_LIMIT / 2)
         assert_that(world["flip2"].running_node.parts.silence.alarm, equal_to(""))
 
-    def test_alone(self):
-        """A node without peers does not hold up the boot, and says that it has no quorum."""
+    def test_lone_node_reports_ready_without_quorum_after_a_wait(self):
+        """The node must not block the boot."""
         world = self.cluster()
         link = self.start(world, "flip")
         assert_that(self.await_ready(world, link), close_to(QUORUM_WAIT, 0.3))
         assert_that(link.values("STATUS")[-1], contains_string("no quorum"))
 
-    def test_limit(self):
-        """A startup that never completes is reported as started before systemd gives up."""
+    def test_stuck_startup_reports_ready_before_systemd_gives_up(self):
         world = self.story()
         link = self.restart(world, "flip1")
         self.patch(self.reporter._progress, "check", lambda: "a hook")
         assert_that(self.await_ready(world, link, 90), close_to(STARTUP_LIMIT, 0.3))
 
-    def test_lost_message(self):
-        """READY is repeated until it has been delivered."""
+    def test_ready_is_repeated_until_it_is_delivered(self):
         world = self.story()
         link = self.restart(world, "flip1")
         link.error = BlockingIOError()
@@ -122,8 +117,7 @@ class ReporterTests(ClusterTestCase):
         link.error = None
         self.await_ready(world, link, 2)
 
-    def test_watchdog(self):
-        """Keep-alives are sent only while the event loop runs."""
+    def test_keep_alives_are_sent_only_while_the_event_loop_runs(self):
         world = self.story()
         link = self.restart(world, "flip1")
         world["flip1"].freeze()

@@ -1,6 +1,7 @@
-"""docs/guides/two-nodes.md: what each kind of two-node cluster does in every fault.
+"""The behaviour of each kind of two-node cluster under every fault.
 
-Each cell of the page's table is a test here, and its docstring is the cell's text.
+Each cell of the table in docs/guides/two-nodes.md is a test: the name gives the fault, the class
+the tiebreaker, and the docstring is the cell's text.
 """
 
 from __future__ import annotations
@@ -19,18 +20,18 @@ from tests.samples import sampled
 PAGE = Path(__file__).parent.parent.parent / "docs" / "guides" / "two-nodes.md"
 GATEWAY = "10.0.0.254"
 A, B, ARBITER = "a", "b", "arbiter"
-HEALING = 3.0  # seconds within which one owner is left after a cut
-LATER = 15.0  # seconds after which whatever was going to happen has happened
+HEALING = 3.0  # seconds until one owner remains after a partition heals
+LATER = 15.0  # seconds after which any reaction is complete
 
 
-class TwoNodes(ClusterTestCase):
+class TwoNodeCase(ClusterTestCase):
     """Servers a and b, each with one of two data points."""
 
     settings: ClassVar[dict[str, Any]]
     arbiter = False
 
     def two(self, seed: int = 1, **system: Any) -> World:
-        """Both serve what is theirs, and rest."""
+        """Start the cluster, and wait until each server serves its own data point."""
         servers = {
             A: {"ip": "10.0.0.1", "port": 2200, "systems": ["ip"]},
             B: {"ip": "10.0.0.2", "port": 2200, "systems": ["ip"]},
@@ -50,36 +51,36 @@ class TwoNodes(ClusterTestCase):
         return world
 
     def owners(self, world: World) -> tuple[set[str], set[str]]:
-        """What a and b serve."""
+        """Return the data points that a and b serve."""
         found = holdings(world)
         return found[A], found[B]
 
     def divided(self, world: World) -> bool:
-        """Whether each serves its own."""
+        """Return whether each server serves exactly its own data point."""
         return self.owners(world) == ({ONE}, {TWO})
 
     def expect_owners(self, world: World, a: set[str], b: set[str]) -> None:
         assert_that(self.owners(world), equal_to((a, b)), "\n".join(world.history))
 
     def takes_over(self, world: World, limit: float = DETECTION + 0.1) -> None:
-        """b takes what was a's."""
+        """Wait until b serves everything."""
         world.await_served(B, {ONE, TWO}, limit)
 
     def heals(self, world: World) -> None:
-        """One owner for each, soon."""
+        """Heal the network, and assert that each data point soon has one owner."""
         world.heal()
         seconds = world.run_until(lambda: self.divided(world), LATER)
         assert_that(seconds, less_than(HEALING))
 
     def stays(self, world: World) -> None:
-        """Nothing moves, not even for a moment."""
+        """Assert that no hook runs and nothing moves."""
         ran = [len(machine.runs) for machine in world.machines.values()]
         world.run(LATER)
         assert_that([len(machine.runs) for machine in world.machines.values()], equal_to(ran))
         assert_that(self.divided(world), equal_to(True))
 
     def isolate(self, world: World, id: str) -> None:
-        """A machine's link fails."""
+        """Disconnect a machine from its peers and from the gateway."""
         world.cut((id,), world.others(id))
         self.cut_gateway(world, id)
 
@@ -88,26 +89,26 @@ class TwoNodes(ClusterTestCase):
         world.network.cut(addresses, [GATEWAY])
         world.network.cut([GATEWAY], addresses)
 
-    def third_dies(self, world: World) -> None:
-        """The arbiter, or the gateway."""
+    def fail_tiebreaker(self, world: World) -> None:
+        """Fail the arbiter or the gateway."""
         if self.arbiter:
             world[ARBITER].reboot()
         self.cut_gateway(world, A, B)
 
-    def switch_dies(self, world: World) -> None:
+    def fail_switch(self, world: World) -> None:
         world.cut_all()
         self.cut_gateway(world, A, B)
 
     def crash(self) -> World:
-        """a loses its power; its data is b's soon."""
+        """Power a off, and assert that b takes over."""
         world = self.two()
         world[A].reboot()
         self.takes_over(world)
         self.expect_owners(world, set(), {ONE, TWO})
         return world
 
-    def agent_crash(self) -> None:
-        """a's flip is killed, and started again later."""
+    def daemon_crash(self) -> None:
+        """Kill the daemon on a, and restart it later."""
         world = self.two()
         world[A].kill()
         self.takes_over(world)
@@ -116,22 +117,22 @@ class TwoNodes(ClusterTestCase):
         world[A].start()
         world.run_until(lambda: self.divided(world), LATER)
 
-    def clean_stop(self) -> None:
-        """a is told to stop; nobody serves twice, and nobody waits for a timeout."""
+    def graceful_stop(self) -> None:
+        """Stop a, and assert a handover without overlap or timeout."""
         world = self.two()
         world[A].leave()
         self.takes_over(world, 0.5)
         self.expect_owners(world, set(), {ONE, TWO})
 
     def split(self) -> World:
-        """Both take everything."""
+        """Partition a from b, and wait until both serve everything."""
         world = self.two()
         world.cut([A], [B])
         world.run_until(lambda: self.owners(world) == ({ONE, TWO}, {ONE, TWO}), LATER)
         return world
 
     def isolated(self, *, takes: bool) -> None:
-        """a's link fails: b takes over; whether a takes, too."""
+        """Isolate a, and assert that b takes over; `takes` says whether a does too."""
         world = self.two()
         self.isolate(world, A)
         self.takes_over(world)
@@ -140,7 +141,7 @@ class TwoNodes(ClusterTestCase):
         self.heals(world)
 
     def isolated_release(self) -> None:
-        """The same with on_isolation: release."""
+        """Isolate a with `on_isolation: release`, and assert that it releases."""
         world = self.two(on_isolation="release")
         self.isolate(world, A)
         self.takes_over(world)
@@ -149,7 +150,7 @@ class TwoNodes(ClusterTestCase):
         self.heals(world)
 
     def frozen(self) -> None:
-        """a stands still for 8 s."""
+        """Stall a for 8 s."""
         world = self.two()
         world[A].freeze()
         self.takes_over(world)
@@ -160,7 +161,7 @@ class TwoNodes(ClusterTestCase):
         assert_that(seconds, less_than(HEALING))
 
     def power_cut(self) -> None:
-        """Everything but the gateway loses its power, and starts again at once."""
+        """Power-cycle everything except the gateway."""
         world = self.two()
         for machine in world.machines.values():
             machine.reboot()
@@ -170,7 +171,7 @@ class TwoNodes(ClusterTestCase):
         assert_that(seconds, less_than(HEALING))
 
     def lone_start(self) -> None:
-        """b starts while a is dead; the arbiter runs."""
+        """Start b while a is dead and the tiebreaker is up."""
         world = self.two()
         for id in (A, B):
             world[id].reboot()
@@ -180,162 +181,161 @@ class TwoNodes(ClusterTestCase):
         assert_that(seconds, greater_than(1.5))
         assert_that(seconds, less_than(3 * DETECTION))
 
-
-class ArbiterTests(TwoNodes):
-    """A third server without systems."""
-
-    arbiter = True
-    settings: ClassVar[dict[str, Any]] = {}
-
-    def test_node_crash(self) -> None:
-        """failover to b within 2.5 s"""
-        self.crash()
-
-    def test_agent_crash(self) -> None:
-        """failover to b; two owners until flip restarts on a"""
-        self.agent_crash()
-
-    def test_clean_stop(self) -> None:
-        """immediate handover to b, with no overlap"""
-        self.clean_stop()
-
-    def test_cut_between(self) -> None:
-        """nothing moves: the arbiter relays probes"""
+    def crash_without_tiebreaker(self) -> None:
         world = self.two()
-        world.cut([A], [B])
-        self.stays(world)
-
-    def test_isolated(self) -> None:
-        """failover to b; a keeps only its own data point; one owner soon after healing"""
-        self.isolated(takes=False)
-
-    def test_isolated_release(self) -> None:
-        """failover to b; a releases within 5 s"""
-        self.isolated_release()
-
-    def test_switch_dies(self) -> None:
-        """nothing moves"""
-        world = self.two()
-        self.switch_dies(world)
-        self.stays(world)
-
-    def test_third_dies(self) -> None:
-        """nothing moves"""
-        world = self.two()
-        self.third_dies(world)
-        self.stays(world)
-
-    def test_third_dies_first(self) -> None:
-        """no failover until an operator runs `flip confirm-down a`"""
-        self._third_dies_first()
-
-    def test_freeze(self) -> None:
-        """failover to b; two owners until soon after a resumes"""
-        self.frozen()
-
-    def test_power_cut(self) -> None:
-        """both serve again within 3 s"""
-        self.power_cut()
-
-    def test_lone_start(self) -> None:
-        """b acquires everything within 8 s"""
-        self.lone_start()
-
-    def _third_dies_first(self) -> None:
-        world = self.two()
-        self.third_dies(world)
+        self.fail_tiebreaker(world)
         world.run(5)
         world[A].reboot()
         world.run(LATER)
         self.expect_owners(world, set(), {TWO})
         world[B].running_node.parts.membership.confirm_down([A])
-        self.takes_over(world, 4.0)  # it hears the third out: one probe ends, another is missed
+        self.takes_over(world, 4.0)  # the initial sync waits for two probes of the tiebreaker
         world[A].start()
         world.run_until(lambda: self.divided(world), LATER)
 
 
-class WitnessTests(ArbiterTests):
-    """A gateway that both can ping."""
+class ArbiterTests(TwoNodeCase):
+    """A third server without systems."""
 
-    arbiter = False
-    settings: ClassVar[dict[str, Any]] = {"witness": {"ping": [GATEWAY]}}
+    arbiter = True
+    settings: ClassVar[dict[str, Any]] = {}
 
-    def test_node_crash(self) -> None:
+    def test_node_crash_fails_over_to_the_peer(self) -> None:
         """failover to b within 2.5 s"""
         self.crash()
 
-    def test_agent_crash(self) -> None:
+    def test_daemon_crash_leaves_two_owners_until_the_restart(self) -> None:
         """failover to b; two owners until flip restarts on a"""
-        self.agent_crash()
+        self.daemon_crash()
 
-    def test_clean_stop(self) -> None:
+    def test_graceful_stop_hands_over_at_once(self) -> None:
         """immediate handover to b, with no overlap"""
-        self.clean_stop()
+        self.graceful_stop()
 
-    def test_cut_between(self) -> None:
-        """**both acquire everything**; one owner soon after healing"""
-        self.heals(self.split())
+    def test_partition_moves_nothing(self) -> None:
+        """nothing moves: the arbiter relays probes"""
+        world = self.two()
+        world.cut([A], [B])
+        self.stays(world)
 
-    def test_isolated(self) -> None:
+    def test_link_failure_fails_over_to_the_connected_node(self) -> None:
         """failover to b; a keeps only its own data point; one owner soon after healing"""
         self.isolated(takes=False)
 
-    def test_isolated_release(self) -> None:
+    def test_isolation_with_release_leaves_one_owner(self) -> None:
         """failover to b; a releases within 5 s"""
         self.isolated_release()
 
-    def test_switch_dies(self) -> None:
+    def test_switch_failure_moves_nothing(self) -> None:
         """nothing moves"""
         world = self.two()
-        self.switch_dies(world)
+        self.fail_switch(world)
         self.stays(world)
 
-    def test_third_dies(self) -> None:
+    def test_tiebreaker_failure_moves_nothing(self) -> None:
         """nothing moves"""
         world = self.two()
-        self.third_dies(world)
+        self.fail_tiebreaker(world)
         self.stays(world)
 
-    def test_third_dies_first(self) -> None:
+    def test_crash_without_tiebreaker_needs_confirm_down(self) -> None:
         """no failover until an operator runs `flip confirm-down a`"""
-        self._third_dies_first()
+        self.crash_without_tiebreaker()
 
-    def test_freeze(self) -> None:
+    def test_stall_leaves_two_owners_until_it_ends(self) -> None:
         """failover to b; two owners until soon after a resumes"""
         self.frozen()
 
-    def test_power_cut(self) -> None:
+    def test_power_failure_is_followed_by_a_prompt_recovery(self) -> None:
         """both serve again within 3 s"""
         self.power_cut()
 
-    def test_lone_start(self) -> None:
+    def test_lone_start_acquires_everything(self) -> None:
         """b acquires everything within 8 s"""
         self.lone_start()
 
 
-class QuorumOneTests(TwoNodes):
-    """Each believes itself."""
+class WitnessTests(TwoNodeCase):
+    """A gateway that both nodes can ping."""
 
-    settings: ClassVar[dict[str, Any]] = {"quorum": 1}
+    settings: ClassVar[dict[str, Any]] = {"witness": {"ping": [GATEWAY]}}
 
-    def test_node_crash(self) -> None:
+    def test_node_crash_fails_over_to_the_peer(self) -> None:
         """failover to b within 2.5 s"""
         self.crash()
 
-    def test_agent_crash(self) -> None:
+    def test_daemon_crash_leaves_two_owners_until_the_restart(self) -> None:
         """failover to b; two owners until flip restarts on a"""
-        self.agent_crash()
+        self.daemon_crash()
 
-    def test_clean_stop(self) -> None:
+    def test_graceful_stop_hands_over_at_once(self) -> None:
         """immediate handover to b, with no overlap"""
-        self.clean_stop()
+        self.graceful_stop()
 
-    def test_cut_between(self) -> None:
+    def test_partition_causes_a_split_brain(self) -> None:
         """**both acquire everything**; one owner soon after healing"""
         self.heals(self.split())
 
-    def test_left_while_cut(self) -> None:
-        """Who took everything behind a cut and left has moved the neighbours: they are told."""
+    def test_link_failure_fails_over_to_the_connected_node(self) -> None:
+        """failover to b; a keeps only its own data point; one owner soon after healing"""
+        self.isolated(takes=False)
+
+    def test_isolation_with_release_leaves_one_owner(self) -> None:
+        """failover to b; a releases within 5 s"""
+        self.isolated_release()
+
+    def test_switch_failure_moves_nothing(self) -> None:
+        """nothing moves"""
+        world = self.two()
+        self.fail_switch(world)
+        self.stays(world)
+
+    def test_tiebreaker_failure_moves_nothing(self) -> None:
+        """nothing moves"""
+        world = self.two()
+        self.fail_tiebreaker(world)
+        self.stays(world)
+
+    def test_crash_without_tiebreaker_needs_confirm_down(self) -> None:
+        """no failover until an operator runs `flip confirm-down a`"""
+        self.crash_without_tiebreaker()
+
+    def test_stall_leaves_two_owners_until_it_ends(self) -> None:
+        """failover to b; two owners until soon after a resumes"""
+        self.frozen()
+
+    def test_power_failure_is_followed_by_a_prompt_recovery(self) -> None:
+        """both serve again within 3 s"""
+        self.power_cut()
+
+    def test_lone_start_acquires_everything(self) -> None:
+        """b acquires everything within 8 s"""
+        self.lone_start()
+
+
+class QuorumOneTests(TwoNodeCase):
+    """A quorum of one: each node decides alone."""
+
+    settings: ClassVar[dict[str, Any]] = {"quorum": 1}
+
+    def test_node_crash_fails_over_to_the_peer(self) -> None:
+        """failover to b within 2.5 s"""
+        self.crash()
+
+    def test_daemon_crash_leaves_two_owners_until_the_restart(self) -> None:
+        """failover to b; two owners until flip restarts on a"""
+        self.daemon_crash()
+
+    def test_graceful_stop_hands_over_at_once(self) -> None:
+        """immediate handover to b, with no overlap"""
+        self.graceful_stop()
+
+    def test_partition_causes_a_split_brain(self) -> None:
+        """**both acquire everything**; one owner soon after healing"""
+        self.heals(self.split())
+
+    def test_owner_reannounces_when_a_peer_that_left_in_a_split_returns(self) -> None:
+        """The peer had drawn the traffic during the partition."""
         world = self.split()
         world[B].leave()
         world.run_until(lambda: world[B].node is None, SETTLING)
@@ -344,14 +344,16 @@ class QuorumOneTests(TwoNodes):
         back = world.now
         world[B].start()
         world.run_until(lambda: self.divided(world) and at_rest(world), SETTLING)
-        told = [run for run in world[A].runs if run[0] >= back and run[1:] == ("alive", ONE)]
-        assert_that(told, has_length(1), "\n".join(world.history))
+        announcements = [
+            run for run in world[A].runs if run[0] >= back and run[1:] == ("alive", ONE)
+        ]
+        assert_that(announcements, has_length(1), "\n".join(world.history))
 
-    def test_isolated(self) -> None:
+    def test_link_failure_causes_a_split_brain(self) -> None:
         """**both acquire everything**; one owner soon after healing"""
         self.isolated(takes=True)
 
-    def test_isolated_release(self) -> None:
+    def test_isolation_with_release_causes_a_split_brain(self) -> None:
         """**both acquire everything**: a never loses quorum"""
         world = self.two(on_isolation="release")
         self.isolate(world, A)
@@ -360,61 +362,59 @@ class QuorumOneTests(TwoNodes):
         self.expect_owners(world, {ONE, TWO}, {ONE, TWO})
         self.heals(world)
 
-    def test_switch_dies(self) -> None:
+    def test_switch_failure_causes_a_split_brain(self) -> None:
         """**both acquire everything**; one owner soon after healing"""
         world = self.two()
-        self.switch_dies(world)
+        self.fail_switch(world)
         world.run_until(lambda: self.owners(world) == ({ONE, TWO}, {ONE, TWO}), LATER)
         self.heals(world)
 
-    def test_third_dies(self) -> None:
+    def test_tiebreaker_failure_moves_nothing(self) -> None:
         """not applicable: there is no tiebreaker"""
         world = self.two()
-        self.third_dies(world)
+        self.fail_tiebreaker(world)
         self.stays(world)
 
-    def test_third_dies_first(self) -> None:
+    def test_crash_without_tiebreaker_fails_over_to_the_peer(self) -> None:
         """failover to b within 2.5 s"""
         world = self.two()
-        self.third_dies(world)
+        self.fail_tiebreaker(world)
         world[A].reboot()
         self.takes_over(world)
 
-    def test_freeze(self) -> None:
+    def test_stall_leaves_two_owners_until_it_ends(self) -> None:
         """failover to b; two owners until soon after a resumes"""
         self.frozen()
 
-    def test_power_cut(self) -> None:
+    def test_power_failure_is_followed_by_a_prompt_recovery(self) -> None:
         """both serve again within 3 s"""
         self.power_cut()
 
-    def test_lone_start(self) -> None:
+    def test_lone_start_acquires_everything(self) -> None:
         """b acquires everything within 8 s"""
         self.lone_start()
 
 
-class QuorumOneAndWitnessTests(TwoNodes):
-    """A witness makes even a quorum of 1 look whether it is itself the one that is cut off."""
+class QuorumOneAndWitnessTests(TwoNodeCase):
+    """With a witness, even a quorum of one checks whether the node itself is isolated."""
 
     settings: ClassVar[dict[str, Any]] = {"quorum": 1, "witness": {"ping": [GATEWAY]}}
 
-    def test_isolated(self) -> None:
-        """A node that reaches neither the other nor a witness takes nothing."""
+    def test_node_that_reaches_no_peer_or_witness_acquires_nothing(self) -> None:
         self.isolated(takes=False)
 
-    def test_node_crash(self) -> None:
-        """Else it is as with any witness."""
+    def test_peer_takes_over_after_a_crash(self) -> None:
         self.crash()
 
 
-class LossTests(TwoNodes):
-    """Packets that are lost at random."""
+class LossTests(TwoNodeCase):
+    """Random packet loss."""
 
     settings: ClassVar[dict[str, Any]] = {"witness": {"ping": [GATEWAY]}}
 
     @sampled(range(3))
-    def test_loss(self, seeds) -> None:
-        """At 10 % on every link, the witness's included, nothing moves in ten minutes."""
+    def test_ten_percent_loss_moves_nothing_in_ten_minutes(self, seeds) -> None:
+        """The loss also affects the witness."""
         for seed in seeds:
             world = self.two(seed)
             world.network.loss = 0.1
@@ -426,27 +426,27 @@ class LossTests(TwoNodes):
 
 
 class PageTests(ClusterTestCase):
-    """The page says what the tests show."""
+    """The guide matches the tests."""
 
     columns = (ArbiterTests, WitnessTests, QuorumOneTests)
 
-    def test_every_cell(self) -> None:
-        """Each row names its test, and each cell is what that test's docstring says."""
+    def test_every_table_cell_matches_the_docstring_of_its_test(self) -> None:
         rows = [*table(PAGE.read_text())]
-        expected = [
-            [name, *(getattr(column, f"test_{name}").__doc__ for column in self.columns)]
-            for name in names(ArbiterTests)
-        ]
-        assert_that(expected, has_length(12))
+        faults = [row[0] for row in rows]
+        expected = [[one, *(cell(column, one) for column in self.columns)] for one in faults]
+        assert_that(set(faults), has_length(12))
+        assert_that([one for one in vars(ArbiterTests) if one.startswith("test_")], has_length(12))
         assert_that(rows, equal_to(expected))
 
 
-def names(case: type) -> list[str]:
-    return [name.removeprefix("test_") for name in vars(case) if name.startswith("test_")]
+def cell(column: type, fault: str) -> str:
+    """Return the docstring of the only test in a class whose name starts with a fault."""
+    (test,) = (one for name, one in vars(column).items() if name.startswith(f"test_{fault}_"))
+    return test.__doc__
 
 
 def table(page: str) -> Iterator[list[str]]:
-    """The rows of the page's table of faults: the test's name, then the cells."""
+    """Yield each row of the guide's fault table: the fault's name, then the cells."""
     for line in page.splitlines():
         cells = [cell.strip() for cell in line.strip("|").split("|")]
         found = re.search(r"\(`(\w+)`\)$", cells[0])

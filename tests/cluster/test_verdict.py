@@ -90,23 +90,22 @@ class VerdictCase(ClusterTestCase):
 class PropertyTests(VerdictCase):
     @sampled(range(100), range(4))
     def test_ok_means_that_any_host_can_be_stopped(self, seeds):
-        """See `stable_states`; and if nothing is wrong, every node reports OK."""
+        """See `stable_states`. Conversely, if nothing is wrong, every node reports OK."""
         for seed in seeds:
             assert_that(stable_states.judge(seed)[1], empty(), f"seed {seed}")
 
 
 class LossTests(VerdictCase):
-    """Would everything still be served after the loss of a host?"""
+    """Warnings that the loss of a host would cause an outage."""
 
-    def test_standby_stopped(self):
+    def test_stopped_standby_is_reported_as_no_standby(self):
         world = self.healthy(PAIR)
         world["n1"].leave()
         world.run(5)
         assert_that(codes(world, "n0"), equal_to({"node-stopped", "no-standby"}))
         assert_that(text(world, "n0", "no-standby"), contains_string("n1 is stopped"))
 
-    def test_status_of_an_older_node(self):
-        """It lacks the answer to the third question, but the last node has no standby."""
+    def test_older_status_without_risks_still_reports_a_stopped_standby(self):
         world = self.healthy(PAIR)
         world["n1"].leave()
         world.run(5)
@@ -114,8 +113,7 @@ class LossTests(VerdictCase):
         del older["risks"]
         assert_that([one.code for one in problems.troubles(older)], equal_to(["node-stopped"]))
 
-    def test_spare_nodes(self):
-        """Five nodes tolerate a failure with one stopped, but not with two."""
+    def test_five_nodes_are_at_risk_with_two_stopped_but_not_with_one(self):
         world = self.healthy(trio(5))
         world["n4"].leave()
         world.run(5)
@@ -124,26 +122,25 @@ class LossTests(VerdictCase):
         world.run(5)
         assert_that(codes(world, "n0"), equal_to({"node-stopped", "quorum-at-risk"}))
 
-    def test_standby_not_ready(self):
+    def test_standby_that_is_not_ready_does_not_count(self):
         world = self.healthy(PAIR)
         world["n1"].running_node.parts.reconciler.readiness.suspend(True)
         world.run(2)
         assert_that(text(world, "n0", "no-standby"), contains_string("n1 is not ready"))
 
-    def test_pair_without_witness(self):
+    def test_pair_without_a_witness_is_advised_to_add_an_arbiter(self):
         world = self.cluster(larger(2, 2, quorum=2))
         world.start()
         world.run(5)
         assert_that(troubles(world, "n0")[0]["cure"], contains_string("Add an arbiter"))
 
-    def test_peer_without_witness(self):
+    def test_peer_without_its_witness_puts_quorum_at_risk(self):
         world = self.healthy(PAIR)
         self.inject(world, "no-witness n1")
         world.run(10)
         assert_that(text(world, "n0", "quorum-at-risk"), contains_string("n1 reaches no witness"))
 
-    def test_peers_cut_from_each_other(self):
-        """The node that bridges the two learns that it cannot be stopped, until that ends."""
+    def test_node_that_bridges_two_peers_reports_quorum_at_risk(self):
         world = self.healthy(trio())
         world.cut(["n1"], ["n2"])
         world.run(10)
@@ -152,7 +149,7 @@ class LossTests(VerdictCase):
         world.run(4)
         assert_that(codes(world, "n0"), empty())
 
-    def test_voter_in_hold_down(self):
+    def test_voter_in_hold_down_puts_the_voters_at_risk(self):
         world = self.healthy(trio(exclusive=True, lease=15000))
         world["n2"].leave()
         world.run(3)
@@ -161,8 +158,7 @@ class LossTests(VerdictCase):
         world.run(6)
         assert_that(text(world, "n0", "voters-at-risk"), contains_string("n2 grants no leases"))
 
-    def test_forced_reconfiguration(self):
-        """A dead server is still missing when it is no longer a member."""
+    def test_dead_server_is_still_reported_after_a_forced_reconfiguration(self):
         changed = copy.deepcopy(PAIR)
         changed["cluster"]["system"]["ip"]["data"].append("new")
         world = self.healthy(PAIR, changed=changed)
@@ -176,8 +172,8 @@ class LossTests(VerdictCase):
         assert_that(list(world["n0"].config.servers), equal_to(["n0"]))
         assert_that(codes(world, "n0"), equal_to({"node-down", "no-standby"}))
 
-    def test_standby_with_outdated_configuration(self):
-        """It acquires nothing, long before the mismatch itself is an alarm."""
+    def test_standby_with_an_outdated_configuration_does_not_count(self):
+        """Such a node acquires nothing, long before the mismatch itself is an alarm."""
         world = self.healthy(system(type="failover"))
         newer = world.configure(system(type="failover", data=[ONE]) | {"config_version": 1})
         for id in ("flip1", "flip2"):
@@ -185,37 +181,36 @@ class LossTests(VerdictCase):
         world.run(3)
         assert_that(text(world, "flip2", "no-standby"), contains_string("flip runs an outdated"))
 
-    def test_no_standby_configured(self):
+    def test_system_configured_without_a_standby_is_healthy(self):
         description = system()
         description["servers"]["flip1"]["systems"] = []
         assert_that(self.healthy(description)["flip"].held(), equal_to({ONE, TWO}))
 
 
 class ServiceTests(VerdictCase):
-    """Is everything served, by the right number of nodes?"""
+    """Reports of resources that have too few or too many owners."""
 
-    def test_waiting_for_lease(self):
+    def test_resource_waiting_for_a_lease_is_unserved(self):
         world = self.healthy(trio(exclusive=True, lease=15000))
         world["n0"].reboot()
         world.run(8)
         assert_that(codes(world, "n1", "critical"), equal_to({"unserved"}))
 
-    def test_alive_running_after_failure(self):
+    def test_resource_is_unserved_while_alive_runs_after_a_failure(self):
         world = self.healthy(system())
         world["flip"].hook_time = Uniform(8.0, 8.0)
         world["flip1"].reboot()
         world.run(5)
         assert_that(codes(world, "flip2", "critical"), equal_to({"unserved"}))
 
-    def test_cleanup_is_no_service(self):
-        """A claim whose `alive` failed and whose `down` is stuck serves nothing."""
+    def test_claim_with_failed_alive_and_stuck_down_is_unserved(self):
         world = self.healthy(system())
         world["flip"].failing |= {("alive", TWO), ("down", TWO)}
         world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
         world.run(30)
         assert_that(codes(world, "flip2", "critical"), equal_to({"unserved"}))
 
-    def test_no_usable_interface(self):
+    def test_vips_without_a_usable_interface_are_unserved(self):
         description = system(provider="address", config={"interface": "eth0"})
         for event in ("alive", "down"):
             del description["cluster"]["system"]["ip"][event]
@@ -224,7 +219,7 @@ class ServiceTests(VerdictCase):
         world.run(5)
         assert_that(codes(world, "flip2", "critical"), equal_to({"unserved"}))
 
-    def test_replica_missing(self):
+    def test_replica_that_fails_to_start_is_reported_missing(self):
         world = self.healthy(system(type="replicate"))
         world["flip1"].reboot()
         world["flip1"].failing.add(("alive", ONE))
@@ -232,8 +227,7 @@ class ServiceTests(VerdictCase):
         world.run(20)
         assert_that(text(world, "flip2", "replica-missing"), contains_string("on flip1"))
 
-    def test_two_owners(self):
-        """A restarted node cannot release what its peer has acquired."""
+    def test_failed_cleanup_of_a_failed_over_resource_is_split_brain(self):
         world = self.healthy(system())
         world["flip1"].kill()
         world.run(5)
@@ -243,7 +237,7 @@ class ServiceTests(VerdictCase):
         world.run(20)
         assert_that(codes(world, "flip2", "critical"), equal_to({"split-brain"}))
 
-    def test_both_halves_of_a_pair(self):
+    def test_partitioned_pair_that_hears_a_conflict_reports_split_brain(self):
         """Each node has voted the other down, and hears it answer for the VIP."""
         description = copy.deepcopy(PAIR)
         description["cluster"]["system"]["ip"] = {
@@ -258,8 +252,8 @@ class ServiceTests(VerdictCase):
         world.run(10)
         assert_that(codes(world, "n1", "critical"), equal_to({"split-brain"}))
 
-    def test_address_that_flip_did_not_add(self):
-        """It is a second copy on any node but the owner. Every node reports it."""
+    def test_unmanaged_address_is_split_brain_except_on_the_owner(self):
+        """Every node reports the unmanaged address."""
         for id, expected in (("n1", {"split-brain"}), ("n0", set())):
             world = self.healthy(vip_trio())
             world[id].stack.configure(Address("eth0", ONE, 24))
@@ -271,8 +265,8 @@ class ServiceTests(VerdictCase):
             world.run(8)
             assert_that(codes(world, "n2"), empty())
 
-    def test_other_host_answers(self):
-        """It may be a router while all servers are present; otherwise it may be the absent one."""
+    def test_conflict_counts_as_a_second_owner_only_if_a_server_is_absent(self):
+        """While all servers are present, the host that answers may be a router."""
         world = self.healthy(vip_trio())
         self.inject(world, f"conflict {ONE}")
         world.run(12)
@@ -281,13 +275,13 @@ class ServiceTests(VerdictCase):
         world.run(12)
         assert_that(data(world, "n2")["twice"], equal_to([ONE]))
 
-    def test_waiting_for_a_conflict_to_end(self):
+    def test_waiting_for_a_conflict_to_end_is_not_split_brain(self):
         """The host that answers is the only one with the VIP."""
         world = self.healthy(vip_trio(on_conflict="wait"))
         world["n0"].kill()
         assert_that(self.watch(world, 10) & {"split-brain", "address-conflict"}, empty())
 
-    def test_held_but_missing(self):
+    def test_held_resource_is_unserved_while_it_is_restored(self):
         """A claim stays held while `alive` restores what `verify` has found missing."""
         world = self.healthy(system(verify="verify", check_interval=1000))
         world["flip"].hook_time = Uniform(6.0, 6.0)
@@ -300,8 +294,7 @@ class ServiceTests(VerdictCase):
         world.run(4)
         assert_that(codes(world, "flip2"), empty())
 
-    def test_new_replica_goes_missing(self):
-        """The time that a returning node gets to acquire does not cover what it has lost since."""
+    def test_lost_replica_is_missing_even_during_the_startup_allowance(self):
         settings = {"verify": "verify", "check_interval": 1000, "hook_timeout": 30000}
         world = self.healthy(system(type="replicate", **settings))
         world["flip"].hook_time = Uniform(3.0, 3.0)
@@ -309,7 +302,7 @@ class ServiceTests(VerdictCase):
         world.run_until(lambda: ONE in world["flip"].held(), 20)  # `alive` has started
         assert_that(codes(world, "flip", "critical"), equal_to({"replica-missing"}))
 
-    def test_address_that_cannot_be_restored(self):
+    def test_address_that_cannot_be_restored_is_unserved(self):
         """The only server of an exclusive system keeps its claim and its lease."""
         description = trio()
         for id in ("n1", "n2"):
@@ -322,7 +315,7 @@ class ServiceTests(VerdictCase):
         assert_that(world["n0"].held(), empty())
         assert_that(codes(world, "n1", "critical"), equal_to({"unserved"}))
 
-    def test_two_owners_after_a_partition(self):
+    def test_failed_release_after_a_partition_is_split_brain(self):
         """Only a node that has just started is given time to clean up."""
         world = self.healthy(system(failback="manual"))
         world.cut(["flip1"], ["flip", "flip2"])
@@ -332,8 +325,8 @@ class ServiceTests(VerdictCase):
         world.run(6)
         assert_that(codes(world, "flip2", "critical"), equal_to({"split-brain"}))
 
-    def test_leftover_of_a_killed_daemon(self):
-        """Unlike a precautionary cleanup, it is a second copy until `down` has ended."""
+    def test_leftover_of_a_killed_daemon_counts_as_a_second_owner(self):
+        """Unlike a precautionary cleanup, it counts until `down` has ended."""
         world = self.healthy(system(failback="manual", hook_timeout=30000))
         world["flip1"].hook_time = Uniform(20.0, 20.0)
         world["flip1"].kill()
@@ -343,7 +336,7 @@ class ServiceTests(VerdictCase):
         for id in world.machines:
             assert_that(data(world, id)["twice"], equal_to([TWO]), id)
 
-    def test_partition_just_after_a_change(self):
+    def test_recent_change_does_not_excuse_two_owners_after_a_partition(self):
         settings = {"failback": "manual", "hook_timeout": 30000}
         world = self.healthy(system(**settings), changed=system(**settings, delay=1))
         world.change(Method.APPLY, "changed")
@@ -355,7 +348,7 @@ class ServiceTests(VerdictCase):
         world.run(5)
         assert_that(data(world, "flip2")["twice"], equal_to([TWO]))
 
-    def test_failed_program_on_a_peer(self):
+    def test_failed_state_hook_is_reported_by_peers_until_it_succeeds(self):
         world = self.healthy(system(on_acquire="acquire"))
         world["flip"].failing.add(("acquire", TWO))
         world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
@@ -365,7 +358,7 @@ class ServiceTests(VerdictCase):
         world.run(40)
         assert_that(codes(world, "flip2"), empty())
 
-    def test_failed_release_of_an_orphan(self):
+    def test_failed_release_of_an_orphan_is_reported_by_peers(self):
         """The peer restarted with a configuration that no longer has the data point."""
         world = self.healthy(system(), changed=system(data=[ONE]))
         world["flip1"].failing.add(("down", TWO))
@@ -376,8 +369,8 @@ class ServiceTests(VerdictCase):
         world.run(15)
         assert_that(codes(world, "flip2"), equal_to({"hook-failed"}))
 
-    def test_removed_node(self):
-        """Its former peers tell it nothing, so it does not judge their data points."""
+    def test_removed_node_does_not_judge_data_points(self):
+        """Its former peers no longer send it their state."""
         without = trio(4)
         del without["servers"]["n0"]
         world = self.healthy(trio(4), without=without)
@@ -385,7 +378,7 @@ class ServiceTests(VerdictCase):
         world.run_until(lambda: "node-removed" in codes(world, "n0"), 10)
         assert_that(status(world["n0"].running_node.parts)["data"], empty())
 
-    def test_node_without_data_points(self):
+    def test_node_without_data_points_differs_from_an_unknown_one(self):
         node = self.healthy(system())["flip"].running_node.parts
         assert_that(where(node, "flip2"), has_entries(points=[], known=True))
         assert_that(where(node, "flip3"), has_entries(points=[], known=False))
@@ -400,7 +393,7 @@ class HandoverTests(VerdictCase):
             machine.hook_time = SLOW
         return world
 
-    def test_drain_and_undrain(self):
+    def test_drain_and_undrain_report_no_problem(self):
         exclusive = {"exclusive": True, "hook_timeout": 4000}
         for settings in ({}, {"type": "replicate"}, exclusive):
             world = self.slow(system(**settings))
@@ -410,8 +403,7 @@ class HandoverTests(VerdictCase):
                 assert_that(self.watch(world, 8), empty(), str(settings))
                 assert_that(TWO in world["flip1"].held(), equal_to(held))
 
-    def test_stop_and_replace(self):
-        """The cleanup of a node with a new disk is no split brain."""
+    def test_stop_and_cleanup_with_a_new_disk_are_not_critical(self):
         world = self.slow(system())
         world["flip1"].leave()
         assert_that(self.watch(world, 8, "critical"), empty())
@@ -420,8 +412,10 @@ class HandoverTests(VerdictCase):
         assert_that(self.watch(world, 14, "critical"), empty())
         assert_that(world["flip1"].held(), equal_to({TWO}))
 
-    def test_node_started_during_a_release(self):
-        """It has not seen the handover begin, but the owner's record shows that it is planned."""
+    def test_node_started_during_a_handover_reports_no_outage(self):
+        """The node has not seen the handover begin, but the owner's record shows that it is
+        planned.
+        """
         world = self.healthy(trio(5, type="failover", hook_timeout=20000))
         world["n0"].hook_time = Uniform(15.0, 15.0)
         world["n0"].running_node.parts.reconciler.failback.drain(["ip"])
@@ -432,7 +426,7 @@ class HandoverTests(VerdictCase):
         world.run(2)
         assert_that(self.watch(world, 14, "critical"), empty())
 
-    def test_node_started_during_a_cleanup(self):
+    def test_node_started_during_a_cleanup_reports_the_outage(self):
         """A node that cleans up after a failed `alive` serves nothing."""
         world = self.healthy(trio(5, type="failover", hook_timeout=20000, alive_attempts=1))
         for machine in world.machines.values():
@@ -444,8 +438,8 @@ class HandoverTests(VerdictCase):
         world.run(5)
         assert_that("d0" in data(world, "n4")["unserved"])
 
-    def test_drained_node_cleans_up_after_a_reboot(self):
-        """That is no handover, although a node that starts with it sees only the release."""
+    def test_cleanup_of_a_rebooted_drained_node_is_not_a_handover(self):
+        """A node that starts at the same time sees only the release."""
         settings = {"type": "failover", "hook_timeout": 20000, "exclusive": True}
         world = self.healthy(trio(**settings))
         world["n0"].hook_time = Uniform(15.0, 15.0)
@@ -457,7 +451,7 @@ class HandoverTests(VerdictCase):
         world.run(3)
         assert_that("d0" in data(world, "n2")["unserved"])
 
-    def test_added_data_point(self):
+    def test_added_data_point_is_not_critical_while_it_is_acquired(self):
         world = self.slow(system(), changed=system(data=[TWO, ONE, "new"]))
         world.change(Method.APPLY, "changed")
         assert_that(self.watch(world, 10, "critical"), empty())
@@ -474,7 +468,7 @@ class HandoverTests(VerdictCase):
                 seen.discard("unserved")
             assert_that(seen, empty(), f"seed {seed}: {before} to {after}")
 
-    def test_cleanup_under_a_newer_configuration(self):
+    def test_cleanup_under_a_newer_configuration_is_not_a_second_owner(self):
         """The standby runs `down` for a system that became exclusive, before the arbiter knows."""
         world = self.healthy(system(type="failover"))
         world["flip"].hook_time = Uniform(0.9, 0.9)
@@ -484,7 +478,7 @@ class HandoverTests(VerdictCase):
         world.run(0.5)
         assert_that(data(world, "flip2")["twice"], empty())
 
-    def test_replica_released_under_a_newer_configuration(self):
+    def test_replica_released_under_a_newer_configuration_is_not_missing(self):
         world = self.healthy(system(type="replicate"))
         world.run(15)
         world.reload("flip", world.configure(system() | {"config_version": 1}))
@@ -493,7 +487,7 @@ class HandoverTests(VerdictCase):
         assert_that(data(world, "flip2")["incomplete"], empty())
 
     def flashes(self, world, seconds):
-        """Return the answers that were "no" on any node, after any step of the simulation."""
+        """Return each kind of availability problem that any node has after any simulation step."""
         seen, end = set(), world.now + seconds
 
         def look():
@@ -505,7 +499,7 @@ class HandoverTests(VerdictCase):
         world.run_until(look, seconds + 5)
         return seen
 
-    def test_node_that_activates_a_change_late(self):
+    def test_node_that_activates_a_change_late_causes_no_outage_report(self):
         """The next owner of a new data point is on schedule, although it is briefly outdated."""
         world = self.healthy(system(type="failover"))
         newer = world.configure(
@@ -514,13 +508,12 @@ class HandoverTests(VerdictCase):
         world.reload("flip2", newer)
         assert_that(self.watch(world, 1) - {"config-mismatch"}, empty())
 
-    def test_surplus_replica(self):
-        """It is no split brain while a system that is no longer replicated releases it."""
+    def test_surplus_replica_being_released_is_not_split_brain(self):
         world = self.slow(system(type="replicate"), changed=system())
         world.change(Method.APPLY, "changed")
         assert_that(self.watch(world, 8), empty())
 
-    def test_surplus_replica_that_cannot_be_released(self):
+    def test_surplus_replica_that_cannot_be_released_is_a_second_owner(self):
         world = self.healthy(system(type="replicate"), changed=system())
         world["flip"].failing.add(("down", TWO))
         world.change(Method.APPLY, "changed")
@@ -551,8 +544,7 @@ class HandoverTests(VerdictCase):
         world.run(2)
         assert_that(world["flip1"].held(), equal_to({ONE}))
 
-    def test_overdue(self):
-        """A handover that the next owner never completes becomes an outage, on every node."""
+    def test_overdue_handover_becomes_an_outage_on_every_node(self):
         world = self.healthy(trio(5, type="failover", hook_timeout=1000, alive_attempts=100))
         world["n1"].failing.add(("alive", "d0"))
         world["n0"].leave()
@@ -561,8 +553,7 @@ class HandoverTests(VerdictCase):
         world.run(5)
         assert_that(codes(world, "n4", "critical"), equal_to({"unserved"}))
 
-    def test_failed_acquisition(self):
-        """Every node stops excusing a handover or a new replica once its `alive` has failed."""
+    def test_failed_alive_ends_the_allowance_of_a_handover_or_replica(self):
         for type, code in (("failover", "unserved"), ("replicate", "replica-missing")):
             world = self.healthy(trio(type=type, hook_timeout=30000, alive_attempts=100))
             drained = world["n0" if type == "failover" else "n1"].running_node.parts.reconciler
@@ -574,7 +565,7 @@ class HandoverTests(VerdictCase):
             world.run(5)
             assert_that(codes(world, "n2", "critical"), equal_to({code}))
 
-    def test_failed_acquisition_after_a_change(self):
+    def test_failed_alive_of_an_added_replica_is_critical(self):
         settings = {"type": "replicate", "hook_timeout": 30000, "alive_attempts": 100}
         world = self.healthy(trio(**settings), changed=trio(**settings, data=["d0", "new"]))
         world["n1"].failing.add(("alive", "new"))
@@ -582,16 +573,15 @@ class HandoverTests(VerdictCase):
         world.run(6)
         assert_that(codes(world, "n2", "critical"), equal_to({"replica-missing"}))
 
-    def test_failed_release_of_a_group(self):
-        """Some members are gone already, so it does not get the time of a slow release."""
+    def test_failed_release_of_a_group_is_an_outage_at_once(self):
+        """Some members are already released, so the allowance for a slow release does not apply."""
         world = self.healthy(system(data=[[TWO, ONE]], hook_timeout=30000))
         world["flip1"].failing.add(("down", TWO))
         world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
         world.run(5)
         assert_that(codes(world, "flip2", "critical"), equal_to({"unserved"}))
 
-    def test_rolling_drain_of_replicas(self):
-        """A drained replica stays until the next one serves, unless it is unhealthy."""
+    def test_drained_replica_stays_until_replaced_unless_unhealthy(self):
         check = {"tcp": "127.0.0.1:5432", "interval": 500, "fall": 1, "rise": 1}
         for unhealthy in (False, True):
             world = self.healthy(system(type="replicate", check=check))
@@ -609,8 +599,8 @@ class HandoverTests(VerdictCase):
             assert_that(bool(world["flip1"].held()), equal_to(not unhealthy))
             world.await_served("flip1", set(), 10)
 
-    def test_stuck_release(self):
-        """Peers report it too. A group has already lost a member."""
+    def test_stuck_release_is_reported_by_peers(self):
+        """For a group it is also an outage, because a member is already released."""
         for points, critical in (([TWO], set()), ([[TWO, ONE]], {"unserved"})):
             world = self.healthy(system(data=points, hook_timeout=1000))
             world["flip1"].failing.add(("down", TWO))
@@ -620,7 +610,7 @@ class HandoverTests(VerdictCase):
                 codes(world, "flip2"), equal_to({"release-failed", "hook-failed"} | critical)
             )
 
-    def test_restart_is_no_failure(self):
+    def test_restart_is_reported_as_restarting_not_as_a_failure(self):
         world = self.healthy(system(exclusive=True))
         self.inject(world, "upgrade flip1")
         world.await_served("flip", {ONE, TWO}, 5)

@@ -16,7 +16,7 @@ MAC, OTHER = "00:00:5e:00:01:33", "00:00:5e:00:01:34"
 
 
 def described(mac: str | bool = MAC, **settings: Any) -> dict[str, Any]:
-    """The story with a failover system of addresses."""
+    """Return the example configuration with a failover system of addresses."""
     config = {"interface": "eth0", "virtual_mac": mac}
     description = system(provider="address", type="failover", config=config, **settings)
     for hook in ("alive", "down"):
@@ -25,7 +25,7 @@ def described(mac: str | bool = MAC, **settings: Any) -> dict[str, Any]:
 
 
 def macs(world: World) -> list[tuple[str, str]]:
-    """Each macvlan, as its machine and its MAC address."""
+    """Return the machine and the MAC address of each macvlan."""
     return [
         (id, link.mac.hex(":"))
         for id, machine in sorted(world.machines.items())
@@ -35,7 +35,7 @@ def macs(world: World) -> list[tuple[str, str]]:
 
 
 class VirtualMacTests(ClusterTestCase):
-    """flip1 is the default owner, and flip the next."""
+    """flip1 is the default owner, and flip the next owner."""
 
     def begin(self, **settings: Any) -> World:
         self.world = self.cluster(described(**settings))
@@ -53,8 +53,7 @@ class VirtualMacTests(ClusterTestCase):
             3 * SETTLING,
         )
 
-    def test_parent_down_and_deleted(self) -> None:
-        """The MAC address moves to the next owner, and back."""
+    def test_mac_moves_away_and_back_when_the_parent_link_fails(self) -> None:
         stack = self.begin()["flip1"].stack
         for damage, repair in (
             (lambda: stack.set_link("eth0", up=False), lambda: stack.set_link("eth0", up=True)),
@@ -65,8 +64,8 @@ class VirtualMacTests(ClusterTestCase):
             repair()
             self.await_owner("flip1", ("flip1", MAC))
 
-    def test_exclusive_killed(self) -> None:
-        """The kernel expires the addresses, and the next start deletes the empty macvlan."""
+    def test_next_start_deletes_the_empty_macvlan_of_a_killed_daemon(self) -> None:
+        """The kernel has expired the addresses by then."""
         world = self.begin(exclusive=True)
         world["flip1"].kill()
         self.await_owner("flip", ("flip", MAC), ("flip1", MAC))
@@ -75,8 +74,7 @@ class VirtualMacTests(ClusterTestCase):
         world.start("flip1")
         world.run_until(lambda: macs(world) == [("flip", MAC)], 1)
 
-    def test_changed_live(self) -> None:
-        """A new, a removed and an added MAC address take effect, and leave nothing behind."""
+    def test_live_mac_changes_take_effect_and_leave_nothing_behind(self) -> None:
         world = self.begin()
         for mac in (OTHER, False, MAC):
             base = world.configure(described(mac))
@@ -84,8 +82,7 @@ class VirtualMacTests(ClusterTestCase):
                 world.offer(id, base)
             self.await_owner("flip1", *([("flip1", mac)] if mac else []))
 
-    def test_restart(self) -> None:
-        """A graceful restart keeps the macvlan and its addresses."""
+    def test_graceful_restart_keeps_the_macvlan_and_its_addresses(self) -> None:
         world = self.begin()
         world.run(10)
         links, changes = dict(world["flip1"].stack.links), Changes(world)

@@ -1,4 +1,4 @@
-"""Runs a property on many seeds, and gives a world an identical twin."""
+"""Runs a property test on many seeds, and forks simulations for comparison."""
 
 import argparse
 import os

@@ -1,4 +1,4 @@
-"""Ground truth about resources, as on real hosts: by name, whichever data point contains them."""
+"""Ground truth about resources, identified by name as on real hosts, in any data point."""
 
 from collections import defaultdict
 

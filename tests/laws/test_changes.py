@@ -1,9 +1,9 @@
-"""After a change, a node behaves as if that configuration had always been in force.
+"""After a change, a node behaves as if that configuration had always been active.
 
-A cluster that was changed is compared with a twin that was started with the new file and has had
-the same history: at rest, and after one more fault.
+A changed cluster is compared with a twin that was started with the new file and has the same
+history: once it has converged, and after one more fault.
 
-python -m tests.laws.test_changes --count 3000
+For a campaign, run ``python -m tests.laws.test_changes --count 3000``.
 """
 
 import random
@@ -45,7 +45,7 @@ def generate(rng, seed):
 
 
 def make(world, rng, change):
-    """Make a change as an operator would; return whether it is in force."""
+    """Make a change as an operator would; return whether it is active."""
     if change.is_local:
         results = [changes.reload(world, id, change.file) for id in running(world)]
         made = all(isinstance(one, list) for one in results)
@@ -99,7 +99,7 @@ def names(before, after):
 
 
 def peers(file, name):
-    """Return what determines the absences from a system, and who served it meanwhile."""
+    """Return the settings that determine a system's absences, and its owners during them."""
     listing = {id: name in changes.listed(one) for id, one in file["servers"].items()}
     checks = file["cluster"]["system"].get(name, {}).get("check")
     return listing, checks, file.get("quorum"), file.get("witness")
@@ -139,9 +139,9 @@ def end_waits(world, excluded):
         machine.node.parts.reconciler.retry()
     world.run(1)
     found = exclusions(world)
-    troubled = {name for _, name, cause in excluded if cause is QUARANTINED}  # not in the twin
+    quarantined = {name for _, name, cause in excluded if cause is QUARANTINED}  # not in the twin
     for id, name, cause in sorted(found):
-        pending = (id, name, RETURNED) in excluded and name not in troubled
+        pending = (id, name, RETURNED) in excluded and name not in quarantined
         if cause is RETURNED and not pending and (id, name, DRAINED) not in found:
             world[id].node.parts.reconciler.failback.undrain([name])
     world.run(4)
@@ -166,7 +166,7 @@ def undergo(world, event):
 
 
 def behaviour(world):
-    """Return what users see: the eligibility of each node, what it serves, and its problems."""
+    """Return the visible state: each node's eligibility, resources and problems."""
     found, nodes = {}, running(world)
     for name, system in world.base.systems.items():
         servers = [one for one in nodes.values() if name in one.config.me.systems]
@@ -280,7 +280,7 @@ def play(seed):
 
 class ChangeTests(SynchronousTestCase):
     @sampled(range(100), range(4))
-    def test_as_if_always_in_force(self, seeds):
+    def test_changed_cluster_behaves_like_one_started_with_the_file(self, seeds):
         check(play, seeds)
 
 

@@ -38,6 +38,6 @@ class GeneratorTests(SynchronousTestCase):
         ]
         assert_that(barren, empty())
 
-    def test_histories(self):
+    def test_generated_histories_include_every_kind_of_fault(self):
         kinds = {one.split()[0] for seed in range(50) for one in states.generate(seed).faults}
         assert_that(kinds, has_items("drain", "fail-check", "fail-hook", "leave", "reboot"))

@@ -1,4 +1,4 @@
-"""The preview is the truth: it is compared with what then happens on the simulated machines.
+"""Compares the preview of a change with its effects on the simulated machines.
 
 For a campaign, run ``python -m tests.laws.test_preview --count 3000``.
 """
@@ -19,7 +19,7 @@ from tests.laws import campaign, changes, states
 from tests.samples import sampled
 
 SLOW = 1.2  # seconds; more than the default timeout of an exclusive system
-QUIET, LIMIT = 5.0, 25.0  # seconds without a hook that count as rest; the longest wait for that
+QUIET, LIMIT = 5.0, 25.0  # seconds without a hook that count as idle; the longest wait
 OUTAGE = "no node could serve"
 RISKY = [  # changed more often, because they can cause outages
     (title, one)
@@ -29,7 +29,7 @@ RISKY = [  # changed more often, because they can cause outages
 
 
 class Truth(WorldObserver):
-    """What the machines serve and release, according to their hooks and kernels."""
+    """Records what the machines serve and release, according to their hooks and kernels."""
 
     def __init__(self, world):
         self.world = world
@@ -216,7 +216,7 @@ def compare(rng, world, before, file):
 
 
 def compare_releases(preview, truth, held, changed):
-    """Everything that is released is listed, and nothing is listed without cause."""
+    """Yield each release that is not listed, and each that is listed without cause."""
     listed = {(one["system"], one["datum"], one["node"]): one for one in preview["releases"]}
     for key in sorted((truth.released & held) - listed.keys()):
         yield f"the release of {key} is not listed"
@@ -228,7 +228,7 @@ def compare_releases(preview, truth, held, changed):
 
 
 def compare_owners(preview, truth, held):
-    """The moves lead from the former owners to the present ones."""
+    """Yield each system in which the listed moves do not lead to the actual owners."""
     moves = preview["moves"]
     predicted = held - {(one["system"], one["datum"], one["source"]) for one in moves}
     predicted |= {(one["system"], one["datum"], one["target"]) for one in moves if one["target"]}
@@ -239,7 +239,7 @@ def compare_owners(preview, truth, held):
 
 
 def compare_outages(preview, truth, served, after):
-    """It is refused exactly if a served resource is lost, or its hook is killed."""
+    """Yield a fault unless the refusals match the lost resources and the killed hooks."""
     found = [one for system in after.systems.values() for one in slots(system)]
     reachable = truth.reachable(after)
     lost = {one[1:] for one in found if one.resource in served - reachable}
@@ -255,8 +255,7 @@ def compare_outages(preview, truth, served, after):
 
 class PreviewTests(SynchronousTestCase):
     @sampled(range(150), small=range(8))
-    def test_preview_is_the_truth(self, seeds):
-        """Owners, releases and outages after a random change are those of its preview."""
+    def test_preview_predicts_the_owners_releases_and_outages(self, seeds):
         campaign.check(play, seeds)
 
 

@@ -33,8 +33,7 @@ from tests.samples import sampled
 WATCHED = 10.0  # seconds for which the twins are compared after the last restart could have ended
 AWAY = 3.0  # seconds that one restart may delay anything, including the wait for its turn
 HANDOVER = 0.5  # seconds for which a handover may interrupt a resource
-# What a restart reports about itself, and what any start reports again. Standings are compared
-# directly.
+# Events that any restart or start emits. Eligibility states are compared directly.
 OWN_EVENTS = {"restarting", "restarted", "started", "seen", "in-touch", "settled", "standing"}
 # The facts of a system that do not depend on its owners.
 LASTING = "checks on", "exclusion CHECK", "exclusion DRAINED", "exclusion LINK"
@@ -56,13 +55,13 @@ def generate(seed):
             one |= {"fall": rng.choice([1, 1, 4]), "rise": rng.choice([1, 1, 4])}
         if "provider" not in system and rng.random() < 0.3:
             system |= {"on_acquire": "acquired", "on_release": "released"}
-    state = state._replace(faults=(*state.faults, *troubles(rng, state)))
+    state = state._replace(faults=(*state.faults, *lasting_fault(rng, state)))
     change = changes.generate(rng, state.file) if rng.random() < 0.2 else None
     ids = sorted(state.file["servers"])
     return Case(state, change, rng.uniform(0, 2), rng.sample(ids, rng.choice([1, 1, 1, len(ids)])))
 
 
-def troubles(rng, state):
+def lasting_fault(rng, state):
     """Return a fault that leaves a counter, a backoff, a confirmation or an alarm behind."""
     servers, systems = state.file["servers"], state.file["cluster"]["system"]
     one = rng.choice([id for id in servers if servers[id]["systems"]])
@@ -82,7 +81,7 @@ def troubles(rng, state):
 
 
 class History(WorldObserver):
-    """What happens in a world, as the times and values of the changes of each subject."""
+    """Records the time and value of every change in a simulation, by subject."""
 
     def __init__(self, world):
         self.changes = defaultdict(list)
@@ -122,7 +121,7 @@ class History(WorldObserver):
     def standing_changed(self, machine, system, standing):
         if self._standings.get((machine.id, system)) is not standing:  # a new run repeats it
             self._standings[machine.id, system] = standing
-            subject = f"standing of {machine.id}"
+            subject = f"eligibility of {machine.id}"
             earlier = self.changes[system, subject]
             # A node that recovers before it is ready counts as returned until it knows better.
             brief = earlier and earlier[-1] > (self._world.now - AWAY, "")
@@ -365,7 +364,7 @@ def compare(world, restarting, removed):
         if must_hand_over(system.system) or name not in world[id].config.me.systems
     }
     usual, twin = forked(watch, world, (), late), forked(watch, world, restarting, late)
-    # Nobody can foresee that the hooks of a handover fail; `RefusalTests` has an example.
+    # A node cannot foresee that the hooks of a handover fail; `RefusalTests` has an example.
     stuck = (usual.reports("release-failed", id) for id in restarting)
     failed = leaving & twin.failed.union(*stuck)
     moved = leaving if twin.restarted else failed
@@ -386,7 +385,7 @@ def compare(world, restarting, removed):
 
 class RestartLawTests(SynchronousTestCase):
     @sampled(range(100), range(4))
-    def test_changes_nothing(self, seeds):
+    def test_restart_changes_nothing_but_the_documented_handovers(self, seeds):
         check(play, seeds)
 
 

@@ -45,13 +45,25 @@ FILES = sorted((Path(__file__).parent.parent / "schedules").glob("*.json"))
 # Rules that text is too weak for, or that another rule stands behind so that no
 # schedule of a whole cluster breaks without them: a test that does.
 DIRECTED = {
-    "D10": "tests.cluster.test_evidence.LateNewsTests.test_hearsay",
-    "D3": "tests.cluster.test_evidence.OldVotesTests.test_isolated_voter",
+    "D10": (
+        "tests.cluster.test_evidence.DelayedRefutationTests"
+        ".test_peer_votes_at_once_against_a_relayed_refutation"
+    ),
+    "D3": (
+        "tests.cluster.test_evidence.OldVotesTests"
+        ".test_isolated_node_suspects_no_peer_even_after_healing"
+    ),
     "D4": (
         "tests.membership.test_detector.VoteTests.test_vote_targets_the_incarnation_that_was_probed"
     ),
-    "D5": "tests.cluster.test_lives.StallTests.test_thaw",
-    "R7": "tests.cluster.test_changes.DisagreementTests.test_newer_one_plans",
+    "D5": (
+        "tests.cluster.test_process_faults.StallTests"
+        ".test_stalled_node_regains_quorum_promptly_from_fresh_responses"
+    ),
+    "R7": (
+        "tests.cluster.test_changes.DisagreementTests"
+        ".test_higher_config_version_decides_the_placement"
+    ),
     "R7-heir": (
         "tests.reconciler.test_cluster_view.EligibilityTests"
         ".test_outdated_peer_is_ready_only_for_what_it_holds"
@@ -64,20 +76,38 @@ DIRECTED = {
         "tests.reconciler.test_system.RecoveryTests"
         ".test_unrecorded_claim_yields_to_a_peer_even_without_quorum"
     ),
-    "K7": "tests.cluster.test_story.StartTests.test_restart_while_another_is_dead",
+    "K7": (
+        "tests.cluster.test_failover.StartTests"
+        ".test_restarted_owner_keeps_the_resources_of_a_dead_member"
+    ),
     "K8": (
         "tests.reconciler.test_reconciler.ForcedReleaseTests"
         ".test_forced_release_drops_the_claim_and_records_an_event"
     ),
-    "K5": "tests.cluster.test_changes.RollingChangeTests.test_less_data",
-    "M5": "tests.cluster.test_lives.DoubleTests.test_double",
+    "K5": (
+        "tests.cluster.test_changes.RollingChangeTests"
+        ".test_removed_data_point_is_released_after_a_rolling_restart"
+    ),
+    "M5": (
+        "tests.cluster.test_process_faults.DuplicateIdTests"
+        ".test_younger_duplicate_exits_and_the_older_raises_an_alarm"
+    ),
     "E9-list": (
         "tests.exclusive.test_voter.ScopeTests.test_request_with_a_different_voter_list_is_ignored"
     ),
-    "R3-out": "tests.cluster.test_quarantine.HookTests.test_for_good",
-    "R8": "tests.cluster.test_lives.FlappingTests.test_flapping",
-    "S1": "tests.cluster.test_lives.ManyTests.test_sweep_ends",
-    "S2": "tests.cluster.test_network.LossTests.test_loss",
+    "R3-out": (
+        "tests.cluster.test_quarantine.HookTests"
+        ".test_permanently_broken_node_does_not_disturb_the_owner"
+    ),
+    "R8": (
+        "tests.cluster.test_process_faults.FlappingTests"
+        ".test_flapping_member_is_ineligible_for_increasing_periods"
+    ),
+    "S1": (
+        "tests.cluster.test_process_faults.LargeClusterTests"
+        ".test_one_failure_causes_no_lasting_probe_storm"
+    ),
+    "S2": "tests.cluster.test_network.LossTests.test_thirty_percent_loss_causes_no_false_verdict",
     "M1": (
         "tests.membership.test_roster.VoteTests"
         ".test_votes_count_before_the_record_of_their_incarnation_arrives"
@@ -129,7 +159,9 @@ DIRECTED = {
     "E3-number": (
         "tests.exclusive.test_voter.ReleaseTests.test_late_release_does_not_end_a_later_claim"
     ),
-    "E3-record": "tests.cluster.test_exclusive.VoterTests.test_record_of_nothing",
+    "E3-record": (
+        "tests.cluster.test_exclusive.VoterTests.test_record_without_claims_frees_no_grant"
+    ),
     "E5-age": (
         "tests.exclusive.test_claimant.QuorumTests"
         ".test_grants_read_after_a_long_stall_permit_nothing"
@@ -141,7 +173,9 @@ DIRECTED = {
         "tests.addresses.test_repair.LinkTests"
         ".test_address_is_silently_restored_when_its_interface_returns"
     ),
-    "H-stay": "tests.cluster.test_checks.NobodyFitTests.test_one_after_the_other",
+    "H-stay": (
+        "tests.cluster.test_checks.NoHealthyNodeTests.test_resources_stay_on_the_last_node_to_fail"
+    ),
     "AE-late": "tests.simulation.test_address_invariants.ExclusiveTests.test_margin",
     "AE-by": (
         "tests.addresses.test_maintainer.ExclusiveTests.test_deadline_is_passed_to_the_kernel_layer"

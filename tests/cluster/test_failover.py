@@ -1,4 +1,4 @@
-"""The README's story, and starts and stops of all kinds."""
+"""Basic failover in the README's example cluster, and starts and stops of all kinds."""
 
 from __future__ import annotations
 
@@ -22,11 +22,10 @@ from tests.cluster.case import (
 from tests.samples import sampled
 
 
-class StoryTests(ClusterTestCase):
-    """The four rows of the table."""
+class FailoverTests(ClusterTestCase):
+    """Normal operation, failover, failback and a total partition."""
 
-    def test_all_active(self) -> None:
-        """Started together, the cluster divides its data within 1.5 seconds."""
+    def test_new_cluster_serves_everything_within_1500_ms(self) -> None:
         world = self.cluster()
         world.start()
         assert_that(self.await_holdings(world, ALL_ACTIVE), less_than(1.5))
@@ -34,8 +33,7 @@ class StoryTests(ClusterTestCase):
         self.expect(world, ALL_ACTIVE)
 
     @sampled(range(10))
-    def test_killed(self, seeds) -> None:
-        """A killed owner's data has a new owner within an interval and a probe's time."""
+    def test_failover_follows_a_crash_within_the_detection_time(self, seeds) -> None:
         for seed in seeds:
             world = self.story(seed)
             world["flip1"].reboot()
@@ -47,8 +45,7 @@ class StoryTests(ClusterTestCase):
             world.run(20)
             self.expect(world, FLIP1_DOWN)
 
-    def test_back(self) -> None:
-        """One that is back gets its data again, and no data point has two owners meanwhile."""
+    def test_returning_node_fails_back_without_overlap(self) -> None:
         world = self.story()
         world["flip1"].reboot()
         self.await_holdings(world, FLIP1_DOWN)
@@ -61,12 +58,11 @@ class StoryTests(ClusterTestCase):
         assert_that(self.invariants.overlaps.longest, equal_to(0.0))
 
     @sampled(range(5))
-    def test_nobody_reaches_anybody(self, seeds) -> None:
-        """Nobody can agree, so nothing moves: neither while it lasts nor afterwards."""
+    def test_total_partition_moves_nothing_during_or_after(self, seeds) -> None:
         for seed in seeds:
-            self.cut_all(self.story(seed))
+            self.check_total_partition(self.story(seed))
 
-    def cut_all(self, world: World) -> None:
+    def check_total_partition(self, world: World) -> None:
         runs = {machine.id: len(machine.runs) for machine in world.machines.values()}
         world.cut_all()
         world.run(60)
@@ -74,7 +70,7 @@ class StoryTests(ClusterTestCase):
         for machine in world.machines.values():
             assert_that(machine.running_node.parts.membership.in_touch, equal_to(False))
             assert_that(len(machine.runs), equal_to(runs[machine.id]))
-            # Whoever reaches nobody knows that it may be the one that is cut off.
+            # A node that reaches no peer must assume that it is the isolated one.
             accused = [e.text for e in machine.running_node.journal.events(100) if "down" in e.kind]
             assert_that(accused, equal_to([]))
         world.heal()
@@ -89,22 +85,19 @@ class StoryTests(ClusterTestCase):
 class StartTests(ClusterTestCase):
     """Machines and processes that start."""
 
-    def test_alone(self) -> None:
-        """A node that starts alone takes nothing."""
+    def test_node_that_starts_alone_acquires_nothing(self) -> None:
         world = self.cluster()
         world.start("flip1")
         world.run(60)
         assert_that(world["flip1"].held(), equal_to(set()))
 
-    def test_two_of_three(self) -> None:
-        """Two of three take over everything once the third has had the time to answer."""
+    def test_two_of_three_acquire_everything_if_the_third_never_starts(self) -> None:
         world = self.cluster()
         world.start("flip", "flip2")
         self.await_holdings(world, FLIP1_DOWN, 10)
 
     @sampled(range(5))
-    def test_mass_restart(self, seeds) -> None:
-        """All processes are killed and come back: everybody keeps what it had."""
+    def test_mass_restart_releases_nothing(self, seeds) -> None:
         for seed in seeds:
             world = self.story(seed)
             for machine in world.machines.values():
@@ -125,8 +118,8 @@ class StartTests(ClusterTestCase):
             ]
             assert_that(held, equal_to([]))
 
-    def test_power_failure(self) -> None:
-        """All machines lose power and come back: everybody serves what it had (K1)."""
+    def test_placement_is_restored_after_a_total_power_failure(self) -> None:
+        """Scenario K1."""
         world = self.story()
         for machine in world.machines.values():
             machine.reboot()
@@ -134,16 +127,16 @@ class StartTests(ClusterTestCase):
         world.start()
         self.await_holdings(world, ALL_ACTIVE)
 
-    def test_quick_reboot(self) -> None:
-        """A machine that reboots faster than anybody notices serves again (K1)."""
+    def test_node_serves_again_after_an_undetected_reboot(self) -> None:
+        """Scenario K1."""
         world = self.story()
         world["flip1"].reboot()
         world.run(0.2)
         world["flip1"].start()
         assert_that(self.await_holdings(world, ALL_ACTIVE), less_than(5.0))
 
-    def test_restart_while_another_is_dead(self) -> None:
-        """A live holder keeps data for which the plan names a dead member (K7)."""
+    def test_restarted_owner_keeps_the_resources_of_a_dead_member(self) -> None:
+        """Scenario K7."""
         world = self.story()
         world["flip1"].reboot()
         self.await_holdings(world, FLIP1_DOWN)
@@ -156,21 +149,20 @@ class StartTests(ClusterTestCase):
             world.run(0.1)
             assert_that(holdings(world), equal_to(FLIP1_DOWN))
 
-    def test_left_behind(self) -> None:
-        """What a killed process left behind is taken away when its owner is another (R4)."""
+    def test_placement_recovers_after_a_killed_node_left_resources(self) -> None:
+        """Rule R4."""
         world = self.story()
         world["flip1"].kill()
         self.await_holdings(world, {"flip": {ONE, TWO}, "flip1": {TWO}, "flip2": set()})
         world.run(5)
-        # Its address moves to the other server for good.
         world["flip"].running_node.parts.membership.amend()
         world["flip1"].start()
         self.await_holdings(world, ALL_ACTIVE)
         world.run(5)
         self.expect(world, ALL_ACTIVE)
 
-    def test_lost_disk(self) -> None:
-        """A node that has lost its journal cleans up everything that is not its own (R4)."""
+    def test_node_without_a_database_cleans_up_foreign_resources(self) -> None:
+        """Rule R4."""
         world = self.story()
         world["flip1"].kill()
         world["flip1"].lose_disk()
@@ -182,11 +174,10 @@ class StartTests(ClusterTestCase):
 
 
 class LeaveTests(ClusterTestCase):
-    """A clean stop (R5)."""
+    """A graceful stop (R5)."""
 
     @sampled(range(10))
-    def test_handoff(self, seeds) -> None:
-        """Everything is let go of and taken over, without a moment of two owners, within 10 s."""
+    def test_stopping_node_hands_over_without_overlap_and_exits(self, seeds) -> None:
         for seed in seeds:
             world = self.story(seed)
             world["flip1"].leave()
@@ -198,8 +189,7 @@ class LeaveTests(ClusterTestCase):
             assert_that(self.invariants.overlaps.longest, equal_to(0.0))
             self.expect(world, FLIP1_DOWN)
 
-    def test_fast(self) -> None:
-        """A planned handoff costs two hooks and a message."""
+    def test_handover_costs_only_two_hooks_and_a_message(self) -> None:
         world = self.story()
         world["flip"].hook_time = world["flip1"].hook_time = Uniform(0.01, 0.01)
         world["flip1"].leave()
@@ -208,8 +198,7 @@ class LeaveTests(ClusterTestCase):
         up = max(at for at, event, _ in world["flip"].runs if event == "alive")
         assert_that(up - down, less_than(0.015))
 
-    def test_failing_down(self) -> None:
-        """With a claim that cannot be dropped it never says that it left, and ends all the same."""
+    def test_node_that_cannot_release_exits_without_announcing_it_left(self) -> None:
         world = self.story()
         world["flip1"].failing.add(("down", TWO))
         world["flip1"].leave()
@@ -219,16 +208,14 @@ class LeaveTests(ClusterTestCase):
         world.run(5)
         assert_that(world["flip"].state("flip1"), equal_to(State.DOWN))
 
-    def test_last_one(self) -> None:
-        """The last ones to leave wait for nobody."""
+    def test_last_nodes_to_stop_do_not_wait_for_a_next_owner(self) -> None:
         world = self.story()
         for id in ("flip1", "flip", "flip2"):
             done = world[id].leave()
             assert_that(world.await_fired(done, 5), less_than(3))
         assert_that(holdings(world), equal_to({id: set() for id in world.machines}))
 
-    def test_back_again(self) -> None:
-        """One that left and is back gets its share."""
+    def test_stopped_node_gets_its_share_back_on_return(self) -> None:
         world = self.story()
         world["flip1"].leave()
         world.run(5)
@@ -239,11 +226,10 @@ class LeaveTests(ClusterTestCase):
 
 
 class LargerTests(ClusterTestCase):
-    """More than three."""
+    """Clusters of more than three nodes."""
 
     @sampled(10, small=2)
-    def test_ten_nodes(self, share) -> None:
-        """Two of ten die and come back: an even division all along, and it moves back."""
+    def test_ten_nodes_stay_balanced_through_two_failures_and_fail_back(self, share) -> None:
         world = self.cluster(larger(10, 10 * share))
         world.start()
         world.run_until(

@@ -1,4 +1,4 @@
-"""Changes by `flip apply` while whatever else befalls the servers; each seed is another story."""
+"""`flip apply` during random faults; each seed is a different scenario."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from hamcrest import assert_that, empty, equal_to, has_length
 from flip.errors import CannotAgree
 from flip.simulation.world import World
 from tests.cluster.case import SETTLING, holdings, larger
-from tests.cluster.test_agreement import AgreementCase
+from tests.cluster.test_consensus import ConsensusCase
 from tests.samples import sampled
 
-# More find more, at a second each. In the last one who has asked is dead when it is asked back.
+# Each seed takes about 1 s. In the last one, the proposer is dead when a peer queries it.
 SEEDS = (*range(4), 155)
 DATA = 5
 
 
-class FaultTests(AgreementCase):
-    """Two to five servers, half of the clusters exclusive; some get a server more."""
+class FaultTests(ConsensusCase):
+    """Two to five servers; half of the clusters are exclusive, and some gain a server."""
 
     def play(self, seed: int) -> None:
-        """Faults and changes for a while, then none: a last change is in force everywhere."""
+        """Interleave faults and changes, then assert that a final change is committed."""
         rng = random.Random(seed)
         self.exclusive, before = rng.random() < 0.5, rng.choice([2, 3, 3, 4, 5])
         after = before + (rng.random() < 0.4)
@@ -35,22 +35,26 @@ class FaultTests(AgreementCase):
         for id in former.servers:
             world[id].start(world.configuration_of(id, former))
         world.run(SETTLING)
-        self.decided(world, self.apply(world, "n0", self.file(before, ping_timeout=1400)))
+        self.expect_committed_everywhere(
+            world, self.apply(world, "n0", self.file(before, ping_timeout=1400))
+        )
         world.run(8)
         for number in range(rng.randrange(2, 6)):
             running = [id for id, machine in world.machines.items() if machine.node]
-            asked = rng.choice(running)
-            self.ask(world, asked, self.file(after, ping_timeout=1000 + number))
+            proposer = rng.choice(running)
+            self.propose(world, proposer, self.file(after, ping_timeout=1000 + number))
             if rng.random() < 0.3:
-                self.ask(world, rng.choice(running), self.file(after, ping_timeout=1200 + number))
+                self.propose(
+                    world, rng.choice(running), self.file(after, ping_timeout=1200 + number)
+                )
             world.run(rng.choice([0.002, 0.01, 0.03, 0.1, 1, 4]))  # between two rounds, or later
-            self.befall(world, rng.choice([asked, rng.choice(running)]), rng)
+            self.inject_fault(world, rng.choice([proposer, rng.choice(running)]), rng)
             world.run(rng.choice([0, 0.5, 8]))
         for machine in world.machines.values():
             if machine.node is None:
                 machine.start()
         world.run(60)
-        self.successful(world, self.apply(world, "n0", self.file(after, ping_timeout=1700)))
+        self.expect_committed(world, self.apply(world, "n0", self.file(after, ping_timeout=1700)))
         world.run(30)
         revision = self.consensus(world, "n0").revision
         assert revision is not None
@@ -64,12 +68,12 @@ class FaultTests(AgreementCase):
             description["cluster"]["system"]["ip"]["exclusive"] = True
         return description
 
-    def ask(self, world: World, id: str, file: Mapping[str, Any]) -> None:
-        """An administrator wants something, and may be refused it."""
+    def propose(self, world: World, id: str, file: Mapping[str, Any]) -> None:
+        """Propose a change, which may be refused."""
         self.apply(world, id, file).addErrback(lambda failure: failure.trap(CannotAgree))
 
-    def befall(self, world: World, id: str, rng: random.Random) -> None:
-        """A server loses its power, maybe its disk as well, or is cut off; or nothing happens."""
+    def inject_fault(self, world: World, id: str, rng: random.Random) -> None:
+        """Power a server off, possibly losing its disk, or partition it, or do nothing."""
         fault, lasting = rng.random(), rng.choice([0.1, 3, 6])
         if fault < 0.4:
             world[id].reboot()
@@ -84,8 +88,8 @@ class FaultTests(AgreementCase):
             world.heal()
 
     @sampled(SEEDS, small=SEEDS[-1:])
-    def test_stories(self, seeds) -> None:
-        """In the end all wanted servers decide, and serve all data."""
+    def test_cluster_recovers_from_faults_during_changes(self, seeds) -> None:
+        """In the end, every configured server is an acceptor and every data point is served."""
         for seed in seeds:
             self.lost = False
             self.play(seed)

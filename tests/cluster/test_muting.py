@@ -24,7 +24,7 @@ ADDRESS = Address("eth0", VIP, 32)
 
 
 class Announcements(WorldObserver):
-    """The machines that have announced an address."""
+    """Records the machines that have announced an address."""
 
     def __init__(self):
         self.by = set()
@@ -43,7 +43,7 @@ def link_returns(world):
     world[OLD].stack.set_link("eth0", up=True)
 
 
-class PassiveTests(ClusterTestCase):
+class MutingTests(ClusterTestCase):
     """Gossip is blocked while the link keeps working."""
 
     def started(self, **config):
@@ -70,8 +70,8 @@ class PassiveTests(ClusterTestCase):
         world.run(seconds)
         return self.announcements.by
 
-    def test_other_owner(self):
-        """Periodic repeats, a repair and a returning link all stay silent."""
+    def test_node_without_quorum_stays_silent_beside_another_owner(self):
+        """Neither a periodic repeat, a repair nor a returning link makes it announce."""
         world = self.started(announce={"count": 1, "repeat": 1000})
         self.block_gossip(world, OLD)
         world.await_served(NEW, {VIP}, 10)
@@ -87,16 +87,14 @@ class PassiveTests(ClusterTestCase):
         assert_that(self.announcers(world, 6), equal_to({OLD}))
         assert_that(world[OLD].stack.muted, empty())
 
-    def test_sole_owner(self):
-        """When every node has lost quorum, the owner still announces."""
+    def test_sole_owner_announces_even_without_quorum(self):
         world = self.started(announce={"count": 1})
         self.block_gossip(world, *world.machines)
         for trigger in (repair, link_returns):
             trigger(world)
             assert_that(self.announcers(world, 4), equal_to({OLD}))
 
-    def test_no_neighbour(self):
-        """A node that can send but not receive announces nothing, until it has quorum again."""
+    def test_node_that_cannot_receive_is_silent_until_it_has_quorum(self):
         world = self.started(announce={"count": 1, "repeat": 1000})
         world.network.arp_passes = False
         world.cut(world.others(OLD), [OLD], one_way=True)
@@ -106,8 +104,7 @@ class PassiveTests(ClusterTestCase):
         world.run(12)
         assert_that(self.announcers(world, 2), equal_to({OLD}))
 
-    def test_stall(self):
-        """A repeat that fell due during a stall does not use the quorum from before it."""
+    def test_repeat_due_during_a_stall_does_not_use_the_stale_quorum(self):
         for frozen_after in (0.1, 0.5, 0.95):
             world = self.started(announce={"count": 1, "repeat": 1000})
             world.run(frozen_after)
@@ -131,8 +128,7 @@ class PassiveTests(ClusterTestCase):
         world.run_until(lambda: world[OLD].node is None, 10)
         return world
 
-    def test_restart(self):
-        """A muted VIP never answers during a restart, and does as soon as quorum returns."""
+    def test_vip_stays_muted_across_a_restart_until_quorum_returns(self):
         world = self.restarting()
         for _ in range(1000):
             assert_that(world[OLD].stack.mac_of(VIP), equal_to(None))
@@ -143,8 +139,7 @@ class PassiveTests(ClusterTestCase):
         assert_that(status(world[OLD].node.parts)["muted"], empty())
         assert_that((world[OLD].stack.muted, world[OLD].stack.prolonged), only_contains(empty()))
 
-    def test_restart_into_older_version(self):
-        """The muting expires if the next run knows nothing about it."""
+    def test_muting_expires_after_a_restart_into_an_older_version(self):
         world = self.restarting()
         world[OLD].ticket = replace(world[OLD].ticket, muted=None)
         world.run(0.9)
@@ -152,8 +147,7 @@ class PassiveTests(ClusterTestCase):
         world[NEW].reboot()
         world.run_until(lambda: world[OLD].stack.mac_of(VIP), RESTART_GRACE)
 
-    def test_cannot_mute(self):
-        """A node that answers beside another owner is critical, until muting works."""
+    def test_failure_to_mute_is_critical_until_muting_works(self):
         world = self.started()
 
         def alarms():
@@ -168,8 +162,7 @@ class PassiveTests(ClusterTestCase):
         world.run_until(lambda: world[OLD].stack.muted, 10)
         self.assertNotIn("address-not-muted", alarms())
 
-    def test_left_by_previous_run(self):
-        """A node that starts without quorum mutes a VIP that it no longer manages."""
+    def test_node_starting_without_quorum_mutes_a_leftover_vip(self):
         world = self.started()
         world[OLD].kill()
         world.await_served(NEW, {VIP}, 10)

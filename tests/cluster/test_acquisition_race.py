@@ -1,4 +1,4 @@
-"""Two that could take the same data point at the same moment: one of them does (R2)."""
+"""Only one of two nodes that race for a data point acquires it (R2)."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from tests.cluster.case import ClusterTestCase
 
 LATENCIES = (0.1, 5, 25, 100)  # ms, from one node to another
 HOOKS = Uniform(0.2, 0.21)  # seconds
-CALM = 6.0  # seconds until all have reached one another for long
+WARM_UP = 6.0  # seconds until the cluster is stable
 
 
 def three() -> dict[str, Any]:
-    """Three servers and one data point, the first one's."""
+    """Return three servers and one data point, whose default owner is the first."""
     system = {"type": "shard", "alive": "x", "down": "x", "data": ["d"]}
     ids = ("a", "b", "c")
     return {
@@ -31,14 +31,15 @@ def three() -> dict[str, Any]:
     }
 
 
-class CrossingTests(ClusterTestCase):
-    """An owner that changes its mind while its heir takes over."""
+class AcquisitionRaceTests(ClusterTestCase):
+    """An owner is undrained while the next owner takes over."""
 
-    def calm(self, latency: float, *faults: str, older: str = "") -> World:
-        """A cluster that has run for a while, and what will befall it.
+    def warmed_up(self, latency: float, *faults: str, older: str = "") -> World:
+        """Return a stable cluster with these faults scheduled.
 
-        :param latency: ms.
-        :param older: who does as older nodes do. That breaks a rule, so that none is checked.
+        :param latency: in milliseconds.
+        :param older: a node that behaves like an older version. That violates an invariant, so none
+            is checked.
         """
         world = World(three(), seed=1)
         if not older:
@@ -50,30 +51,29 @@ class CrossingTests(ClusterTestCase):
             world, [read(f"latency {latency * 0.8:g}-{latency}ms@0.001"), *map(read, faults)]
         )
         world.start()
-        if older:  # they ask only voters, where there are some
+        if older:  # older versions consult only lease voters, if there are any
             world[older].running_node.parts.reconciler.systems["s"]._voted = True
-        world.run(CALM)
+        world.run(WARM_UP)
         return world
 
     def owners(self, world: World) -> list[str]:
         return [machine.id for machine in world.machines.values() if machine.served]
 
-    def test_undrained_as_down_ends(self) -> None:
-        """Whenever it is undrained, it comes back, and nobody else serves with it."""
+    def test_undrain_at_the_end_of_a_release_causes_no_overlap(self) -> None:
         for latency in LATENCIES:
             for late in (-0.05, 0.0, 0.05):
-                end = CALM + 1 + 0.25 + latency / 1000 + late
-                world = self.calm(latency, f"drain a@{CALM + 1}-{end:.4f}")
+                end = WARM_UP + 1 + 0.25 + latency / 1000 + late
+                world = self.warmed_up(latency, f"drain a@{WARM_UP + 1}-{end:.4f}")
                 world.run(4)
                 assert_that(self.owners(world), equal_to(["a"]), f"{latency} ms, {late} s")
                 assert_that(self.invariants.overlaps.longest, equal_to(0.0))
 
-    def test_older_nodes(self) -> None:
-        """With a node that asks nobody it ends as it did before: one owner, and no to and fro."""
+    def test_race_with_an_older_node_ends_with_one_stable_owner(self) -> None:
+        """An older node does not check for rival claims, so a brief overlap remains."""
         for older in "ab":
             for latency in LATENCIES:
-                end = CALM + 1 + 0.25 + latency / 1000
-                world = self.calm(latency, f"drain a@{CALM + 1}-{end:.4f}", older=older)
+                end = WARM_UP + 1 + 0.25 + latency / 1000
+                world = self.warmed_up(latency, f"drain a@{WARM_UP + 1}-{end:.4f}", older=older)
                 for machine in world.machines.values():
                     machine.runs.clear()
                 both = 0.0

@@ -5,8 +5,9 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 
-from hamcrest import assert_that, equal_to, greater_than, less_than, only_contains, starts_with
+from hamcrest import assert_that, contains_string, equal_to, greater_than, less_than, only_contains
 
+from flip.alarms import AlarmCode
 from flip.membership.roster import State
 from flip.simulation.disk import MemoryDisk
 from flip.simulation.machine import Machine
@@ -27,7 +28,7 @@ from tests.samples import sampled
 
 
 def kinds(machine: Machine) -> list[str]:
-    """What happened, by a node's journal."""
+    """Return the kinds of the events in a node's state database."""
     return [event.kind for event in machine.running_node.journal.events(10_000)]
 
 
@@ -35,8 +36,7 @@ class OrphanTests(ClusterTestCase):
     """Hooks that outlive the process that ran them."""
 
     @sampled(range(10))
-    def test_killed(self, seeds) -> None:
-        """A `down` of a killed process does not take away what the next one serves."""
+    def test_orphaned_down_hook_does_not_undo_the_next_runs_alive(self, seeds) -> None:
         for seed in seeds:
             world = self.story(seed)
             flip1 = world["flip1"]
@@ -50,8 +50,7 @@ class OrphanTests(ClusterTestCase):
             self.expect(world, ALL_ACTIVE)
 
     @sampled(range(10))
-    def test_stopped(self, seeds) -> None:
-        """Nor does one that is slow at a clean stop: the process waits for it."""
+    def test_graceful_stop_leaves_no_hook_running(self, seeds) -> None:
         for seed in seeds:
             world = self.story(seed)
             flip1 = world["flip1"]
@@ -71,8 +70,7 @@ class StallTests(ClusterTestCase):
     """SIGSTOP and SIGCONT."""
 
     @sampled(range(10))
-    def test_long_freeze(self, seeds) -> None:
-        """A node that stood still finds out first, and lets go of nothing it keeps."""
+    def test_node_keeps_and_reannounces_its_resources_after_a_long_stall(self, seeds) -> None:
         for seed in seeds:
             world = self.story(seed)
             self.invariants.overlaps.limit = 0.3
@@ -82,13 +80,12 @@ class StallTests(ClusterTestCase):
             world["flip1"].thaw()
             world.run(SETTLING)
             self.expect(world, ALL_ACTIVE)
-            let_go = [at for at, event, _ in world["flip"].runs if event == "down"]
-            word = [at for at, event, _ in world["flip1"].runs if event == "alive"]
-            assert_that(max(word), greater_than(max(let_go)), f"seed {seed}")
+            releases = [at for at, event, _ in world["flip"].runs if event == "down"]
+            announcements = [at for at, event, _ in world["flip1"].runs if event == "alive"]
+            assert_that(max(announcements), greater_than(max(releases)), f"seed {seed}")
 
     @sampled(range(20))
-    def test_thaw(self, seeds) -> None:
-        """A node that stood still asks at once, and only answers to that bring it in touch."""
+    def test_stalled_node_regains_quorum_promptly_from_fresh_responses(self, seeds) -> None:
         for seed in seeds:
             world = self.story(seed)
             world.run(world.rng.uniform(0, 3))
@@ -101,8 +98,7 @@ class StallTests(ClusterTestCase):
             assert_that(took, less_than(0.02), f"seed {seed}")
 
     @sampled(range(10))
-    def test_short_freeze(self, seeds) -> None:
-        """A pause shorter than a probe's time is no failure."""
+    def test_stall_shorter_than_the_probe_timeout_is_not_a_failure(self, seeds) -> None:
         for seed in seeds:
             world = self.story(seed)
             for _ in range(5):
@@ -116,8 +112,7 @@ class StallTests(ClusterTestCase):
             self.expect(world, ALL_ACTIVE)
 
     @sampled(range(10))
-    def test_voter_freezes(self, seeds) -> None:
-        """A node that stood still does not accuse those whose answers it has not read yet."""
+    def test_stalled_node_does_not_suspect_peers_with_unread_responses(self, seeds) -> None:
         for seed in seeds:
             world = self.story(seed)
             world["flip2"].freeze()
@@ -134,8 +129,7 @@ class StallTests(ClusterTestCase):
 class SnapshotTests(ClusterTestCase):
     """A virtual machine that is reverted to a snapshot of its memory."""
 
-    def test_reverted(self) -> None:
-        """Its packets have numbers that the others know, until it goes on with new ones."""
+    def test_reverted_node_recovers_from_reused_packet_numbers(self) -> None:
         world = self.story()
         seal = world["flip1"].running_node.parts.membership.protocol._seal
         known, seal._counter = seal._counter, 1_000_000
@@ -154,10 +148,10 @@ class SnapshotTests(ClusterTestCase):
 
 
 class FlappingTests(ClusterTestCase):
-    """Members that come and go."""
+    """Members that fail and return repeatedly."""
 
-    def test_flapping(self) -> None:
-        """A member that is voted down again and again stays out for a growing time (R8)."""
+    def test_flapping_member_is_ineligible_for_increasing_periods(self) -> None:
+        """Rule R8."""
         world = self.story()
         absences = []
         for _ in range(4):
@@ -174,18 +168,17 @@ class FlappingTests(ClusterTestCase):
 
 
 class ClockTests(ClusterTestCase):
-    """The wall clock only names incarnations."""
+    """The wall clock is used only to number incarnations."""
 
-    def test_step(self) -> None:
-        """A step of the wall clock in a running cluster changes nothing."""
+    def test_wall_clock_step_moves_nothing(self) -> None:
         world = self.story()
         for offset in (-3600.0, 7200.0, 0.0):
             world["flip1"].wall_offset = offset
             world.run(20)
             self.expect(world, ALL_ACTIVE)
 
-    def test_set_back(self) -> None:
-        """A node that restarts without its disk and with an earlier clock still joins (M4)."""
+    def test_node_rejoins_without_its_disk_and_with_an_earlier_clock(self) -> None:
+        """Scenario M4."""
         world = self.story()
         world["flip1"].reboot()
         world["flip1"].lose_disk()
@@ -196,8 +189,7 @@ class ClockTests(ClusterTestCase):
         world.run(5)
         self.expect(world, ALL_ACTIVE)
 
-    def test_set_back_after_leaving(self) -> None:
-        """The same for one that had left."""
+    def test_stopped_node_rejoins_with_an_earlier_clock(self) -> None:
         world = self.story()
         world["flip1"].leave()
         world.run(5)
@@ -208,10 +200,10 @@ class ClockTests(ClusterTestCase):
 
 
 class FullDiskTests(ClusterTestCase):
-    """A node whose disk has no room takes over all the same."""
+    """A node with a full disk still takes over."""
 
-    def test_killed(self) -> None:
-        """Killed then, it does not trust its journal, whether there is room by now or not."""
+    def test_node_killed_with_a_full_disk_distrusts_its_database(self) -> None:
+        """This holds whether or not the disk has space again."""
         for room in (False, True):
             world = self.story()
             flip = world["flip"]
@@ -232,8 +224,7 @@ class FullDiskTests(ClusterTestCase):
 class HookTests(ClusterTestCase):
     """A broken node must not be a black hole (R3)."""
 
-    def test_failing_alive(self) -> None:
-        """After three failures another takes over, and the node says that it cannot."""
+    def test_node_whose_alive_keeps_failing_hands_over_until_retry(self) -> None:
         world = self.cluster()
         world["flip1"].failing.add(("alive", TWO))
         world.start()
@@ -247,8 +238,7 @@ class HookTests(ClusterTestCase):
         world["flip1"].running_node.parts.reconciler.retry()
         self.await_holdings(world, ALL_ACTIVE, 5)
 
-    def test_retry_after(self) -> None:
-        """It is eligible again after `retry_after`."""
+    def test_quarantined_node_is_eligible_again_after_retry_after(self) -> None:
         world = self.story(retry_after=5000)
         world["flip1"].failing.add(("alive", TWO))
         world["flip1"].reboot()
@@ -258,8 +248,7 @@ class HookTests(ClusterTestCase):
         world["flip1"].failing.clear()
         self.await_holdings(world, ALL_ACTIVE, 10)
 
-    def test_nobody_else(self) -> None:
-        """One that is alone goes on trying."""
+    def test_only_remaining_server_keeps_retrying_alive(self) -> None:
         world = self.story()
         world["flip1"].reboot()
         self.await_holdings(world, FLIP1_DOWN)
@@ -272,8 +261,7 @@ class HookTests(ClusterTestCase):
         world["flip"].failing.clear()
         self.await_holdings(world, FLIP1_DOWN, 35)
 
-    def test_both_broken(self) -> None:
-        """Where all are broken, all go on trying: the first that can serves."""
+    def test_first_node_to_recover_serves_when_alive_fails_on_all(self) -> None:
         world = self.cluster()
         for id in ("flip", "flip1"):
             world[id].failing.add(("alive", TWO))
@@ -282,11 +270,12 @@ class HookTests(ClusterTestCase):
         world["flip"].failing.clear()
         world.run_until(lambda: TWO in world["flip"].held() and at_rest(world), 120)
 
-    def test_hanging_down(self) -> None:
-        """While a `down` hangs nobody else takes the data point; then it moves."""
+    def test_hanging_down_blocks_the_handover_until_it_succeeds(self) -> None:
         world = self.story(hook_timeout=3000)
         world["flip1"].hanging.add(("down", TWO))
-        world["flip1"].running_node.parts.reconciler.eligibility.exclude("the test says so", None)
+        world["flip1"].running_node.parts.reconciler.eligibility.exclude(
+            "excluded by the test", None
+        )
         world.run(10)
         assert_that(world["flip"].held(), equal_to({ONE}))
         world["flip1"].hanging.clear()
@@ -294,12 +283,11 @@ class HookTests(ClusterTestCase):
         assert_that(self.invariants.overlaps.longest, equal_to(0.0))
 
 
-class DoubleTests(ClusterTestCase):
-    """Two processes with one id (M5)."""
+class DuplicateIdTests(ClusterTestCase):
+    """Two processes with the same ID (M5)."""
 
     @sampled(range(5))
-    def test_double(self, seeds) -> None:
-        """The younger one lets go of everything and stops; the elder goes on and says so."""
+    def test_younger_duplicate_exits_and_the_older_raises_an_alarm(self, seeds) -> None:
         for seed in seeds:
             world = self.story(seed)
             twin = Machine(world, world["flip1"].config, MemoryDisk("twin"))
@@ -314,31 +302,34 @@ class DoubleTests(ClusterTestCase):
             world.run(SETTLING)
             self.expect(world, ALL_ACTIVE)
             (alarm,) = world["flip1"].running_node.parts.alarms.active()
-            assert_that(alarm.message, starts_with("duplicate node ID flip1"))
-            rises = world["flip1"].running_node.parts.membership.own.record.incarnation
+            assert_that(alarm.code, equal_to(AlarmCode.DUPLICATE_ID))
+            assert_that(alarm.message, contains_string("flip1"))
+            incarnation_before = world["flip1"].running_node.parts.membership.own.record.incarnation
             world.run(30)
             assert_that(
-                world["flip1"].running_node.parts.membership.own.record.incarnation, equal_to(rises)
+                world["flip1"].running_node.parts.membership.own.record.incarnation,
+                equal_to(incarnation_before),
             )
 
 
-class ManyTests(ClusterTestCase):
-    """What one death costs among many."""
+class LargeClusterTests(ClusterTestCase):
+    """Failure detection and its cost in large clusters."""
 
-    def settled(self, count: int) -> World:
-        """Return a cluster of `count` nodes that have settled."""
+    def ready_cluster(self, count: int) -> World:
+        """Return a cluster of `count` ready nodes."""
         world = self.cluster(larger(count, 0))
         world.start()
         nodes = [machine.running_node for machine in world.machines.values()]
         world.run_until(
-            lambda: all(node.parts.membership.settled for node in nodes) and at_rest(world), 60
+            lambda: all(node.parts.membership.settled for node in nodes) and at_rest(world),
+            60,
         )
         return world
 
     @sampled(50, small=20)
-    def test_sweep_ends(self, count) -> None:
-        """The doubt about one dead member does not make everybody probe everybody for ever (S1)."""
-        world = self.settled(count)
+    def test_one_failure_causes_no_lasting_probe_storm(self, count) -> None:
+        """Scenario S1."""
+        world = self.ready_cluster(count)
         world.run(5)
         idle = packets(world, 5)
         world["n7"].kill()
@@ -347,13 +338,12 @@ class ManyTests(ClusterTestCase):
             [m.state("n7") for m in world.machines.values() if m.node], only_contains(State.DOWN)
         )
         assert_that(death, less_than((count - 1) * 150))
-        # Everybody goes on looking for it in turn, and that is all.
+        # The only remaining cost is the regular probe of the dead member.
         assert_that(packets(world, 5), less_than(1.3 * idle))
 
     @sampled(50, small=15)
-    def test_many_deaths(self, count) -> None:
-        """A third of the nodes dies at once: all are found, nobody else is."""
-        world = self.settled(count)
+    def test_mass_failure_is_detected_without_false_positives(self, count) -> None:
+        world = self.ready_cluster(count)
         dead = random.Random(1).sample(sorted(world.machines), count // 3)
         for id in dead:
             world[id].kill()
@@ -367,7 +357,7 @@ class ManyTests(ClusterTestCase):
 
 
 def packets(world: World, seconds: float) -> int:
-    """How many datagrams all nodes send in a time."""
+    """Run for some seconds, and return the number of datagrams that all nodes sent."""
     before = world.network.sent.total()
     world.run(seconds)
     return world.network.sent.total() - before

@@ -1,4 +1,4 @@
-"""Many nodes on few processors: an overloaded node must do less work, not more."""
+"""Many nodes on few CPUs: an overloaded node must do less work, not more."""
 
 from hamcrest import assert_that, equal_to, less_than
 
@@ -8,35 +8,35 @@ from tests.cluster.case import ClusterTestCase, larger
 from tests.samples import sampled
 
 CALL = 0.0003  # seconds of CPU charged for each datagram and each timer
-PROCESSORS = 0.15 / 24  # per node; at rest, a node needs half of this
+CPUS = 0.15 / 24  # per node; at rest, a node needs half of this
 SLICE = 0.05  # seconds between adjustments of the nodes' shares
 AT_REST = 6  # datagrams per node and second
 
 
-class CrowdTests(ClusterTestCase):
+class OverloadTests(ClusterTestCase):
     """Nodes that start one after another on one host."""
 
     def start(self, nodes):
         self.world = world = World(larger(nodes, nodes), seed=1)
         self.addCleanup(world.close)
-        self.share_processors()
+        self.share_cpus()
         for number, id in enumerate(world.machines):
             world.schedule(0.4 * number, lambda id=id: world.start(id))
         world.run(0.4 * nodes)
         self.members = [one.running_node.parts.membership for one in world.machines.values()]
 
-    def share_processors(self):
+    def share_cpus(self):
         """Slow down every node in proportion to the number of nodes that have work to do."""
         machines = self.world.machines.values()
         busy = sum(one.reactor.waiting > 0 for one in machines if one.reactor)
         for machine in machines:
-            machine.slowness = CALL * max(1.0, busy / (PROCESSORS * len(machines)))
-        self.world.schedule(SLICE, self.share_processors)
+            machine.slowness = CALL * max(1.0, busy / (CPUS * len(machines)))
+        self.world.schedule(SLICE, self.share_cpus)
 
     def sent(self):
         return sum(member.protocol.traffic["sent"] for member in self.members)
 
-    def assert_calms_down(self):
+    def assert_load_subsides(self):
         def calm():
             return all(one.settled and one.health.keeps_up for one in self.members)
 
@@ -46,10 +46,9 @@ class CrowdTests(ClusterTestCase):
         assert_that((self.sent() - before) / len(self.members) / 10, less_than(1.2 * AT_REST))
 
     @sampled(24, small=12)
-    def test_start_and_pause(self, nodes):
-        """The load ends after startup, and again after half of the nodes were paused for 10 s."""
+    def test_overload_ends_after_startup_and_after_a_mass_stall(self, nodes):
         self.start(nodes)
-        self.assert_calms_down()
+        self.assert_load_subsides()
         paused = [*self.world.machines.values()][::2]
         for machine in paused:
             machine.freeze()
@@ -57,7 +56,7 @@ class CrowdTests(ClusterTestCase):
         for machine in paused:
             machine.thaw()
         self.world.run(5)
-        self.assert_calms_down()
+        self.assert_load_subsides()
 
 
 class LaggingNodeTests(ClusterTestCase):

@@ -1,4 +1,4 @@
-"""The last word to the neighbours (R6): who runs `alive` again, and when, after a split."""
+"""Re-announcement after a split brain (R6): the remaining owner runs `alive` again."""
 
 from __future__ import annotations
 
@@ -8,15 +8,13 @@ from tests.cluster.case import ALL_ACTIVE, TWO, ClusterTestCase
 from tests.samples import sampled
 
 
-class LastWordTests(ClusterTestCase):
-    """flip1 was cut off, flip has taken over what it holds, and the cut heals."""
+class ReannouncementTests(ClusterTestCase):
+    """flip1 is partitioned, flip takes over its resources, and the partition heals."""
 
     @sampled(range(10))
-    def test_loser_is_silent(self, seeds) -> None:
-        """Only the one that keeps a data point announces it (K9).
-
-        The loser's announcement would draw the neighbours away from the winner and
-        leave them dark as soon as the loser has let go.
+    def test_only_the_remaining_owner_reannounces(self, seeds) -> None:
+        """An announcement by the losing owner would draw traffic away from the winner, and that
+        traffic would be lost after the release (K9).
         """
         for seed in seeds:
             world = self.story(seed)
@@ -31,15 +29,14 @@ class LastWordTests(ClusterTestCase):
             assert_that(
                 [event for _, event, _ in loser], equal_to(["down"]), "\n".join(world.history)
             )
-            [(let_go, _, _)] = loser
+            [(released_at, _, _)] = loser
             winner = [run for run in world["flip1"].runs if run[0] >= healed and run[2] == TWO]
             assert_that([event for _, event, _ in winner], equal_to(["alive", "alive"]))
-            # First as soon as it is back, then once more when it is alone.
-            assert_that(winner[0][0], less_than(let_go))
-            assert_that(winner[1][0], greater_than(let_go))
+            # Once when the partition heals, and again when it is the only owner.
+            assert_that(winner[0][0], less_than(released_at))
+            assert_that(winner[1][0], greater_than(released_at))
 
-    def test_stays_where_it_is(self) -> None:
-        """A holder that keeps it announces, also when it is the other one that was cut off."""
+    def test_new_owner_reannounces_if_it_keeps_the_resource(self) -> None:
         world = self.story()
         for _ in range(2):  # voted down twice in ten minutes, flip1 is ineligible for a while
             world.cut(("flip1",), world.others("flip1"))

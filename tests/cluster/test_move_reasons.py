@@ -1,4 +1,4 @@
-"""Every node tells of each move once, and why it was."""
+"""Every node reports each move once, with its reason."""
 
 from __future__ import annotations
 
@@ -14,28 +14,28 @@ from flip.wire.eligibility import EligibilityState
 from tests.cluster.case import ONE, TWO, ClusterTestCase, larger, system
 from tests.cluster.test_checks import CHECK
 
-Told = tuple[str, str | None, str | None, str | None]
+Move = tuple[str, str | None, str | None, str | None]
 
 
 class CauseTests(ClusterTestCase):
-    """The story, with what may happen to it."""
+    """Moves in the example cluster."""
 
-    def moves(self, world: World, id: str) -> list[Told]:
-        """What a node has told since the last time: data, from, to, reason."""
+    def moves(self, world: World, id: str) -> list[Move]:
+        """Return the moves reported since the last call: data, source, target, reason."""
         node = world[id].running_node
         log, last = node.parts.events, self.last.get(id, 0)
         self.last[id] = log.newest
         about = [event.about for event in log.after(last) if event.kind == "taken"]
         return [(",".join(sorted(one.data)), one.source, one.target, one.reason) for one in about]
 
-    def expect_moves(self, world: World, *expected: Told, of: str = "flip flip1 flip2") -> None:
-        """All of these nodes have told the same."""
+    def expect_moves(self, world: World, *expected: Move, of: str = "flip flip1 flip2") -> None:
+        """Assert that each of these nodes has reported exactly these moves."""
         world.run(10)
         for id in of.split():
             assert_that(self.moves(world, id), equal_to([*expected]), id)
 
-    def test_causes(self) -> None:
-        """A kill, a drain, a failed check, and `flip apply`."""
+    def test_every_node_reports_each_move_with_its_cause(self) -> None:
+        """The causes are a failed check, a drain, `flip apply` and a crash."""
         self.last: dict[str, int] = {}
         description = system(check=CHECK)
         world = self.cluster(description)
@@ -70,7 +70,7 @@ class CauseTests(ClusterTestCase):
         self.expect_moves(world, (f"{ONE},{TWO}", "flip", "flip1", "down"), of="flip1 flip2")
 
     def awaiting_failback(self) -> World:
-        """Three servers with manual failback; n0 has returned, and waits."""
+        """Return three servers with manual failback, of which n0 has returned and is waiting."""
         self.last = {}
         description = larger(3, 3)
         description["cluster"]["system"]["ip"]["failback"] = "manual"
@@ -84,11 +84,10 @@ class CauseTests(ClusterTestCase):
         return world
 
     def reasons(self, world: World, id: str) -> set[str | None]:
-        """Why data points have moved to n0, according to a node."""
+        """Return the reasons that a node gives for moves to n0."""
         return {reason for _, _, target, reason in self.moves(world, id) if target == "n0"}
 
-    def test_manual_failback(self) -> None:
-        """`flip undrain` is the reason, on every node."""
+    def test_manual_failback_is_attributed_to_undrain(self) -> None:
         world = self.awaiting_failback()
         for id in world.machines:
             self.moves(world, id)
@@ -97,8 +96,7 @@ class CauseTests(ClusterTestCase):
         for id in world.machines:
             assert_that(self.reasons(world, id), equal_to({"undrained"}), id)
 
-    def test_failback_without_operator(self) -> None:
-        """A wait that ends because the serving peers cannot go on is no `flip undrain`."""
+    def test_failback_forced_by_drained_peers_is_not_an_undrain(self) -> None:
         world = self.awaiting_failback()
         for id in "n1", "n2":
             world[id].running_node.parts.reconciler.failback.drain(["ip"])
@@ -108,8 +106,7 @@ class CauseTests(ClusterTestCase):
             cause = world[id].running_node.parts.moves._causes.of_plan("ip")
             assert_that(cause.reason, equal_to("fit"), id)
 
-    def test_release_without_quorum(self) -> None:
-        """A node without quorum blames that for its release, unless it was stopped."""
+    def test_release_without_quorum_is_attributed_to_isolation_or_stop(self) -> None:
         for policy, reason in ("hold", "stopped"), ("release", "isolated"):
             world = self.story(on_isolation=policy)
             log, events = world["flip1"].running_node.parts.events, []
