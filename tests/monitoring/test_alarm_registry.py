@@ -34,16 +34,14 @@ class AlarmRegistryTests(SynchronousTestCase):
         events = map(plain, self.journal.events_after(last, 99))
         return [(event["kind"], event["code"], event.get("subject")) for event in events]
 
-    def test_identity(self):
-        """Code and subject identify an alarm; its wording does not."""
+    def test_alarm_is_identified_by_code_and_subject_not_by_wording(self):
         code = AlarmCode.NODE_CONFIRMED_DOWN
         self.derived = [Alarm(code, f"{id} is off", id) for id in ("web2", "web3")]
         assert_that(self.events(), equal_to([("alarm", code, "web2"), ("alarm", code, "web3")]))
         self.derived = [Alarm(code, "different words", "web3")]
         assert_that(self.events(), equal_to([("alarm-ended", code, "web2")]))
 
-    def test_reported(self):
-        """A reported alarm keeps its older event kind, once, and is active until cleared."""
+    def test_set_alarm_emits_its_legacy_event_once_and_ends_when_cleared(self):
         for _ in range(2):
             self.registry.set(AlarmCode.DUPLICATE_ID, "two processes")
         self.clock.advance(DELAY)
@@ -53,8 +51,7 @@ class AlarmRegistryTests(SynchronousTestCase):
         assert_that(kinds, equal_to(["double", "alarm", "alarm-ended"]))
         assert_that(self.registry.active(), empty())
 
-    def test_notify(self):
-        """A notify program receives the code, the severity and the subject."""
+    def test_notify_variables_include_code_severity_and_subject(self):
         self.derived = [Alarm(AlarmCode.LEASE_EXPIRED, "text", "db/one", "db")]
         self.registry.publish()
         assert_that(
@@ -62,15 +59,13 @@ class AlarmRegistryTests(SynchronousTestCase):
             has_entries(FLIP_CODE="lease-expired", FLIP_SEVERITY="critical", FLIP_SUBJECT="db/one"),
         )
 
-    def test_flood(self):
-        """Many alarms with one code are counted, and never hide a different code."""
+    def test_flood_of_one_code_is_summarized_and_hides_no_other_code(self):
         self.derived = [Alarm(AlarmCode.RELEASE_FAILED, "text", str(n)) for n in range(LISTED + 7)]
         self.derived.append(Alarm(AlarmCode.LEASE_EXPIRED, "urgent"))
         rest = [alarm.message for alarm in self.registry.active()[LISTED:]]
         assert_that(rest, equal_to(["7 more release-failed alarms", "urgent"]))
 
-    def test_stopped(self):
-        """No timer is left, and no event follows."""
+    def test_stopped_registry_has_no_timer_and_emits_no_events(self):
         self.journal.note_event("kind", "text")
         self.registry.stop()
         assert_that(self.clock.getDelayedCalls(), empty())

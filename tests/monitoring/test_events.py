@@ -14,7 +14,7 @@ from tests.reconciler.fakes import open_journal
 
 
 class FollowTests(SynchronousTestCase):
-    """Who follows the events hears of each of them once."""
+    """A follower receives each event once."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -22,98 +22,90 @@ class FollowTests(SynchronousTestCase):
         self.journal = open_journal(self.directory, self.clock)
         self.addCleanup(lambda: self.journal.close())
         self.events = EventLog(self.journal, self.clock)
-        self.told: list[str] = []
+        self.received: list[str] = []
 
-    def hear(self, event: Event) -> None:
-        self.told.append(event.text)
+    def receive(self, event: Event) -> None:
+        self.received.append(event.text)
 
     def note(self, *texts: str) -> None:
         for text in texts:
             self.journal.note_event("kind", text)
 
-    def test_from_now_on(self) -> None:
-        """What was before is not told; what comes is, but not in the midst of what noted it."""
+    def test_follower_receives_only_new_events_on_the_next_reactor_turn(self) -> None:
         self.note("before")
-        self.events.follow(self.hear)
+        self.events.follow(self.receive)
         self.note("a", "b")
-        assert_that(self.told, empty())
+        assert_that(self.received, empty())
         self.clock.advance(0)
-        assert_that(self.told, equal_to(["a", "b"]))
+        assert_that(self.received, equal_to(["a", "b"]))
 
-    def test_resume(self) -> None:
-        """From the last one that it knows it goes on, also after a restart of the node."""
+    def test_follower_resumes_from_an_event_id_across_a_restart(self) -> None:
         self.note("a", "b")
         last = self.events.after(0)[0].id
         self.journal.close()
         self.journal = open_journal(self.directory, self.clock)
         self.events = EventLog(self.journal, self.clock)
         self.note("c")
-        self.events.follow(self.hear, last)
+        self.events.follow(self.receive, last)
         self.clock.advance(0)
-        assert_that(self.told, equal_to(["b", "c"]))
+        assert_that(self.received, equal_to(["b", "c"]))
 
-    def test_much(self) -> None:
-        """A long history comes a page at a time, and what happens meanwhile in its place."""
+    def test_long_history_is_delivered_in_order_before_new_events(self) -> None:
         texts = [str(number) for number in range(2 * PAGE)]
         with self.journal.batch():
             self.note(*texts)
 
-        def hear(event: Event) -> None:
-            self.hear(event)
+        def receive(event: Event) -> None:
+            self.receive(event)
             if event.text == "0":
                 self.note("last")
 
-        self.events.follow(hear, 0)
+        self.events.follow(receive, 0)
         self.clock.advance(0)
-        assert_that(self.told, equal_to([*texts, "last"]))
+        assert_that(self.received, equal_to([*texts, "last"]))
 
-    def test_error(self) -> None:
-        """One that fails at an event goes on with the next, and keeps nobody else from it."""
+    def test_follower_that_raises_still_receives_the_next_event(self) -> None:
 
         def fail(event: Event) -> None:
-            self.hear(event)
+            self.receive(event)
             raise ZeroDivisionError
 
         self.events.follow(fail)
         self.note("a", "b")
         for _ in "ab":
             self.assertRaises(ZeroDivisionError, self.clock.advance, 0)
-        assert_that(self.told, equal_to(["a", "b"]))
+        assert_that(self.received, equal_to(["a", "b"]))
 
-    def test_pause(self) -> None:
-        """Who cannot take more for now gets it later."""
-        follower = self.events.follow(lambda event: (self.hear(event), follower.pause())[0])
+    def test_paused_follower_receives_events_after_it_resumes(self) -> None:
+        follower = self.events.follow(lambda event: (self.receive(event), follower.pause())[0])
         self.note("a", "b")
         self.clock.advance(0)
         self.note("c")
         self.clock.advance(0)
-        assert_that(self.told, equal_to(["a"]))
+        assert_that(self.received, equal_to(["a"]))
         follower.resume()
         self.clock.advance(0)
-        assert_that(self.told, equal_to(["a", "b"]))
+        assert_that(self.received, equal_to(["a", "b"]))
 
-    def test_stop(self) -> None:
-        """Nothing is told afterwards, and nothing waits."""
-        follower = self.events.follow(self.hear)
+    def test_stopped_follower_receives_nothing_and_leaves_no_timer(self) -> None:
+        follower = self.events.follow(self.receive)
         self.note("a")
         follower.stop()
         self.note("b")
-        assert_that([self.told, self.clock.getDelayedCalls()], equal_to([[], []]))
+        assert_that([self.received, self.clock.getDelayedCalls()], equal_to([[], []]))
 
-    def test_unreadable(self) -> None:
-        """A journal that cannot be read is not asked again and again."""
+    def test_unreadable_database_is_not_polled_repeatedly(self) -> None:
         self.patch(self.journal, "events_after", lambda id, limit: [])
-        self.events.follow(self.hear)
+        self.events.follow(self.receive)
         self.note("a")
         self.clock.advance(0)
         assert_that(self.clock.getDelayedCalls(), empty())
 
 
 class PlainTests(SynchronousTestCase):
-    """Events as JSON has them."""
+    """The JSON form of events."""
 
-    def test_fields(self) -> None:
-        """There is no field that says nothing."""
+    def test_json_form_omits_unset_fields(self) -> None:
         event = Event(1.5, "left", "one left", 7)
         common = {"id": 7, "time": 1.5, "kind": "left", "text": "one left"}
         assert_that(plain(event), equal_to(common))

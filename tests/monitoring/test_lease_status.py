@@ -8,7 +8,6 @@ from typing import Any
 from hamcrest import (
     assert_that,
     calling,
-    contains_string,
     empty,
     equal_to,
     greater_than,
@@ -21,17 +20,17 @@ from hamcrest import (
 from flip.simulation.world import Violation, World
 from tests.cluster.case import ONE, TWO, ClusterTestCase, system
 from tests.matchers import has_entries, has_item
-from tests.monitoring.test_status import ask
+from tests.monitoring.test_status import alarm_codes, ask
 
 EXCLUSIVE = system(exclusive=True)
-WAIT = 5.0 * 1.05 / 0.95  # seconds that a voter keeps a grant, or is silent without its disk
+WAIT = 5.0 * 1.05 / 0.95  # seconds for which a voter keeps a grant, or holds down
 
 
 class GrantsTests(ClusterTestCase):
-    """What `flip status` says of exclusive systems."""
+    """The status of exclusive systems."""
 
     def exclusive(self) -> World:
-        """The story, exclusive, all active."""
+        """Return the converged example cluster with an exclusive system."""
         world = self.story(exclusive=True)
         world.run(2)
         return world
@@ -40,15 +39,13 @@ class GrantsTests(ClusterTestCase):
         point: dict[str, Any] = ask(world, id)["systems"]["ip"]["grants"]["points"][datum]
         return point
 
-    def test_ordinary(self) -> None:
-        """Of a system that is not exclusive nothing is granted, by nobody, without a guard."""
+    def test_ordinary_system_reports_no_grants_and_no_guard(self) -> None:
         answer = ask(self.story(), "flip")
         assert_that(answer["systems"]["ip"]["grants"], none())
         assert_that(answer["voting"], equal_to({"silent": 0.0, "granted": {}}))
         assert_that(answer["guard"], none())
 
-    def test_holder(self) -> None:
-        """Granted by whom, and how much of the lease is left."""
+    def test_owner_reports_its_grants_and_the_remaining_lease(self) -> None:
         world = self.exclusive()
         grants = ask(world, "flip")["systems"]["ip"]["grants"]
         assert_that(grants, has_entries(voters=["flip", "flip1", "flip2"], quorum=2, lease=5.0))
@@ -61,48 +58,40 @@ class GrantsTests(ClusterTestCase):
         assert_that(point["left"] - point["lets_go"], less_than(1.31))
         assert_that(ask(world, "flip")["guard"], has_entries(ready=True, armed=1))
 
-    def test_voter(self) -> None:
-        """The voter's side: to whom, and for how long."""
+    def test_voter_reports_the_holder_and_duration_of_each_grant(self) -> None:
         voting = ask(self.exclusive(), "flip2")["voting"]
         assert_that(voting["silent"], equal_to(0.0))
         assert_that(voting["granted"]["ip"][ONE], has_entries(to="flip"))
         assert_that(voting["granted"]["ip"][TWO], has_entries(to="flip1"))
         assert_that(voting["granted"]["ip"][TWO]["kept"], greater_than(3.5))
 
-    def test_silent(self) -> None:
-        """A voter with a new disk says for how long it is silent, and why; who asks it waits."""
+    def test_new_voter_reports_its_hold_down_and_the_claimant_waits(self) -> None:
         world = self.cluster(EXCLUSIVE)
         world.start()
         world.run(3)
         answer = ask(world, "flip")
         assert_that(answer["voting"]["silent"], greater_than(WAIT - 3.1))
-        assert_that(
-            answer["alarms"],
-            has_item(contains_string("lease voter hold-down: this node grants no leases")),
-        )
+        assert_that(alarm_codes(world, "flip"), has_item("voter-hold-down"))
         assert_that(
             answer["systems"]["ip"]["waiting"][ONE],
-            equal_to(
-                "waiting for a lease: 0 of 2 required grants received;"
-                " requested from flip, flip1, flip2"
-            ),
+            matches_regexp("lease: 0 of 2 .* flip, flip1, flip2$"),
         )
         world.run(5)
         assert_that(ask(world, "flip")["alarms"], empty())
 
-    def test_silent_voter(self) -> None:
-        """A holder tells which voters are silent, and how many are left."""
+    def test_owner_raises_an_alarm_while_a_voter_is_unreachable(self) -> None:
         world = self.exclusive()
         world["flip2"].kill()
         world.run(5)
         assert_that(ask(world, "flip")["alarms"], empty())
         world.run(5)
         assert_that(
-            ask(world, "flip")["alarms"],
+            ask(world, "flip")["active_alarms"],
             has_item(
-                matches_regexp(
-                    r"^ip: no lease grants from flip2 \(no response for \d+ s\);"
-                    r" 2 of 3 voters remain, 2 required"
+                has_entries(
+                    code="voters-unreachable",
+                    system="ip",
+                    message=matches_regexp(r"flip2 .*\d+ s.* 2 of 3 .* 2 required"),
                 )
             ),
         )
@@ -110,8 +99,7 @@ class GrantsTests(ClusterTestCase):
         world.run(2)
         assert_that(ask(world, "flip")["alarms"], empty())
 
-    def test_lapse(self) -> None:
-        """The log says when and why a node let go; the status that nothing is granted."""
+    def test_isolated_owner_logs_its_release_and_reports_no_grants(self) -> None:
         world = self.exclusive()
         world.cut(("flip",), ("flip1", "flip2"))
         world.await_served("flip", set(), 5)
@@ -122,8 +110,7 @@ class GrantsTests(ClusterTestCase):
         world.run(1)
         assert_that(ask(world, "flip")["systems"]["ip"]["grants"]["points"], empty())
 
-    def test_lapse_of_a_node_in_touch(self) -> None:
-        """Also when it is in touch, and the voters are others: three that it cannot reach."""
+    def test_owner_with_quorum_logs_which_voter_did_not_renew(self) -> None:
         description = system(exclusive=True, voters=["flip2"])
         world = self.cluster(description)
         world.start()
@@ -142,24 +129,23 @@ class GrantsTests(ClusterTestCase):
             ),
         )
 
-    def test_down_fails(self) -> None:
-        """A failing `down` is an alarm at once: nobody else can take it while it is renewed."""
+    def test_failing_down_hook_raises_an_alarm_immediately(self) -> None:
+        """No peer can acquire the resource while the lease is being renewed."""
         world = self.exclusive()
         world["flip"].failing.add(("down", ONE))
         world["flip"].leave()
         world.run(1)
         assert_that(
-            ask(world, "flip")["alarms"],
-            has_item(contains_string(f"ip: {ONE} cannot be released, so no other node")),
+            ask(world, "flip")["active_alarms"],
+            has_item(has_entries(code="release-failed", subject=f"ip/{ONE}")),
         )
 
-    def test_down_fails_and_the_lease_ends(self) -> None:
-        """When the lease cannot be renewed either, the alarm says what that means."""
+    def test_failing_down_hook_past_the_lease_raises_lease_expired(self) -> None:
         world = self.exclusive()
         world["flip"].failing.add(("down", ONE))
         world.cut(("flip",), ("flip1", "flip2"))
         assert_that(calling(world.run).with_args(9), raises(Violation, "flip and flip1 hold"))
         assert_that(
-            ask(world, "flip")["alarms"],
-            has_item(contains_string(f"ip: {ONE} may be served TWICE")),
+            ask(world, "flip")["active_alarms"],
+            has_item(has_entries(code="lease-expired", subject=f"ip/{ONE}")),
         )

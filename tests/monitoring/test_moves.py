@@ -24,12 +24,12 @@ HELD, TAKING, RELEASING = Phase.HELD, Phase.TAKING, Phase.RELEASING
 
 
 def ip(phase: Phase = HELD, data: str = "a") -> Claims:
-    """Claims of some data points of the system ip."""
+    """Return claims for these data points of the system "ip"."""
     return {"ip": dict.fromkeys(data, phase)}
 
 
 class MovesCase(SynchronousTestCase):
-    """The node "me" and what it hears of flip1 and flip2, which have a, and nothing."""
+    """The node "me" and its peers: flip1 holds data point a, and flip2 holds nothing."""
 
     data = "abc"
 
@@ -41,10 +41,10 @@ class MovesCase(SynchronousTestCase):
         self.begin(config(system(data=self.data), system("all", "ab", type="replicate")))
         self.others.say("flip1", ip())
         self.others.say("flip2")
-        self.news()
+        self.summaries()
 
     def begin(self, config: Config) -> None:
-        """The node starts."""
+        """Start the node."""
         self.config, self.membership = config, FakeMembership(config)
         self.membership.in_touch = True
         roster = self.membership.roster
@@ -62,13 +62,13 @@ class MovesCase(SynchronousTestCase):
         self.moves.start()
 
     def events(self) -> list[Event]:
-        """Those since the last time."""
+        """Return the events since the last call."""
         events = self.journal.events_after(getattr(self, "last", 0), 99)
         self.last = self.journal.newest_event
         return events
 
-    def news(self) -> list[tuple[Any, ...]]:
-        """Their kinds, data, from, to and reason."""
+    def summaries(self) -> list[tuple[Any, ...]]:
+        """Return the kind, data, source, target and reason of each new event."""
         return [
             (event.kind, "".join(one.data), one.source, one.target, one.reason)
             for event in self.events()
@@ -79,15 +79,14 @@ class MovesCase(SynchronousTestCase):
 class MovesTests(MovesCase):
     """Each move is one event."""
 
-    def test_death(self) -> None:
-        """A dead member's data, on whose word it is dead, and the time without an owner."""
+    def test_failover_event_names_the_voters_and_the_unserved_time(self) -> None:
         self.clock.advance(10)
         self.membership.quorum_tracker.vouched("flip1", 8.0)
         self.others.accuse("flip1", "me")
         self.clock.advance(1)
         self.others.accuse("flip1", "flip2")
         self.others.say("flip2", ip(TAKING))
-        assert_that(self.news(), empty())
+        assert_that(self.summaries(), empty())
         self.others.say("flip2", ip())
         (event,) = self.events()
         assert_that(event.about.unserved, equal_to(3.0))
@@ -97,61 +96,56 @@ class MovesTests(MovesCase):
         )
         assert_that(event.text, equal_to(text))
 
-    def test_taken_before_the_death_is_heard_of(self) -> None:
-        """The same, when the news come in another order."""
+    def test_failover_is_reported_when_the_claim_precedes_the_votes(self) -> None:
         self.others.say("flip2", ip())
-        assert_that(self.news(), empty())
+        assert_that(self.summaries(), empty())
         self.others.accuse("flip1", "me", "flip2")
-        assert_that(self.news(), equal_to([("taken", "a", "flip1", "flip2", "down")]))
+        assert_that(self.summaries(), equal_to([("taken", "a", "flip1", "flip2", "down")]))
 
-    def test_handoff(self) -> None:
-        """What an operator, a check or a stop makes a member let go of."""
+    def test_handover_event_gives_the_reason_for_the_release(self) -> None:
         causes: tuple[tuple[str, dict[str, Any]], ...] = (
             ("drained", {"ineligible": ("ip",), "standing": EligibilityState.DRAINED}),
             ("unfit", {"ineligible": ("ip",), "standing": EligibilityState.UNFIT}),
             ("failing", {"ineligible": ("ip",), "standing": EligibilityState.FAILING}),
             ("stopped", {"status": Status.LEAVING}),
         )
-        for reason, says in causes:
-            self.others.say("flip1", ip(RELEASING), **says)
-            self.others.say("flip1", **says)
+        for reason, fields in causes:
+            self.others.say("flip1", ip(RELEASING), **fields)
+            self.others.say("flip1", **fields)
             self.others.say("flip2", ip())
             expected = [("taken", "a", "flip1", "flip2", reason)]
-            assert_that(self.news(), equal_to(expected), reason)
+            assert_that(self.summaries(), equal_to(expected), reason)
             self.others.say("flip2")
             self.others.say("flip1", ip())
-            self.news()
+            self.summaries()
 
-    def test_own_reasons(self) -> None:
-        """Why this node itself must not have it is known in its own words."""
+    def test_own_handover_includes_the_local_reason(self) -> None:
         self.others.say("flip1")
         self.membership.amend(claims=ip(), status=Status.ACTIVE)
-        self.news()
+        self.summaries()
         self.reasons["ip"] = "link down: eth0"
         self.membership.amend(ineligible=("ip",), standings=bytes([EligibilityState.UNFIT]))
         self.membership.amend(claims={})
         self.others.say("flip1", ip())
         assert_that(self.events()[0].text, contains_string("moved from me to flip1: me: link down"))
 
-    def test_back(self) -> None:
-        """Who is well lets go for another reason: the last one to divide the data anew."""
+    def test_healthy_owners_release_is_attributed_to_the_latest_change(self) -> None:
         self.others.say("flip2", incarnation=2, boot=2, status=Status.JOINING)
         self.others.say("flip2", incarnation=2, boot=2)
         self.others.say("flip1", ip(RELEASING))
         self.others.say("flip1")
         self.others.say("flip2", ip(), incarnation=2, boot=2)
-        assert_that(self.news(), equal_to([("taken", "a", "flip1", "flip2", "back")]))
+        assert_that(self.summaries(), equal_to([("taken", "a", "flip1", "flip2", "back")]))
         self.others.say("flip2", ip(RELEASING), incarnation=2, boot=2, digest=b"another")
         self.others.say("flip2", incarnation=2, boot=2, digest=b"another")
         self.others.say("flip1", ip())
-        assert_that(self.news(), equal_to([("taken", "a", "flip2", "flip1", "configuration")]))
+        assert_that(self.summaries(), equal_to([("taken", "a", "flip2", "flip1", "configuration")]))
         self.clock.advance(3600)
         self.others.say("flip1")
         self.others.say("flip2", ip(), incarnation=2, boot=2, digest=b"another")
-        assert_that(self.news(), equal_to([("taken", "a", "flip1", "flip2", "division")]))
+        assert_that(self.summaries(), equal_to([("taken", "a", "flip1", "flip2", "division")]))
 
-    def test_failed_heir(self) -> None:
-        """It comes back to its owner since the heir's hook fails: both are told."""
+    def test_return_after_the_next_owner_failed_reports_that_failure(self) -> None:
         self.others.say("flip1")
         self.others.say("flip2", ip(TAKING))
         self.others.say("flip2", ineligible=("ip",))
@@ -161,72 +155,65 @@ class MovesTests(MovesCase):
         text = "; then flip2 failed to hold its resources"
         assert_that(event.text, contains_string(text))
 
-    def test_both(self) -> None:
-        """After a cut both have it, and one lets go."""
+    def test_end_of_split_brain_is_reported_as_a_release(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
         self.others.say("flip2", ip())
-        self.news()
+        self.summaries()
         self.others.say("flip1", ip(), incarnation=2)
         self.others.say("flip1", ip(RELEASING), incarnation=2)
         self.others.say("flip1", incarnation=2)
-        assert_that(self.news(), equal_to([("released", "a", "flip1", "flip2", "double")]))
+        assert_that(self.summaries(), equal_to([("released", "a", "flip1", "flip2", "double")]))
 
-    def test_kept(self) -> None:
-        """Who keeps it after all has moved nothing."""
+    def test_cancelled_release_is_not_a_move(self) -> None:
         self.others.say("flip1", ip(RELEASING))
         self.others.say("flip1", ip())
         self.others.say("flip2", ip(data="b"))
-        assert_that(self.news(), equal_to([("taken", "b", None, "flip2", "vacant")]))
+        assert_that(self.summaries(), equal_to([("taken", "b", None, "flip2", "vacant")]))
 
-    def test_restart(self) -> None:
-        """A member that was killed and is back before anybody missed it, and has it again."""
+    def test_reacquiring_after_an_undetected_restart_is_reported(self) -> None:
         self.others.say("flip1", ip(Phase.UNSURE), incarnation=2, boot=2)
         self.others.say("flip1", ip(), incarnation=2, boot=2)
         (event,) = self.events()
         assert_that(event.text, equal_to("ip: flip1 reacquired a: flip1 restarted"))
 
-    def test_own_restart(self) -> None:
-        """What this node had in an earlier life, and others have now."""
+    def test_resource_held_before_a_restart_is_reported_as_moved(self) -> None:
         self.journal.hold(Held("ip", "b", HELD, (), "{}", ("b",)))
         self.begin(self.config)
         self.others.say("flip1", ip(data="ab"))
-        assert_that(self.news(), equal_to([("taken", "b", "me", "flip1", "restarted")]))
+        assert_that(self.summaries(), equal_to([("taken", "b", "me", "flip1", "restarted")]))
 
-    def test_unserved(self) -> None:
-        """That nobody takes it is told once, but not by who may be cut off itself."""
+    def test_unserved_resource_is_reported_once_and_only_with_quorum(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
         self.membership.in_touch = False
         self.clock.advance(LATE)
-        assert_that(self.news(), empty())
+        assert_that(self.summaries(), empty())
         self.membership.in_touch = True
         self.clock.pump([LATE] * 3)
-        assert_that(self.news(), equal_to([("unserved", "a", "flip1", None, "down")]))
+        assert_that(self.summaries(), equal_to([("unserved", "a", "flip1", None, "down")]))
         self.others.say("flip2", ip())
-        assert_that(self.news(), equal_to([("taken", "a", "flip1", "flip2", "down")]))
+        assert_that(self.summaries(), equal_to([("taken", "a", "flip1", "flip2", "down")]))
         self.clock.advance(LATE)
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_isolated(self) -> None:
-        """Who has no quorum tells at once what it lets go of: it may never hear who took it."""
+    def test_isolated_node_reports_its_release_immediately(self) -> None:
+        """It may never learn which node acquired the resource."""
         self.others.say("flip1")
         self.membership.amend(claims=ip())
-        self.news()
+        self.summaries()
         self.membership.in_touch = False
         self.membership.amend(claims=ip(RELEASING))
         self.membership.amend(claims={})
-        assert_that(self.news(), equal_to([("released", "a", "me", None, "isolated")]))
+        assert_that(self.summaries(), equal_to([("released", "a", "me", None, "isolated")]))
         self.moves.stop()
-        assert_that(self.news(), empty())
+        assert_that(self.summaries(), empty())
 
-    def test_configured_no_more(self) -> None:
-        """What is let go of for good is no loss."""
+    def test_removed_data_point_is_reported_as_released_not_unserved(self) -> None:
         self.moves.switch(config(system(data="bc")))
         self.others.say("flip1", digest=b"another")
-        assert_that(self.news(), equal_to([("released", "a", "flip1", None, "configuration")]))
+        assert_that(self.summaries(), equal_to([("released", "a", "flip1", None, "configuration")]))
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_replicated(self) -> None:
-        """Where every server has everything nothing moves: it comes and goes."""
+    def test_replicas_are_acquired_and_released_but_never_moved(self) -> None:
         self.others.say("flip1", ip() | {"all": {"a": HELD}})
         self.others.say("flip2", {"all": {"a": HELD}})
         self.others.accuse("flip2", "me", "flip1")
@@ -235,37 +222,35 @@ class MovesTests(MovesCase):
             ("taken", "a", None, "flip2", "vacant"),
             ("released", "a", "flip2", None, "down"),
         ]
-        assert_that(self.news(), equal_to(expected))
+        assert_that(self.summaries(), equal_to(expected))
 
 
-class ManyTests(MovesCase):
-    """What moves for one cause is one event."""
+class BatchingTests(MovesCase):
+    """Moves with the same cause are reported in one event."""
 
     data = "abcdefghij"
 
-    def test_together(self) -> None:
-        """Also when it is taken bit by bit."""
+    def test_gradual_failover_is_reported_in_one_event(self) -> None:
         self.others.say("flip1", ip(data=self.data))
-        self.news()
+        self.summaries()
         self.others.accuse("flip1", "me", "flip2")
         self.others.say("flip2", ip(data="abc"))
         self.others.say("flip2", ip(data="abcdefg"))
-        assert_that(self.news(), empty())
+        assert_that(self.summaries(), empty())
         self.others.say("flip2", ip(data=self.data))
         self.clock.advance(PAUSE)
         (event,) = self.events()
         assert_that("".join(event.about.data), equal_to(self.data))
         assert_that(event.text, contains_string("10 data points (a, b, c, d, e and 5 more) moved"))
 
-    def test_patience(self) -> None:
-        """But it does not wait for ever."""
+    def test_incomplete_failover_is_reported_after_a_bounded_wait(self) -> None:
         self.others.say("flip1", ip(data="ab"))
-        self.news()
+        self.summaries()
         self.others.accuse("flip1", "me", "flip2")
         self.others.say("flip2", ip(data="a"))
         self.clock.pump([PAUSE] * 9)
-        assert_that(self.news(), empty())
+        assert_that(self.summaries(), empty())
         self.clock.pump([PAUSE] * 2)
-        assert_that(self.news(), equal_to([("taken", "a", "flip1", "flip2", "down")]))
+        assert_that(self.summaries(), equal_to([("taken", "a", "flip1", "flip2", "down")]))
         self.moves.stop()
         assert_that(self.clock.getDelayedCalls(), empty())

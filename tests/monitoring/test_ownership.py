@@ -15,7 +15,7 @@ from tests.matchers import has_entries
 
 
 def ask(world: World, id: str, name: str) -> dict[str, Any]:
-    """What a node answers, as a script reads it."""
+    """Return a node's `where` response after a JSON round trip."""
     node = world[id].node
     assert node is not None
     answer: dict[str, Any] = json.loads(json.dumps(where(node.parts, name), allow_nan=False))
@@ -23,10 +23,9 @@ def ask(world: World, id: str, name: str) -> dict[str, Any]:
 
 
 class WhereTests(ClusterTestCase):
-    """The story's two data points, asked for on any node."""
+    """Querying the example cluster for the owners of its data points."""
 
-    def test_point(self) -> None:
-        """Who has it, and who would be next: also an arbiter knows."""
+    def test_every_node_reports_the_owner_and_the_next_owner(self) -> None:
         world = self.story()
         for id in ("flip", "flip1", "flip2"):
             answer = ask(world, id, TWO)
@@ -37,21 +36,19 @@ class WhereTests(ClusterTestCase):
             )
             assert_that(point, expected)
 
-    def test_since(self) -> None:
-        """The event by which its server got it, on any node."""
+    def test_since_is_the_event_in_which_the_owner_acquired_it(self) -> None:
         world = self.story()
         world["flip1"].kill()
         world.run(10)
         for id in ("flip", "flip2"):
             (moved,) = ask(world, id, TWO)["points"]
             assert_that(moved["servers"], equal_to({"flip": "held"}))
-            assert_that(moved["since"]["text"], contains_string("flip1 is down"))
+            assert_that(moved["since"]["from"], equal_to("flip1"))
             assert_that(moved["since"]["reason"], equal_to("down"))
             (stayed,) = ask(world, id, ONE)["points"]
             assert_that(stayed["since"]["reason"], equal_to("vacant"))
 
-    def test_too_long_ago(self) -> None:
-        """When the last event tells that somebody else got it, nobody knows."""
+    def test_since_is_unknown_if_the_last_event_names_a_different_owner(self) -> None:
         world = self.story()
         node = world["flip2"].node
         assert node is not None
@@ -60,8 +57,7 @@ class WhereTests(ClusterTestCase):
         (point,) = ask(world, "flip2", TWO)["points"]
         assert_that(point["since"], equal_to(None))
 
-    def test_nobody(self) -> None:
-        """What cannot be served says why, on the node that should."""
+    def test_assigned_node_reports_why_it_cannot_serve(self) -> None:
         world = self.story()
         world["flip"].failing.add(("alive", TWO))
         world["flip1"].kill()
@@ -70,8 +66,7 @@ class WhereTests(ClusterTestCase):
         assert_that(point["why"], contains_string("alive: (exit status 1)"))
         assert_that(point["servers"].get("flip1"), equal_to(None))
 
-    def test_no_quorum(self) -> None:
-        """A server that is not reached may have it or not."""
+    def test_owner_is_marked_unreached_without_quorum(self) -> None:
         world = self.story()
         world["flip1"].kill()
         world["flip2"].kill()
@@ -81,8 +76,7 @@ class WhereTests(ClusterTestCase):
         expected = has_entries(servers={"flip1": "held"}, unreached=["flip1"])
         assert_that(answer["points"][0], expected)
 
-    def test_names(self) -> None:
-        """A system, a server, a member of a group and an address without its length will do."""
+    def test_lookup_accepts_system_server_group_member_and_bare_address(self) -> None:
         group = {"id": "web", "members": [TWO, "192.168.0.3"], "prefer": "flip1"}
         world = self.cluster(system(data=[group, f"{ONE}/24"]))
         world.start()

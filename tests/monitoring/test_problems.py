@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, starts_with
+from hamcrest import assert_that, contains_string, empty, equal_to, has_entries
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.alarms import Alarm, AlarmCode
@@ -16,11 +16,10 @@ from tests.matchers import all_of, contains_exactly, is_not
 from tests.monitoring.test_status import ask
 
 
-class ClusterTroubleTests(ClusterTestCase):
-    """What real nodes answer, in virtual time."""
+class ClusterProblemTests(ClusterTestCase):
+    """The problems that real nodes report, in virtual time."""
 
-    def test_all_well(self) -> None:
-        """Nothing to tell, on whichever node."""
+    def test_healthy_cluster_reports_no_problems(self) -> None:
         world = self.story()
         world.run(10)
         for id in ("flip", "flip2"):
@@ -29,8 +28,7 @@ class ClusterTroubleTests(ClusterTestCase):
             line = "healthy: 3 of 3 nodes online, all 2 data points served"
             assert_that(headline(status, []), equal_to(line))
 
-    def test_quorum_lost(self) -> None:
-        """The last of three says that it takes nothing over, who is away, and what to type."""
+    def test_quorum_loss_is_critical_and_suggests_confirm_down(self) -> None:
         world = self.story()
         world["flip1"].kill()
         world["flip2"].kill()
@@ -50,8 +48,7 @@ class ClusterTroubleTests(ClusterTestCase):
         assert_that(found[1].text, equal_to(f"ip: no reachable node serves {TWO}"))
         assert_that(28 < status["members"]["flip1"]["unreached"] < 32)
 
-    def test_confirmed_down(self) -> None:
-        """When an operator has said who is off, nothing but that is left to tell."""
+    def test_only_warnings_remain_after_confirm_down(self) -> None:
         world = self.story()
         world["flip1"].kill()
         world["flip2"].kill()
@@ -64,24 +61,22 @@ class ClusterTroubleTests(ClusterTestCase):
         assert_that({one.kind for one in found}, equal_to({"alarm"}))
         assert_that(severity(found), equal_to(Severity.WARNING))
 
-    def test_one_down(self) -> None:
-        """All data is served, and one more must not fail."""
+    def test_one_node_down_is_a_warning_with_its_risks(self) -> None:
         world = self.story()
         world["flip1"].kill()
         world.run(10)
         found, *risks = troubles(ask(world, "flip"))
         assert_that([one.code for one in risks], equal_to(["no-standby", "quorum-at-risk"]))
         text = "flip1 is down. If one more node fails, its resources cannot fail over"
-        cure = "Start flip on flip1"
-        assert_that(found, equal_to(("down", Severity.WARNING, text, cure, "node-down", "flip1")))
-        plain = {"kind": "down", "severity": "warning", "text": text, "cure": cure}
+        remedy = "Start flip on flip1"
+        assert_that(found, equal_to(("down", Severity.WARNING, text, remedy, "node-down", "flip1")))
+        plain = {"kind": "down", "severity": "warning", "text": text, "cure": remedy}
         assert_that(
             ask(world, "flip")["troubles"][0],
             equal_to(plain | {"code": "node-down", "subject": "flip1"}),
         )
 
-    def test_served_by_nobody(self) -> None:
-        """A hook that fails everywhere leaves a data point without a server."""
+    def test_hook_that_fails_everywhere_is_critical(self) -> None:
         world = self.story()
         for id in ("flip", "flip1"):
             world[id].failing.add(("alive", ONE))
@@ -92,8 +87,8 @@ class ClusterTroubleTests(ClusterTestCase):
         assert_that(found[0].text, equal_to(f"ip: no node serves {ONE}"))
         assert_that(found[0].severity, equal_to(Severity.CRITICAL))
 
-    def test_taken_by_one_that_fails(self) -> None:
-        """Who has said that it fails serves nothing by trying again: also an arbiter knows."""
+    def test_retries_of_a_failing_node_do_not_count_as_serving(self) -> None:
+        """The arbiter reports this too."""
         world = self.cluster()
         world["flip1"].failing.add(("alive", TWO))
         world.start()
@@ -105,8 +100,7 @@ class ClusterTroubleTests(ClusterTestCase):
         text = f"ip: no node serves {TWO}, {ONE}"
         assert_that(troubles(ask(world, "flip2"))[0].text, equal_to(text))
 
-    def test_start(self) -> None:
-        """A node that has just started is no alarm, and one that stays alone is."""
+    def test_lone_node_reports_starting_and_later_no_quorum(self) -> None:
         world = self.cluster()
         world.start("flip")
         world.run(1)
@@ -115,63 +109,62 @@ class ClusterTroubleTests(ClusterTestCase):
         assert_that(troubles(ask(world, "flip"))[0].kind, equal_to("no-quorum"))
 
 
-class AnswerTroubleTests(SynchronousTestCase):
-    """What the first version answers, without anything that came later."""
+class OlderStatusProblemTests(SynchronousTestCase):
+    """Problems derived from a status in the format of the first release."""
 
     def setUp(self) -> None:
         self.status: dict[str, Any] = copy.deepcopy(STATUS)
         self.status["members"]["flip2"] = dict(MEMBER)
 
-    def test_rejected_and_unserved(self):
-        """A rejected node that sees no owner is critical, and names the rejection."""
+    def test_rejected_node_is_critical_only_if_data_is_unserved(self):
         self.status["active_alarms"] = [Alarm(AlarmCode.NODE_REJECTED, "refused").plain()]
         for unserved, expected in (([], Severity.WARNING), ([ONE], Severity.CRITICAL)):
             self.status["data"] = {"ip": {"points": 1, "unserved": unserved, "twice": []}}
             first = troubles(self.status)[0]
             assert_that((first.code, first.severity), equal_to(("node-rejected", expected)))
 
-    def told(self) -> list[str]:
+    def lines(self) -> list[str]:
         return [str(one) for one in troubles(self.status)]
 
-    def test_well(self) -> None:
-        """It does not say what is served."""
-        assert_that(self.told(), empty())
+    def test_healthy_headline_omits_data_points(self) -> None:
+        assert_that(self.lines(), empty())
         line = "healthy: 3 of 3 nodes online"
         assert_that(headline(self.status, []), equal_to(line))
 
-    def test_quorum_lost(self) -> None:
-        """The last ack is the last that is known."""
+    def test_quorum_loss_suppresses_the_problems_that_follow_from_it(self) -> None:
         self.status["in_touch"] = self.status["settled"] = False
         self.status["health"] = 8
         for id in ("flip", "flip2"):
             self.status["members"][id] |= {"reachable": False, "last_ack": 31.0}
-        assert_that(self.told(), contains_exactly(starts_with("no quorum: 1 of 3 nodes")))
+        (problem,) = troubles(self.status)
+        assert_that(problem.code, equal_to("no-quorum"))
+        assert_that(problem.text, contains_string("1 of 3"))
 
-    def test_unreached(self) -> None:
-        """A member that is silent for a moment passes, unless it goes down."""
+    def test_unreachable_peer_is_reported_with_the_age_of_its_last_ack(self) -> None:
         self.status["members"]["flip2"] |= {"reachable": False, "last_ack": 2.2}
-        assert_that(self.told(), equal_to(["flip2 has not responded to this node for 2 s"]))
+        assert_that(self.lines(), equal_to(["flip2 has not responded to this node for 2 s"]))
 
-    def test_stopped(self) -> None:
-        """Whoever stopped a server knows it; that it was the last to spare is worth a word."""
+    def test_stopped_peer_is_reported_only_if_no_spare_remains(self) -> None:
         self.status["members"]["flip2"] |= {"state": "left", "reachable": None}
-        assert_that(self.told(), contains_exactly(starts_with("flip2 was stopped. If one more")))
+        (problem,) = troubles(self.status)
+        assert_that((problem.code, problem.subject), equal_to(("node-stopped", "flip2")))
+        assert_that(problem.text, contains_string("one more"))
         self.status["members"] |= {"a": dict(MEMBER), "b": dict(MEMBER)}
-        assert_that(self.told(), empty())
+        assert_that(self.lines(), empty())
 
-    def test_own(self) -> None:
-        """What fails here, once: an alarm says it better."""
+    def test_hook_failure_is_reported_unless_an_alarm_covers_it(self) -> None:
         ip = self.status["systems"]["ip"]
         ip["failed"] = {"192.168.0.3": "alive: exit status 1", "192.168.0.4": "the same"}
         text = "ip: a hook failed on this node for 192.168.0.3 (2 failing): alive: exit status 1"
-        assert_that(self.told(), equal_to([f"{text}. Fix the hook, then run 'flip retry'"]))
+        assert_that(self.lines(), equal_to([f"{text}. Fix the hook, then run 'flip retry'"]))
         self.status["alarms"] = ["ip: alive kept failing here, so others serve its data"]
-        assert_that(self.told(), equal_to(self.status["alarms"]))
+        assert_that(self.lines(), equal_to(self.status["alarms"]))
         ip["check"] = {"fit": False, "for": 3.0, "reason": "refused"}
-        assert_that(self.told()[0], contains_string("check is failing on this node: refused"))
+        problem = troubles(self.status)[0]
+        assert_that(problem.code, equal_to("check-failed"))
+        assert_that(problem.text, contains_string("refused"))
 
-    def test_codes_decide(self) -> None:
-        """Severity and suppression follow from the code, whatever the message says."""
+    def test_severity_and_suppression_follow_the_code_not_the_message(self) -> None:
         alarms = [
             Alarm(AlarmCode.RELEASE_FAILED, "the hook said: may be served TWICE"),
             Alarm(AlarmCode.LEASE_EXPIRED, "x"),
@@ -183,22 +176,21 @@ class AnswerTroubleTests(SynchronousTestCase):
             found, equal_to([("lease-expired", 2), ("release-failed", 1), ("node-removed", 1)])
         )
 
-    def test_outcast(self) -> None:
-        """Who was taken out is not told to take all others for dead."""
+    def test_removed_node_does_not_report_quorum_loss(self) -> None:
+        """The remedy for quorum loss would be to confirm all peers down."""
         alarm = "this server was taken out of the cluster: stop it"
         self.status |= {"in_touch": False, "settled": False, "alarms": [alarm]}
         assert_that([one.text for one in troubles(self.status)], equal_to([alarm]))
 
-    def test_worst_first(self) -> None:
-        """What may destroy data goes before everything."""
+    def test_possible_split_brain_is_listed_first(self) -> None:
         twice = "job: a may be served TWICE: its lease is over"
         self.status["alarms"] = ["no witness answers", twice]
         self.status["health"] = 2
         self.status["journal"]["error"] = "disk full"
-        told = self.told()
-        assert_that(told[0], equal_to(twice))
+        lines = self.lines()
+        assert_that(lines[0], equal_to(twice))
         assert_that(
-            told[1:],
+            lines[1:],
             contains_exactly(
                 "no witness answers",
                 is_not(contains_string("TWICE")),

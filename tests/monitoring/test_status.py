@@ -6,7 +6,16 @@ import json
 import time
 from typing import Any
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_key, less_than, none
+from hamcrest import (
+    assert_that,
+    contains_exactly,
+    contains_string,
+    empty,
+    equal_to,
+    has_key,
+    less_than,
+    none,
+)
 
 from flip.journal.grant_store import STUCK
 from flip.journal.writer import RETRY
@@ -17,18 +26,22 @@ from tests.matchers import all_of, has_entries, has_item
 
 
 def ask(world: World, id: str) -> dict[str, Any]:
-    """What a node answers, as a script reads it."""
+    """Return a node's status after a JSON round trip."""
     node = world[id].node
     assert node is not None
     answer: dict[str, Any] = json.loads(json.dumps(status(node.parts), allow_nan=False))
     return answer
 
 
-class ContractTests(ClusterTestCase):
-    """What scripts rely on."""
+def alarm_codes(world: World, id: str) -> list[str]:
+    """Return the codes of a node's active alarms."""
+    return [alarm["code"] for alarm in ask(world, id)["active_alarms"]]
 
-    def test_all_active(self) -> None:
-        """Every promised field, on every node."""
+
+class ContractTests(ClusterTestCase):
+    """The fields that scripts rely on."""
+
+    def test_every_node_reports_the_documented_fields(self) -> None:
         world = self.story()
         world.run(1)
         for id, held in (("flip", [ONE]), ("flip1", [TWO])):
@@ -50,8 +63,7 @@ class ContractTests(ClusterTestCase):
                 assert_that(member["systems"]["ip"], has_entries(held=held, eligible=True))
             assert_that(answer["members"]["flip2"], has_entries(state="alive", systems={}))
 
-    def test_groups(self) -> None:
-        """A group is there by its id, and its members beside it."""
+    def test_group_is_listed_by_id_with_its_members(self) -> None:
         group = {"id": "web", "members": [TWO, "192.168.0.3"], "prefer": "flip1"}
         world = self.cluster(system(data=[group, ONE]))
         world.start()
@@ -59,8 +71,7 @@ class ContractTests(ClusterTestCase):
         answer = ask(world, "flip1")["systems"]["ip"]
         assert_that(answer, has_entries(groups={"web": [TWO, "192.168.0.3"]}, wanted=["web"]))
 
-    def test_before_anybody_was_heard(self) -> None:
-        """A node that is alone says so, and fails at nothing that it does not know."""
+    def test_lone_starting_node_reports_joining_and_unknown_peers(self) -> None:
         world = self.cluster()
         world.start("flip")
         world.run(0.1)
@@ -70,11 +81,10 @@ class ContractTests(ClusterTestCase):
             answer["members"]["flip1"],
             has_entries(state="alive", status=None, last_ack=None, config="unknown"),
         )
-        waiting = "this node has no quorum or is not ready yet: it acquires and releases nothing"
+        waiting = contains_string("no quorum")
         assert_that(answer["systems"]["ip"]["waiting"], has_entries({ONE: waiting}))
 
-    def test_down(self) -> None:
-        """A dead member, with those who say so; its last claims are what it claimed."""
+    def test_down_peer_is_reported_with_its_voters(self) -> None:
         world = self.story()
         world["flip1"].kill()
         world.run(10)
@@ -86,8 +96,7 @@ class ContractTests(ClusterTestCase):
         kinds = [event["kind"] for event in ask(world, "flip")["events"]]
         assert_that(kinds, all_of(has_item("probably-down"), has_item("down")))
 
-    def test_last_ack(self) -> None:
-        """Ages are seconds, of the others' last answers."""
+    def test_last_ack_is_an_age_in_seconds(self) -> None:
         world = self.story()
         world.run(20)
         members = ask(world, "flip")["members"]
@@ -95,11 +104,10 @@ class ContractTests(ClusterTestCase):
         assert_that(members["flip1"]["last_ack"], less_than(3.0))
 
 
-class TroubleTests(ClusterTestCase):
-    """What somebody has to act on."""
+class ProblemTests(ClusterTestCase):
+    """Conditions that need an operator."""
 
-    def test_failing_alive(self) -> None:
-        """A hook that fails: the reason, also after the claim was dropped."""
+    def test_failed_alive_hook_is_reported_with_its_reason(self) -> None:
         world = self.story()
         world["flip"].failing.add(("alive", TWO))
         world["flip1"].kill()
@@ -109,8 +117,7 @@ class TroubleTests(ClusterTestCase):
             has_entries({TWO: "alive: (exit status 1)"}),
         )
 
-    def test_witness(self) -> None:
-        """Whether a witness answers, since when each has not, and an alarm while none does."""
+    def test_unreachable_witness_is_reported_and_raises_an_alarm(self) -> None:
         gateway = "10.0.0.254"
         world = self.cluster({**system(), "witness": {"ping": [gateway]}})
         world.start()
@@ -126,12 +133,10 @@ class TroubleTests(ClusterTestCase):
         assert_that(found["active_alarms"], has_item(has_entries(code="witness-unreachable")))
         assert_that(found["in_touch"], equal_to(True))
 
-    def test_no_witness(self) -> None:
-        """Where there is none, there is nothing to say."""
+    def test_witness_is_null_if_none_is_configured(self) -> None:
         assert_that(ask(self.story(), "flip")["witness"], equal_to(None))
 
-    def test_given_up(self) -> None:
-        """A node that gave up says for what, since when it is ineligible and why."""
+    def test_quarantined_node_reports_the_data_point_and_the_reason(self) -> None:
         world = self.cluster()
         world["flip1"].failing.add(("alive", TWO))
         world.start()
@@ -144,8 +149,7 @@ class TroubleTests(ClusterTestCase):
             ask(world, "flip")["members"]["flip1"]["systems"]["ip"], has_entries(eligible=False)
         )
 
-    def test_stubborn_down(self) -> None:
-        """A `down` that never ends well blocks others: an alarm with the cure."""
+    def test_failing_down_hook_raises_an_alarm_and_blocks_the_next_owner(self) -> None:
         world = self.story()
         world["flip1"].kill()
         world.run(10)
@@ -160,8 +164,8 @@ class TroubleTests(ClusterTestCase):
             equal_to({TWO: "claimed by flip (releasing)"}),
         )
 
-    def test_another_configuration(self) -> None:
-        """Who does not plan says what it waits for (R7)."""
+    def test_outdated_node_reports_that_it_waits_for_the_configuration(self) -> None:
+        """Rule R7."""
         world = self.story()
         newer = world.configure(system(data=[TWO, ONE, "192.168.0.3"]) | {"config_version": 1})
         world["flip2"].kill()
@@ -169,38 +173,35 @@ class TroubleTests(ClusterTestCase):
         world.run(5)
         world["flip1"].kill()
         world.run(10)
-        waiting = "this node acquires nothing until all nodes run the same configuration"
-        assert_that(ask(world, "flip")["systems"]["ip"]["waiting"], equal_to({TWO: waiting}))
+        waiting = contains_exactly((TWO, contains_string("same configuration")))
+        assert_that(ask(world, "flip")["systems"]["ip"]["waiting"].items(), waiting)
 
-    def test_journal(self) -> None:
-        """A journal that cannot be written is an alarm, until it can: an idle node looks, too."""
+    def test_unwritable_database_alarm_clears_without_a_further_write(self) -> None:
         world = self.story()
         node = world["flip"].node
         assert node is not None
         world["flip"].disk.writable = False
         node.journal.note_event("any", "thing")
-        assert_that(ask(world, "flip")["alarms"], has_item(contains_string("state database")))
+        assert_that(alarm_codes(world, "flip"), has_item("state-unwritable"))
         world["flip"].disk.writable = True
         world.run(2 * RETRY)
         assert_that(ask(world, "flip")["alarms"], empty())
 
-    def test_register(self) -> None:
-        """What a voter cannot write says nothing against the journal."""
+    def test_unwritable_grant_store_is_not_a_database_error(self) -> None:
         world = self.story()
         node = world["flip"].running_node
         self.patch(world["flip"].disk, "save", _refuse)
         node.journal.durable()
         answer = ask(world, "flip")
-        assert_that(answer["alarms"], has_item(contains_string("cannot write the grant store")))
+        assert_that(alarm_codes(world, "flip"), has_item("grants-unwritable"))
         assert_that(answer["journal"]["error"], none())
 
-    def test_stuck_disk(self) -> None:
-        """So is a disk that does not answer, for as long as it does not."""
+    def test_blocked_disk_raises_an_alarm_until_it_responds(self) -> None:
         world = self.story()
         world["flip"].disk.latency = 30.0
         world["flip"].running_node.journal.durable()
         world.run(STUCK + 1)
-        assert_that(ask(world, "flip")["alarms"], has_item(contains_string("has been blocked")))
+        assert_that(ask(world, "flip")["alarms"], has_item(contains_string("blocked")))
         world.run(30)
         assert_that(ask(world, "flip")["alarms"], empty())
 
@@ -212,8 +213,8 @@ def _refuse(content: bytes, name: str) -> None:
 class SizeTests(ClusterTestCase):
     """A large system."""
 
-    def test_ten_thousand_data_points(self) -> None:
-        """The answer takes a fraction of a second: nothing in it is quadratic."""
+    def test_status_of_ten_thousand_data_points_takes_under_a_second(self) -> None:
+        """A quadratic step would take much longer."""
         world = self.cluster(larger(3, 10_000))
         world.start("n0")
         world.run(0.2)

@@ -1,4 +1,4 @@
-"""Answers of other versions: shown, or refused in a sentence, and never a traceback."""
+"""A status from a different version is shown or rejected with a message, never a traceback."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.cluster.test_checks import CHECK
 from tests.matchers import all_of
 from tests.monitoring.test_status import ask
 
-OTHERS: tuple[Any, ...] = (
+ODD_VALUES: tuple[Any, ...] = (
     None,
     True,
     7,
@@ -45,8 +45,8 @@ POINT = {"number": [1, 2], "granted": {"a": 1.0}, "permitted": True, "left": 2.0
 GRANT = {"to": "flip", "number": [1, 2], "answered": 1.0, "kept": 2.0}
 
 
-def everything() -> dict[str, Any]:
-    """An answer in which nothing is empty."""
+def full_status() -> dict[str, Any]:
+    """Return a status in which no field is empty."""
     status = copy.deepcopy(STATUS)
     status["witness"] = {"reached": True, "answered": {"10.0.0.254": 0.1}, "trouble": None}
     status["guard"] = {"pid": 7, "ready": True, "armed": 1, "restarts": 0, "trouble": None}
@@ -66,7 +66,7 @@ def everything() -> dict[str, Any]:
 
 
 def places(value: Any) -> Iterator[tuple[Any, Any]]:
-    """Every container in it, with each of its keys."""
+    """Yield each nested container with each of its keys."""
     if isinstance(value, dict | list):
         for key in [*value] if isinstance(value, dict) else range(len(value)):
             yield value, key
@@ -74,10 +74,10 @@ def places(value: Any) -> Iterator[tuple[Any, Any]]:
 
 
 class AnswerTests(SynchronousTestCase):
-    """What is looked at before it is shown."""
+    """Validating a status before it is shown."""
 
-    def try_it(self, answer: Any) -> bool:
-        """Whether it was shown; if not, a sentence said why."""
+    def is_shown(self, answer: Any) -> bool:
+        """Show a status, and return False if it was rejected as unknown."""
         try:
             known = read(answer)
         except UnknownAnswer:
@@ -85,55 +85,51 @@ class AnswerTests(SynchronousTestCase):
         show(known, Page(io.StringIO()))
         return True
 
-    def test_any_field(self) -> None:
-        """Each field may be missing, or be something else."""
-        whole = everything()
-        assert_that(self.try_it(whole), equal_to(True))
+    def test_missing_or_mistyped_field_never_causes_a_traceback(self) -> None:
+        whole = full_status()
+        assert_that(self.is_shown(whole), equal_to(True))
         shown = refused = 0
         for container, key in list(places(whole)):
             before = container[key]
-            for other in OTHERS:
+            for other in ODD_VALUES:
                 container[key] = other
-                if self.try_it(whole):
+                if self.is_shown(whole):
                     shown += 1
                 else:
                     refused += 1
             if isinstance(container, dict):
                 order = dict(container)
                 del container[key]
-                self.try_it(whole)
+                self.is_shown(whole)
                 container.clear()
                 container.update(order)
             container[key] = before
         assert_that(shown, greater_than(200))
         assert_that(refused, greater_than(1000))
 
-    def test_more(self) -> None:
-        """What a newer node says beyond that is passed over."""
-        answer = everything()
+    def test_unknown_fields_are_ignored(self) -> None:
+        answer = full_status()
         for part in (answer, answer["members"]["flip"], answer["systems"]["ip"], answer["guard"]):
             part["newer"] = [{}]
-        assert_that(self.try_it(answer), equal_to(True))
+        assert_that(self.is_shown(answer), equal_to(True))
 
-    def test_problems_without_codes(self) -> None:
-        """A node that predates alarm codes reports `troubles` without `code` and `subject`."""
+    def test_problems_without_code_and_subject_are_accepted(self) -> None:
+        """Nodes that predate alarm codes report them."""
         problem = {"kind": "down", "severity": "warning", "text": "b is down", "cure": None}
-        answer = everything() | {"troubles": [problem]}
+        answer = full_status() | {"troubles": [problem]}
         assert_that(read(answer)["troubles"], equal_to([problem]))
 
-    def test_revision(self) -> None:
-        """By which revision a node goes is shown, where it says so."""
-        answer, file = everything(), io.StringIO()
+    def test_revision_is_shown_if_reported(self) -> None:
+        answer, file = full_status(), io.StringIO()
         answer["config"]["revision"] = 7
         show(read(answer), Page(file))
         assert_that(" ".join(file.getvalue().split()), contains_string("flip.json (revision 7)"))
 
-    def test_sentence(self) -> None:
-        """It names both versions, what is missing, and what to do."""
-        answer = everything() | {"version": "9.0"}
+    def test_rejection_names_the_version_the_field_and_the_remedy(self) -> None:
+        answer = full_status() | {"version": "9.0"}
         del answer["members"]["flip"]["votes"]
-        told = str(self.assertRaises(UnknownAnswer, read, answer))
-        assert_that(told, all_of(*map(contains_string, ("9.0", "`votes`", "--json"))))
+        message = str(self.assertRaises(UnknownAnswer, read, answer))
+        assert_that(message, all_of(*map(contains_string, ("9.0", "`votes`", "--json"))))
         self.assertRaises(UnknownAnswer, read, [])
 
 
@@ -157,8 +153,7 @@ def check_fields(value: Any, declared: Any) -> set[type]:
 class DeclarationTests(ClusterTestCase):
     """The documents of a simulated node match their declared types."""
 
-    def test_exact_fields(self) -> None:
-        """The status and the ``where`` response have exactly the declared fields, recursively."""
+    def test_status_and_where_have_exactly_the_declared_fields(self) -> None:
         exclusive = system(exclusive=True, check=CHECK)
         witnessed = system() | {"witness": {"ping": ["10.0.0.254"]}}  # cannot be exclusive
         witnessed["cluster"]["system"]["ip"] = ADDRESSES | {"data": [TWO]}

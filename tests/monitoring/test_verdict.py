@@ -31,7 +31,7 @@ def judge(*views, transitions=Transitions(), system=None, **settings):  # noqa: 
     return found.data["ip"], [alarm.code for alarm in found.risks]
 
 
-def cut_from(*peers, **fields):
+def partitioned_from(*peers, **fields):
     return ServerView(impairments=Impairments(indirect=frozenset(peers)), **fields)
 
 
@@ -50,17 +50,17 @@ class VerdictTests(SynchronousTestCase):
         found = verdict(validated(description), Layout(written.servers, written.systems), hosts, {})
         assert_that(found.risks[0].message.rpartition(": ")[2], equal_to("n1 is down"))
 
-    def test_unhealthy_standby(self):
+    def test_unhealthy_node_is_no_standby(self):
         state = bytes([EligibilityState.UNFIT])
         record = Record("n1", 1, 1, Status.ACTIVE, 1, 1, b"", ineligible=("ip",), standings=state)
         risks = judge(OWNER, ServerView(record=record), witness=WITNESS)[1]
         assert_that(risks, equal_to(["no-standby"]))
 
-    def test_standby_with_a_host_setting(self):
+    def test_node_excluded_by_a_host_setting_is_no_standby(self):
         standby = ServerView(record=excluded("n1", ExclusionCause.SETTING))
         assert_that(judge(OWNER, standby, witness=WITNESS)[1], equal_to(["no-standby"]))
 
-    def test_excluded_owner(self):
+    def test_vip_on_an_excluded_owner_is_unserved_unless_it_still_answers(self):
         """A VIP whose interface is no longer detected stays there, and answers."""
         system = {"provider": "address", "data": ["10.0.0.9"], "config": {"interface": "eth0"}}
         for name, dead in (("UNDETECTED", []), ("LINK", ["10.0.0.9"]), ("SETTING", ["10.0.0.9"])):
@@ -72,47 +72,51 @@ class VerdictTests(SynchronousTestCase):
         expected = "ip: no node serves 10.0.0.8; n0 holds 10.0.0.9, but a host setting there"
         assert_that(alarm.message[: len(expected)], equal_to(expected))
 
-    def test_confirmed_member_casts_no_vote(self):
+    def test_node_confirmed_down_casts_no_vote(self):
         """The survivor would have quorum, but could not vote the owner down."""
         risks = judge(OWNER, ServerView(), DOWN._replace(confirmed=True))[1]
         assert_that(risks, equal_to(["quorum-at-risk"]))
 
-    def test_next_owner_without_quorum(self):
+    def test_next_owner_without_quorum_puts_quorum_at_risk(self):
         """The others could vote the owner down, but its successor reaches only the owner."""
-        views = OWNER, cut_from("n2", "n3", "n4"), ServerView(), ServerView(), ServerView()
+        views = OWNER, partitioned_from("n2", "n3", "n4"), ServerView(), ServerView(), ServerView()
         assert_that(judge(*views, system={"type": "failover"})[1], equal_to(["quorum-at-risk"]))
 
-    def test_halves_that_vote_each_other_down(self):
+    def test_halves_that_could_vote_each_other_down_put_quorum_at_risk(self):
         """With a low quorum, the loss of the only bridge leaves two owners."""
-        views = OWNER, cut_from("n3", "n4"), cut_from("n3", "n4"), ServerView(), ServerView()
+        views = (
+            OWNER,
+            partitioned_from("n3", "n4"),
+            partitioned_from("n3", "n4"),
+            ServerView(),
+            ServerView(),
+        )
         assert_that(judge(*views, quorum=2)[1], equal_to(["quorum-at-risk"]))
 
-    def test_replicas_need_no_quorum(self):
+    def test_replicas_need_quorum_only_if_they_release_on_isolation(self):
         for on_isolation, risks in (("hold", []), ("release", ["quorum-at-risk"])):
             system = {"type": "replicate", "on_isolation": on_isolation}
             assert_that(judge(OWNER, OWNER, quorum=2, system=system)[1], equal_to(risks))
 
-    def test_silent_owner(self):
+    def test_data_point_of_an_unresponsive_owner_is_unserved(self):
         silent = OWNER._replace(absence="is unreachable", responds=False)
         assert_that(judge(silent, ServerView(), ServerView())[0]["unserved"], equal_to(["d0"]))
 
-    def test_handover_that_cannot_complete(self):
+    def test_handover_that_cannot_complete_counts_as_unserved(self):
         moving, idle = Transitions({"d0": None}), ServerView()
         assert_that(judge(DOWN, idle, idle, transitions=moving)[0]["unserved"], empty())
         assert_that(judge(DOWN, DOWN, idle, transitions=moving)[0]["unserved"], equal_to(["d0"]))
 
-    def test_repair_is_no_handover(self):
-        """A data point that its owner has lost, and should have, is unserved."""
+    def test_data_point_that_its_owner_is_restoring_is_unserved(self):
         data = judge(*[ServerView()] * 3, transitions=Transitions({"d0": "n0"}))[0]
         assert_that(data["unserved"], equal_to(["d0"]))
 
-    def test_surplus_replica(self):
-        """A system has just changed from replicated to a single owner."""
+    def test_surplus_replica_after_a_type_change_is_not_split_brain(self):
         views = OWNER, ServerView(claims={"ip": {"d0": Phase.RELEASING}}), ServerView()
         assert_that(judge(*views)[0]["twice"], equal_to(["d0"]))
         assert_that(judge(*views, transitions=Transitions(narrowed=True))[0]["twice"], empty())
 
-    def test_claim_that_overtook_the_release(self):
+    def test_claim_that_overtook_the_release_is_not_split_brain(self):
         views, overtaken = (OWNER, OWNER, ServerView()), Transitions(overtaken=frozenset({"d0"}))
         assert_that(judge(*views)[0]["twice"], equal_to(["d0"]))
         assert_that(judge(*views, transitions=overtaken)[0]["twice"], empty())

@@ -111,7 +111,7 @@ class ReconfigurationCase(Operator, ClusterTestCase):
         return world
 
     def unchecked(self, file):
-        """Return a world without invariants, for a story in which nodes do not form one cluster."""
+        """Return a world without invariants, for nodes that do not form one cluster."""
         world = World(file, 1)
         self.addCleanup(world.close)
         return world

@@ -1,4 +1,4 @@
-"""What `flip apply`, `flip diff` and `flip key` check and report, on simulated nodes."""
+"""The checks and reports of `flip apply`, `flip diff` and `flip key`, on simulated nodes."""
 
 import copy
 
@@ -46,21 +46,18 @@ def addresses(count=3):
 
 
 class RequestTests(ReconfigurationCase):
-    def test_too_large(self):
-        """A file that no message could carry is refused with its size."""
+    def test_oversized_file_is_refused_with_its_size(self):
         self.running()
         error = self.refused(self.apply, self.file | {"padding": "x" * 16 * 1024 * 1024})
         assert_that(error, contains_string("16.0 MiB; the limit is 15 MiB"))
 
-    def test_wrong_types(self):
-        """A client may send anything; each problem is reported with its place."""
+    def test_wrong_types_are_reported_with_their_location(self):
         self.running()
         for change in ({"servers": 3}, {"cluster": {"system": 4}}, {"key": None}):
             error = self.assertRaises(ConfigError, self.apply, self.file | change)
             assert_that(error.problems[0].place, starts_with(*change))
 
-    def test_new_server(self):
-        """It is validated and warned about now, although it takes no part yet."""
+    def test_invited_server_is_validated_before_it_joins(self):
         self.running(larger(3, 3, quorum=2))
         answer = self.apply(with_servers(self.file, n3=N3), dry=True)
         assert_that(answer["changes"], equal_to(["servers: n3 joins when it starts"]))
@@ -70,8 +67,8 @@ class RequestTests(ReconfigurationCase):
         self.apply(with_servers(self.file, n3=N3))
         assert_that(self.apply(self.file)["changes"], has_item("servers: n3 is no longer invited"))
 
-    def test_any_spelling(self):
-        """A new server and a data point that prefers it are accepted together."""
+    def test_new_server_can_be_preferred_despite_the_system_spelling(self):
+        """The existing servers use the key `system` in place of `systems`."""
         file = larger(3, 3)
         for server in file["servers"].values():
             server["system"] = server.pop("systems")
@@ -85,15 +82,14 @@ class RequestTests(ReconfigurationCase):
         self.restart("n3", changed)
         self.await_holdings(world, {"n0": {"d0"}, "n1": set(), "n2": set(), "n3": {"d1"}})
 
-    def test_overtaken(self):
-        """A change that its author has not seen is not undone."""
+    def test_change_based_on_an_outdated_revision_is_overtaken(self):
         self.running()
         seen = self.node().config_commands.config({})["seen"]
         self.apply(self.file | {"ping_timeout": 1400}, "n1")
         answer = self.apply(self.file | {"max_packet": 1000}, seen=seen)
         assert_that(answer["outcome"], equal_to("overtaken"))
 
-    def test_config_during_a_switch(self):
+    def test_config_shows_the_new_revision_before_it_is_active(self):
         """`flip config` never labels the previous settings with the new revision's number."""
         world = self.running()
         node, changed = self.node("n1"), self.file | {"ping_timeout": 1400}
@@ -103,14 +99,12 @@ class RequestTests(ReconfigurationCase):
         world.run_until(lambda: node.config_commands.config({})["revision"] > number, 30)
         assert_that(self.committed("n1"), equal_to(changed))
 
-    def test_voters(self):
-        """They change one at a time."""
+    def test_changing_several_voters_at_once_is_refused(self):
         self.running(with_system(larger(3, 3), exclusive=True))
         error = self.refused(self.apply, with_system(self.file, voters=["n0"]), force=True)
         assert_that(error, contains_string("one voter at a time"))
 
-    def test_first_server_leaves_and_returns(self):
-        """The coordinator can remove itself, and rejoins when it is wanted again."""
+    def test_coordinator_can_be_removed_and_rejoin(self):
         world = self.running()
         self.apply(with_servers(self.file, n0=None), "n1")
         world.run(5)
@@ -123,31 +117,30 @@ class RequestTests(ReconfigurationCase):
         self.restart("n0")
         world.run_until(lambda: all(holdings(world).values()), 15)
 
-    def test_firewall(self):
-        """Nodes that answer over UDP are not called absent."""
+    def test_blocked_tcp_is_attributed_to_a_firewall(self):
+        """Nodes that answer over UDP must not be reported as absent."""
         for founded in (False, True):
             world = self.running(founded=founded)
             read("block-tcp 0").impose(world)
             changed = self.file | {"ping_timeout": 1600}
-            told = (
+            message = (
                 self.apply(changed)["complaints"]["n1"]
                 if founded
                 else self.refused(self.apply, changed)
             )
-            assert_that(told, contains_string("firewall"))
+            assert_that(message, contains_string("firewall"))
 
 
 class EffectTests(ReconfigurationCase):
     def assert_refused(self, file, reason):
-        """The diff shows the reason, and neither apply nor reload commits the file."""
+        """Assert that the diff shows the reason, and that neither apply nor reload commits."""
         before = self.committed()
         assert_that(self.apply(file, dry=True)["refusals"], has_item(contains_string(reason)))
         assert_that(self.refused(self.apply, file), contains_string(reason))
         assert_that(self.refused(self.reload, "n0", file), contains_string(reason))
         assert_that(self.committed(), equal_to(before))
 
-    def test_interface(self):
-        """A typo is refused for a system, for one data point, and in a renamed system."""
+    def test_interface_missing_on_all_hosts_is_refused_unless_forced(self):
         world = self.running(addresses())
         for machine in world.machines.values():
             machine.lacks.add("eht0")
@@ -159,16 +152,14 @@ class EffectTests(ReconfigurationCase):
             self.apply(with_system(self.file, **typo), force=True)["outcome"], equal_to("decided")
         )
 
-    def test_interface_on_one_host(self):
-        """One host that has it is enough; the others get a warning."""
+    def test_interface_missing_on_one_host_is_only_a_warning(self):
         world = self.running(addresses())
         world["n1"].lacks.add("eth1")
         answer = self.apply(with_system(self.file, config={"interface": "eth1"}), dry=True)
         assert_that(answer["refusals"], empty())
         assert_that(answer["doubts"], has_item(starts_with("n1 cannot serve ip")))
 
-    def test_only_absent_servers(self):
-        """A system is not left to nodes that are down or have not joined."""
+    def test_change_that_relies_on_absent_nodes_is_refused(self):
         world = self.running()
         world["n2"].reboot()
         world.run(5)
@@ -178,15 +169,13 @@ class EffectTests(ReconfigurationCase):
         self.assert_refused(with_system(self.file, exclusive=True, voters=["n2"]), "its voters")
         self.assert_refused(self.file | {"quorum": 3}, "quorum: 3 cannot be reached")
 
-    def test_failing_check(self):
-        """A new check that would release everything is tried first."""
+    def test_failing_check_that_would_release_everything_is_refused(self):
         self.running()
         self.patch(SimulatedProber, "probe", lambda *_: fail(CheckFailed("(refused)")))
         checked = with_system(self.file, check={"tcp": "127.0.0.1:1"}, all_unfit="release")
         self.assert_refused(checked, "health check fails")
 
-    def test_addresses_of_servers(self):
-        """Ports change one server at a time, and an address must be on its host."""
+    def test_server_addresses_must_be_local_and_change_one_at_a_time(self):
         world = self.running(larger(2, 2, **WITNESS))
         port = {"port": 2300}
         self.assert_refused(with_servers(self.file, n0=port, n1=port), "one server at a time")
@@ -197,8 +186,7 @@ class EffectTests(ReconfigurationCase):
             assert_that(self.node("n1").config.servers, equal_to(self.node("n0").config.servers))
         assert_that(self.served(), equal_to(["d0", "d1"]))
 
-    def test_exclusive_address_twice(self):
-        """A second system must not serve an exclusive address."""
+    def test_exclusive_address_in_a_second_system_is_refused(self):
         self.running(with_system(addresses(), exclusive=True))
         both = with_servers(self.file, n0={"systems": ["ip", "web"]})
         both["cluster"]["system"]["web"] = addresses()["cluster"]["system"]["ip"]
@@ -211,8 +199,7 @@ class KeyTests(ReconfigurationCase):
             self.node().config_commands.apply({"file": self.committed() | {"key": key}, **options})
         )
 
-    def test_revoked_key_never_returns(self):
-        """The drop waits for the rotation; then neither a reload nor force restores the key."""
+    def test_neither_reload_nor_force_restores_a_revoked_key(self):
         self.running()
         self.rotate()
         assert_that(self.drop_key()["outcome"], equal_to("decided"))
@@ -222,8 +209,7 @@ class KeyTests(ReconfigurationCase):
         self.reload("n1", self.committed())
         assert_that(self.refused(self.reload, "n1", self.file), contains_string("revoked"))
 
-    def test_offline_node(self):
-        """Both ways to revoke a key name the nodes that may depend on it, also invited ones."""
+    def test_revoking_a_key_that_offline_or_invited_nodes_need_takes_force(self):
         world = self.running()
         self.apply(with_servers(self.file, n3=N3))
         world["n2"].reboot()
@@ -235,23 +221,21 @@ class KeyTests(ReconfigurationCase):
         assert_that(self.refused(self.rotate, "the third key"), named)
         assert_that(self.drop_key(force=True)["outcome"], equal_to("decided"))
 
-    def test_rotation_by_list(self):
-        """Removing a key from the list revokes it."""
+    def test_removing_a_key_from_the_list_revokes_it(self):
         self.running(larger(3, 3, key="old"), founded=False)
         for keys in (["old", "new"], ["new", "old"], "new"):
             self.reload("n0", self.file | {"key": keys})
             self.world.run(3)
         assert_that(self.node("n1").config.keys, contains_exactly("new"))
 
-    def test_drop_with_a_list(self):
-        """The keys that the file lists after the first are revoked as well."""
+    def test_drop_revokes_all_listed_keys_but_the_first(self):
         self.running(larger(3, 3, key=["the new key", "the old key"]))
         self.drop_key()
         self.world.run(1)
         assert_that(self.node("n1").config.keys, contains_exactly("the new key"))
 
-    def test_node_with_a_revoked_key(self):
-        """With a witness it would serve everything; it does so only once its peer is gone."""
+    def test_node_with_a_revoked_key_serves_only_once_its_peer_is_gone(self):
+        """Its witness would otherwise give it quorum, and it would serve everything."""
         file = larger(2, 2, **WITNESS)
         self.begin(self.unchecked(file), file)
         self.rotate()
@@ -284,15 +268,13 @@ class DivergenceTests(ReconfigurationCase):
         (report,) = filter(None, notes)
         return report, "n0" if notes[0] else "n1"
 
-    def test_converge(self):
-        """One revision survives, and the other node reports what it has discarded."""
+    def test_one_revision_wins_and_the_loser_reports_its_discarded_change(self):
         report, loser = self.diverge(lambda file, id, _: with_data(file, "d0", "d1", f"by-{id}"))
         assert_that(report, contains_string(f"by-{loser} added"))
         winner = "n0" if loser == "n1" else "n1"
         assert_that(self.served(), equal_to([f"by-{winner}", "d0", "d1"]))
 
-    def test_each_removed_the_other(self):
-        """They still find each other, and one stands down."""
+    def test_one_node_stands_down_after_each_removed_the_other(self):
         _, loser = self.diverge(lambda file, _, other: with_servers(file, **{other: None}))
         assert_that(self.alarms(loser), has_key("node-removed"))
         assert_that(self.served(), equal_to(["d0", "d1"]))

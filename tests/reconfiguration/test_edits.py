@@ -1,4 +1,4 @@
-"""The rule for reloads and restarts, on simulated nodes."""
+"""How reloads and restarts commit edits of a node's file, on simulated nodes."""
 
 import msgspec
 from hamcrest import (
@@ -31,8 +31,7 @@ def downgrade(machine, file):
 
 
 class ReloadTests(ReconfigurationCase):
-    def test_keeps_commands(self):
-        """A reload submits its edit, and does not undo what the file has never had."""
+    def test_reload_commits_its_edit_and_keeps_applied_changes(self):
         self.running()
         self.apply(with_data(self.file, *MORE), "n1")
         report = self.reload("n0", self.file | {"ping_timeout": 1600})
@@ -40,8 +39,7 @@ class ReloadTests(ReconfigurationCase):
         expected = with_data(self.file, *MORE) | {"ping_timeout": 1600}
         assert_that(self.committed("n2"), equal_to(expected))
 
-    def test_behind_is_a_note(self):
-        """It is not an alarm, and ends when the file catches up, even without a reload."""
+    def test_outdated_file_is_a_note_that_clears_without_a_reload(self):
         world = self.running()
         self.apply(with_data(self.file, *MORE))
         found = status(self.node("n1").parts)
@@ -51,24 +49,21 @@ class ReloadTests(ReconfigurationCase):
         world.run(5)
         assert_that(status(self.node("n1").parts)["config"]["notes"], equal_to([]))
 
-    def test_revert(self):
-        """Returning to an earlier file is an edit."""
+    def test_reloading_an_earlier_file_reverts_the_change(self):
         self.running()
         for file in (with_data(self.file, "d1"), self.file):
             for id in IDS:
                 self.reload(id, file)
             assert_that(self.served(), equal_to(data_of(file)))
 
-    def test_revert_of_an_applied_file(self):
-        """That also holds if the file was committed by `flip apply`."""
+    def test_reloading_an_earlier_file_reverts_an_applied_file(self):
         world = self.running()
         world["n0"].file = with_data(self.file, *MORE)
         self.apply(world["n0"].file)
         self.reload("n0", self.file)
         assert_that(self.served(), equal_to(data_of(self.file)))
 
-    def test_conflict(self):
-        """Nothing changes, node-local settings included, and an alarm lasts until it is undone."""
+    def test_conflict_changes_nothing_and_raises_an_alarm_until_undone(self):
         world = self.running()
         self.apply(self.file | {"ping_timeout": 1400})
         edited = self.file | {"ping_timeout": 1600, "log_level": "debug"}
@@ -83,8 +78,7 @@ class ReloadTests(ReconfigurationCase):
         world.run(2)
         assert_that(self.alarms("n1"), equal_to({}))
 
-    def test_invalid_together(self):
-        """Edits that are valid alone can conflict with a change of a different setting."""
+    def test_edit_that_is_invalid_only_when_merged_is_a_conflict(self):
         self.running()
         self.apply(with_data(self.file, ["d0", "new"], "d1", "d2"))
         error = self.refused(self.reload, "n1", with_data(self.file, *MORE))
@@ -92,8 +86,8 @@ class ReloadTests(ReconfigurationCase):
             error, all_of(contains_string("conflict"), contains_string('"new" is already listed'))
         )
 
-    def test_already_committed_needs_a_quorum(self):
-        """An isolated node does not acknowledge anything by its outdated revision."""
+    def test_isolated_node_does_not_acknowledge_an_already_committed_edit(self):
+        """Its revision may be outdated."""
         world = self.running()
         self.apply(with_data(self.file, *MORE))
         world.cut(["n2"], ["n0", "n1"])
@@ -104,22 +98,20 @@ class ReloadTests(ReconfigurationCase):
         assert_that(self.refused(self.reload, "n2", more), contains_string("no quorum"))
         world.heal()
         world.run(10)
-        assert_that(self.refused(self.reload, "n2"), contains_string("has undone"))
+        assert_that(self.refused(self.reload, "n2"), contains_string("undone"))
 
-    def test_lost_state(self):
-        """Without a base, a differing file is refused until it matches the cluster."""
+    def test_node_without_state_must_match_the_cluster_before_it_edits(self):
         self.running()
         self.apply(with_data(self.file, *MORE))
         self.restart("n2", self.file | {"ping_timeout": 1600}, lose_state=True)
         assert_that(self.alarms("n2"), has_key("config-uncommitted"))
-        assert_that(self.refused(self.reload, "n2"), contains_string("no earlier version"))
+        assert_that(self.refused(self.reload, "n2"), contains_string("earlier version"))
         self.reload("n2", self.committed())
         self.reload("n2", self.committed() | {"ping_timeout": 1600})
         assert_that(self.committed(), has_entry("ping_timeout", 1600))
         assert_that(self.served(), equal_to(MORE))
 
-    def test_older_state(self):
-        """An earlier version stored a digest, which identifies a base that is still at hand."""
+    def test_digest_from_an_older_release_identifies_an_unedited_file(self):
         world = self.running()
         self.apply(with_data(self.file, "d0"))
         self.apply(with_data(self.file, *MORE))
@@ -128,12 +120,11 @@ class ReloadTests(ReconfigurationCase):
             world[id].kill()
             downgrade(world[id], self.file)
             self.restart(id, file)
-        assert_that(self.refused(self.reload, "n2"), contains_string("no earlier version"))
+        assert_that(self.refused(self.reload, "n2"), contains_string("earlier version"))
         self.reload("n1", edited)
         assert_that(self.committed(), equal_to(with_data(edited, *MORE)))
 
-    def test_older_state_and_a_new_file(self):
-        """The digest may be that of the committed file."""
+    def test_digest_from_an_older_release_identifies_the_committed_file(self):
         world = self.running()
         world["n1"].kill()
         downgrade(world["n1"], self.file)
@@ -141,8 +132,7 @@ class ReloadTests(ReconfigurationCase):
         self.reload("n1")
         assert_that(self.committed(), has_entry("ping_timeout", 1600))
 
-    def test_node_local(self):
-        """A revision does not activate them; their reload needs no quorum."""
+    def test_node_local_settings_change_only_by_reload_and_need_no_quorum(self):
         world = self.running()
         world["n1"].file = self.file | {"log_level": "debug"}
         answer = self.apply(self.file | {"ping_timeout": 1600, "log_level": "warn"})
@@ -154,14 +144,14 @@ class ReloadTests(ReconfigurationCase):
 
 
 class UndoneTests(ReconfigurationCase):
-    """An edit that the cluster has had and given up is not committed again by a late host."""
+    """A host that reloads late does not commit an edit that was rolled back."""
 
     def undone(self, edited):
         self.reload("n0", edited)
         self.apply(self.file, force=True)
 
-    def test_every_kind_of_edit(self):
-        """The late reload is a conflict, also together with a new edit, and changes nothing."""
+    def test_late_reload_of_any_undone_edit_is_a_conflict(self):
+        """This also holds together with a new edit."""
         self.running()
         system = self.file["cluster"]["system"]["ip"]
         second = self.file | {"cluster": {"system": {"ip": system, "web": system | {"data": []}}}}
@@ -178,36 +168,36 @@ class UndoneTests(ReconfigurationCase):
         ):
             self.undone(edited)
             for late in (edited, edited | {"max_packet": 1000}):
-                assert_that(self.refused(self.reload, "n1", late), contains_string("has undone"))
+                assert_that(self.refused(self.reload, "n1", late), contains_string("undone"))
             assert_that(self.committed(), equal_to(self.file))
             for id in IDS:
                 self.reload(id, self.file)
 
-    def test_deployed_before_the_first_reload(self):
+    def test_undone_edit_deployed_before_the_first_reload_is_a_conflict(self):
         """The base has followed the file, but the reload must not report success."""
         world = self.running()
         edited = world["n1"].file = world["n2"].file = with_data(self.file, *MORE)
         self.undone(edited)
         for late in (edited, edited, edited | {"max_packet": 1000}):
-            assert_that(self.refused(self.reload, "n1", late), contains_string("has undone"))
+            assert_that(self.refused(self.reload, "n1", late), contains_string("undone"))
         assert_that(self.committed(), equal_to(self.file))
         self.reload("n1", self.file)
         self.apply(edited)
         self.reload("n2")
 
-    def test_restart_before_the_late_reload(self):
-        """A restart does not count as the reload; a reload before the rollback does."""
+    def test_only_a_reload_before_the_rollback_avoids_the_conflict(self):
+        """A restart does not count as that reload."""
         world = self.running()
         edited = world["n1"].file = world["n2"].file = with_data(self.file, *MORE)
         self.reload("n0", edited)
         self.reload("n2")
         self.apply(self.file, force=True)
         self.restart("n1")
-        assert_that(self.refused(self.reload, "n1"), contains_string("has undone"))
+        assert_that(self.refused(self.reload, "n1"), contains_string("undone"))
         assert_that(self.reload("n2"), contains_string("is behind"))
 
-    def test_long_ago_and_while_away(self):
-        """The node has seen neither revision, and the history no longer has them."""
+    def test_undone_edit_is_refused_after_it_has_left_the_history(self):
+        """The node was offline during both revisions."""
         world = self.running()
         world["n2"].reboot()
         world.run(5)
@@ -218,8 +208,7 @@ class UndoneTests(ReconfigurationCase):
         error = self.refused(self.reload, "n2", with_data(self.file, *MORE))
         assert_that(error, contains_string("revision 4 has undone"))
 
-    def test_restart(self):
-        """Restarting every node with the edit does not overrule the rollback."""
+    def test_restarting_all_nodes_does_not_overrule_a_rollback(self):
         self.running()
         self.apply(with_data(self.file, *MORE))
         self.apply(self.file)
@@ -228,8 +217,7 @@ class UndoneTests(ReconfigurationCase):
         assert_that(self.committed(), equal_to(self.file))
         assert_that(self.alarms("n0"), has_key("config-uncommitted"))
 
-    def test_late_by_two_files(self):
-        """Accepting an earlier file after the rollback does not make a host up to date."""
+    def test_reloading_an_earlier_file_does_not_permit_the_undone_edit(self):
         self.running()
         first = self.file = self.file | {"ping_timeout": 1600}
         self.reload("n0", first)
@@ -237,8 +225,8 @@ class UndoneTests(ReconfigurationCase):
         self.reload("n1", first)
         self.refused(self.reload, "n1", with_data(first, *MORE))
 
-    def test_made_again(self):
-        """A host whose file has followed the rollback may repeat the edit; any may make another."""
+    def test_host_that_followed_the_rollback_may_repeat_the_edit(self):
+        """Any host may make a different edit."""
         self.running()
         edited = self.file | {"ping_timeout": 1600}
         for file in (edited, self.file):
@@ -251,16 +239,15 @@ class UndoneTests(ReconfigurationCase):
 
 
 class NewClusterTests(ReconfigurationCase):
-    def test_first_reload(self):
-        """It is committed for all nodes, and a data point in front moves no other."""
+    def test_first_reload_commits_for_all_nodes_and_moves_nothing(self):
         world = self.running(larger(3, 6), founded=False)
         before = holdings(world)
         self.reload("n1", with_data(self.file, "new", *data_of(self.file)))
         assert_that({id: held - {"new"} for id, held in holdings(world).items()}, equal_to(before))
         assert_that(self.committed("n2"), equal_to(world["n1"].file))
 
-    def test_node_never_started(self):
-        """The reload is local and says why; an alarm lasts until the others follow."""
+    def test_reload_is_local_while_a_node_has_never_started(self):
+        """The report gives the reason, and an alarm lasts until the peers are reloaded."""
         world = self.incomplete()
         edited = self.file | {"ping_timeout": 1600}
         report = self.reload("n0", edited)
@@ -272,8 +259,7 @@ class NewClusterTests(ReconfigurationCase):
         world.run(15)
         assert_that(self.alarms("n0"), not_(has_key("config-mismatch")))
 
-    def test_last_local_reload(self):
-        """It does not ask for more."""
+    def test_last_local_reload_reports_that_all_nodes_match(self):
         self.incomplete()
         edited = self.file | {"ping_timeout": 1600}
         for id in IDS[:2]:
@@ -281,8 +267,7 @@ class NewClusterTests(ReconfigurationCase):
         self.restart("n2")
         assert_that(self.reload("n2", edited), contains_string("all nodes run this file"))
 
-    def test_files_differ_by_host(self):
-        """Then no first revision is forced on them."""
+    def test_no_revision_is_committed_while_files_differ_by_host(self):
         self.incomplete()
         self.restart("n2", self.file | {"max_packet": 1000})
         report = self.reload("n0", self.file | {"ping_timeout": 1600})
@@ -302,20 +287,17 @@ class RestartTests(ReconfigurationCase):
         assert_that(self.served(), equal_to(sorted({*before, "new"})))
         assert_that([self.alarms(id) for id in IDS], equal_to([{}] * 3))
 
-    def test_before_the_first_revision(self):
-        """The file is committed when the last node has restarted, and not before."""
+    def test_rolling_restart_commits_the_first_revision_at_the_last_node(self):
         self.running(founded=False)
         self.deploy()
         assert_that(self.node().committed.file, equal_to(with_data(self.file, *MORE)))
 
-    def test_after_a_command(self):
-        """Only its edits are."""
+    def test_rolling_restart_commits_its_edit_and_keeps_applied_changes(self):
         self.running()
         self.apply(with_data(self.file, "d0", "d1", "d2", "other"))
         self.deploy()
 
-    def test_edit_that_was_undone(self):
-        """A node that missed a reload does not repeat the edit by restarting."""
+    def test_node_that_missed_a_reload_does_not_redo_it_by_restarting(self):
         self.running()
         for id in IDS[:2]:
             self.reload(id, with_data(self.file, *MORE))
@@ -324,22 +306,20 @@ class RestartTests(ReconfigurationCase):
             self.restart(id, with_data(self.file, *MORE))
         assert_that(self.served(), equal_to(data_of(self.file)))
 
-    def test_one_of_two_removes_the_other(self):
-        """That node alone is not every node."""
+    def test_one_of_two_nodes_cannot_remove_the_other_by_restarting(self):
         self.running(larger(2, 2))
         self.restart("n0", self.file | {"servers": {"n0": self.file["servers"]["n0"]}})
         assert_that(self.committed("n1"), equal_to(self.file))
 
-    def test_beside_an_older_node(self):
-        """It cannot say how it was started, so one restart must not commit anything."""
+    def test_one_restart_commits_nothing_beside_older_nodes(self):
+        """Older nodes do not report the file that they were started with."""
         self.running(founded=False)
         for id in IDS[1:]:
             self.patch(self.node(id)._reload, "annotate", lambda answer: answer)
         self.restart("n0", with_data(self.file, *MORE))
         assert_that(self.node("n1").committed, none())
 
-    def test_cold_start(self):
-        """A new cluster that was stopped starts with the new file, even without all nodes."""
+    def test_cold_start_uses_the_new_file_without_all_nodes(self):
         world = self.running(founded=False)
         for id in IDS:
             world[id].reboot()

@@ -57,8 +57,7 @@ class FenceTests(ReconfigurationCase):
     def await_served(self, limit):
         return self.world.run_until(lambda: all(map(self.owners.of, RESOURCES)), limit)
 
-    def test_isolated_owner(self):
-        """The new owner waits until the old lease has ended."""
+    def test_new_owner_waits_for_the_lease_of_an_isolated_owner(self):
         for name, steps in CHANGES.items():
             world = self.prepare()
             world.cut(["n2"], ["n0", "n1"])
@@ -69,7 +68,7 @@ class FenceTests(ReconfigurationCase):
             self.await_served(30)
             assert_that(self.owners.twice, empty(), name)
 
-    def test_owner_that_misses_the_revision(self):
+    def test_owner_that_misses_the_revision_does_not_overlap(self):
         """It reaches the voters, but they renew nothing for a data point that has lost a member."""
         world = self.prepare(with_data(FILE, "d0", "d1", ["x", "d2"]))
         self.patch(self.node("n2")._reload, "follow", lambda revision: Deferred())
@@ -78,8 +77,7 @@ class FenceTests(ReconfigurationCase):
         assert_that(self.owners.twice, empty())
 
     @sampled([*CHANGES])
-    def test_healthy_cluster(self, names):
-        """The fence is lifted once all have released, long before the lease would end."""
+    def test_fence_is_lifted_as_soon_as_all_nodes_have_released(self, names):
         for name in names:
             world = self.prepare()
             world["n2"].hook_time = Uniform(0.5, 0.6)
@@ -90,7 +88,7 @@ class FenceTests(ReconfigurationCase):
             assert_that(self.owners.twice, empty(), name)
             assert_that(self.node().committed.fences, empty(), name)
 
-    def test_local_reload(self):
-        """Without a revision there is no fence, so the change is refused."""
+    def test_local_reload_that_would_need_a_fence_is_refused(self):
+        """Only a revision can hold a fence."""
         self.incomplete(FILE)
         assert_that(self.refused(self.reload, "n0", renamed(FILE)), contains_string("two leases"))

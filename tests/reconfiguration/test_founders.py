@@ -20,13 +20,13 @@ def without(file, id):
 
 
 def replacements(file):
-    """Yield files in which a data point is replaced; their digests rank on both sides of its."""
+    """Yield files with one data point replaced, with digests above and below the original's."""
     for name in "uvwx":
         yield with_data(file, "d0", "d1", name), ["d0", "d1", name]
 
 
 class FoundersCase(ReconfigurationCase):
-    def bereaved(self, file=None, *dead):
+    def with_nodes_down(self, file=None, *dead):
         """Start a cluster, and then switch off some of its machines, by default the last."""
         world = self.running(file, founded=False)
         for id in dead or [*world.machines][-1:]:
@@ -36,15 +36,15 @@ class FoundersCase(ReconfigurationCase):
 
 
 class MajorityTests(FoundersCase):
-    def test_nothing_is_committed(self):
+    def test_founders_are_recorded_without_committing_a_revision(self):
         """Until a change, the state directory is one that every older release can use."""
         self.running(founded=False)
         for id in IDS:
             consensus = self.node(id).parts.consensus
             assert_that((consensus.number, {*consensus.founders.disks}), equal_to((0, {*IDS})))
 
-    def test_nothing_moves(self):
-        """The first revision has the placement of the file, also when the dead node returns."""
+    def test_first_revision_moves_nothing(self):
+        """The placement also stays that of the file when the dead node returns."""
         world = self.running(larger(3, 7), founded=False)
         complete = holdings(world)
         world["n2"].reboot()
@@ -56,47 +56,46 @@ class MajorityTests(FoundersCase):
         self.restart("n2")
         assert_that(holdings(world), equal_to(complete))
 
-    def test_remove_the_dead(self):
-        """That also holds with an exclusive system, and after the survivors have restarted."""
+    def test_restarted_majority_can_remove_a_dead_server(self):
         for exclusive in (False, True):
-            self.bereaved(with_system(larger(3, 3), exclusive=exclusive))
+            self.with_nodes_down(with_system(larger(3, 3), exclusive=exclusive))
             for id in IDS[:2]:
                 self.restart(id)
             self.world.run(8)
             assert_that(self.apply(without(self.file, "n2"))["outcome"], equal_to("decided"))
             self.world.run_until(lambda: len(self.node().committed.members) == 2, 20)
 
-    def test_reload(self):
-        """The node that returns follows it, and its file still has a base."""
-        self.bereaved()
+    def test_majority_commits_a_reload_and_the_returning_node_can_edit(self):
+        self.with_nodes_down()
         report = self.reload("n0", with_data(self.file, "d0", "d1", "new"))
         assert_that(report, contains_string("committed for all nodes"))
         self.restart("n2")
         self.reload("n2", self.file | {"ping_timeout": 1600})
         assert_that(self.served(), equal_to(["d0", "d1", "new"]))
 
-    def test_just_died(self):
-        """No firewall is blamed for a peer that is not known to be down yet."""
+    def test_undetected_failure_is_not_attributed_to_a_firewall(self):
         for founded in (False, True):
             world = self.running(larger(2, 2, ping_timeout=60_000), founded=founded)
             world["n1"].kill()
             changed = self.file | {"max_packet": 1000}
-            told = self.apply(changed, force=True) if founded else self.refused(self.apply, changed)
+            outcome = (
+                self.apply(changed, force=True) if founded else self.refused(self.apply, changed)
+            )
             assert_that(
-                str(told), all_of(contains_string("n1"), is_not(contains_string("firewall")))
+                str(outcome), all_of(contains_string("n1"), is_not(contains_string("firewall")))
             )
 
-    def test_minority(self):
-        """Its reload fails, because the others could commit a change without it."""
+    def test_reload_in_a_minority_is_refused(self):
+        """The majority could commit a different change."""
         world = self.running(founded=False)
         world.cut(["n0"], ["n1", "n2"])
         world.run(8)
         error = self.refused(self.reload, "n0", self.file | {"config_version": 1})
         assert_that(error, contains_string("needs a majority"))
 
-    def test_lost_state(self):
-        """A node that has lost its state is no founder: it may have promised something."""
-        world = self.bereaved()
+    def test_node_with_lost_state_does_not_count_towards_the_majority(self):
+        """It may have forgotten a promise."""
+        world = self.with_nodes_down()
         self.restart("n1", lose_state=True)
         world.run(5)
         for id in IDS[:2]:
@@ -104,16 +103,14 @@ class MajorityTests(FoundersCase):
             error = self.refused(self.reload, id, self.file | {"ping_timeout": 1600})
             assert_that(error, contains_string("needs a majority"))
 
-    def test_replaced_host_with_another_file(self):
-        """It follows the majority."""
+    def test_replaced_host_with_a_different_file_follows_the_majority(self):
         self.running(founded=False)
         self.restart("n2", self.file | {"max_packet": 1000}, lose_state=True)
         self.reload("n0", self.file | {"ping_timeout": 1600})
         assert_that(self.committed("n2"), equal_to(self.file | {"ping_timeout": 1600}))
 
-    def test_restarted_with_an_edit(self):
-        """The old file of the node that was away does not undo it."""
-        self.bereaved()
+    def test_returning_nodes_old_file_does_not_undo_a_restart_edit(self):
+        self.with_nodes_down()
         for id in IDS[:2]:
             self.restart(id, with_data(self.file, "d0", "d1", "new"))
         self.restart("n2")
@@ -122,11 +119,10 @@ class MajorityTests(FoundersCase):
 
 
 class FileByFileTests(FoundersCase):
-    def test_remove_by_restart(self):
-        """The others are restarted with a file that lacks the dead server, even the last of two."""
+    def test_survivors_remove_a_dead_server_by_restarting_without_it(self):
         for count, exclusive in ((3, False), (3, True), (2, False), (2, True)):
             file = with_system(larger(count, 3), exclusive=exclusive)
-            world = self.bereaved(file)
+            world = self.with_nodes_down(file)
             *alive, dead = world.machines
             for id in alive:
                 self.restart(id, without(file, dead))
@@ -134,8 +130,8 @@ class FileByFileTests(FoundersCase):
             assert_that([*self.node().config.servers], equal_to(alive))
             assert_that(self.served(), equal_to(["d0", "d1", "d2"]))
 
-    def test_absent_node_is_outranked(self):
-        """A local reload stands against the old file, whatever its digest, even after a restart."""
+    def test_local_reload_outranks_the_old_file_of_an_absent_node(self):
+        """This holds for any digest, and after a restart."""
         for file, data in replacements(larger(3, 3)):
             self.incomplete()
             for id in IDS[:2]:
@@ -145,14 +141,14 @@ class FileByFileTests(FoundersCase):
             assert_that(self.node("n2").parts.reconciler.cluster_view.planning(), equal_to(False))
             assert_that(self.served(), equal_to(data))
 
-    def test_pair(self):
-        """The survivor of two is no minority: its peer can commit nothing alone."""
-        self.bereaved(larger(2, 2))
+    def test_survivor_of_two_nodes_reloads_locally(self):
+        """Its peer cannot commit anything alone."""
+        self.with_nodes_down(larger(2, 2))
         report = self.reload("n0", self.file | {"ping_timeout": 1600})
         assert_that(report, contains_string("this node only"))
 
-    def test_oldest_release(self):
-        """Beside a node without consensus, files are rolled out, and no majority undoes that."""
+    def test_reload_stays_local_beside_a_node_without_consensus(self):
+        """No majority may override it later."""
         world = self.running(larger(5, 3), founded=False)
         self.patch(self.node("n4").parts.membership.sync, "answers", None)
         self.node("n4").parts.membership.amend(revision=0)
@@ -167,17 +163,16 @@ class FileByFileTests(FoundersCase):
         self.refused(self.apply, self.file | {"max_packet": 1000}, "n1")
         assert_that(self.node("n1").committed, none())
 
-    def test_reload_without_state(self):
-        """That node knows no founders, so its reload is local; they must not override it."""
-        self.bereaved(larger(5, 3))
+    def test_majority_cannot_override_the_reload_of_a_node_without_state(self):
+        """That node knows no founders, so its reload is local."""
+        self.with_nodes_down(larger(5, 3))
         self.restart("n3", lose_state=True)
         report = self.reload("n3", self.file | {"ping_timeout": 1600})
         assert_that(report, contains_string("this node only"))
         self.world.run(3)
         self.refused(self.apply, self.file | {"max_packet": 1000})
 
-    def test_deliberately_different(self):
-        """A founder that was restarted alone with a different file ends the founding."""
+    def test_founders_are_forgotten_while_one_runs_a_different_file(self):
         world = self.running(founded=False)
         world.cut(["n2"], ["n0", "n1"])
         self.restart("n2", self.file | {"max_packet": 1000})
@@ -205,22 +200,22 @@ class SurvivorTests(FoundersCase):
         world.run(6)
         return file
 
-    def test_outage(self):
+    def test_restart_does_not_apply_an_edit_that_causes_an_outage(self):
         edited = copy.deepcopy(self.survivor())
         edited["servers"]["n0"]["systems"] = []
         self.upgrade("n0", edited)
         assert_that(self.served(), equal_to(["d0", "d1"]))
         assert_that(self.alarms("n0")["config-uncommitted"], contains_string("unsafe"))
 
-    def test_witness(self):
+    def test_removing_a_needed_witness_requires_a_lower_quorum(self):
         file = self.survivor()
         without = {name: value for name, value in file.items() if name != "witness"}
         error = self.assertRaises(ConfigError, self.reload, "n0", without)
         assert_that(str(error), contains_string("only through its witness"))
         self.reload("n0", without | {"quorum": 1})
 
-    def test_witness_is_replaced(self):
-        """An address counts once it answers, and adding one does not interrupt the quorum."""
+    def test_witness_change_must_keep_an_address_that_answers(self):
+        """Adding an address does not interrupt the quorum."""
         file, good, typo = self.survivor(), "10.0.0.254", "10.0.0.253"
         membership = self.node("n0").parts.membership
         since = membership.quorum_tracker.in_touch_since
@@ -233,13 +228,13 @@ class SurvivorTests(FoundersCase):
         )
         assert_that(str(error), contains_string(f"keep an address that answers ({good})"))
 
-    def test_unreachable_bind(self):
+    def test_bind_address_that_peers_cannot_reach_is_refused(self):
         self.running()
         error = self.assertRaises(ConfigError, self.reload, "n0", self.file | {"bind": "10.9.0.1"})
         assert_that(str(error), contains_string("could not reach this node on 10.9.0.1"))
 
-    def test_exclusive_beside_a_holder(self):
-        """That includes n1, which holds nothing."""
+    def test_restart_cannot_make_a_system_exclusive_while_an_owner_is_away(self):
+        """This includes n1, which holds nothing."""
         file = larger(3, 3)
         file["servers"]["n1"]["systems"] = []
         world = self.running(file, founded=False)
@@ -258,9 +253,8 @@ class ForcedTests(FoundersCase):
         confirm(self.world, "n0", *dead)
         return self.apply(with_data(file, "d0", "d1", "forced"))["revision"]
 
-    def test_outranks_the_others(self):
-        """Their own first change does not replace it, although its author was away."""
-        world = self.bereaved(None, "n1", "n2")
+    def test_forced_revision_outranks_later_changes_of_the_majority(self):
+        world = self.with_nodes_down(None, "n1", "n2")
         assert_that(self.forced(self.file, "n1", "n2"), equal_to(ERA))
         world["n0"].reboot()
         for id in ("n1", "n2"):
@@ -272,8 +266,7 @@ class ForcedTests(FoundersCase):
         assert_that(self.served(), equal_to(["d0", "d1", "forced"]))
         assert_that(self.node("n1").committed.members.keys(), equal_to({*IDS}))
 
-    def test_without_founders(self):
-        """A node that has never run can join afterwards."""
+    def test_node_that_never_ran_joins_after_a_forced_revision(self):
         self.file = larger(2, 2)
         self.world = world = self.cluster(self.file)
         world.agree(self.file)

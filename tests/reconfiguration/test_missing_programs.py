@@ -29,7 +29,7 @@ class MissingProgramTests(ReconfigurationCase):
         world.run(5)
         return world
 
-    def test_ineligible_until_it_appears(self):
+    def test_node_is_ineligible_until_the_program_appears(self):
         for setting in ("alive", "down", "verify", "on_acquire"):
             world = self.lacking(setting, "n2")
             assert_that(self.alarms("n2")["program-missing"], contains_string(f"ip.{setting}"))
@@ -38,8 +38,7 @@ class MissingProgramTests(ReconfigurationCase):
             world.run_until(lambda world=world: bool(holdings(world)["n2"]), 10)
             assert_that(self.alarms("n2"), is_not(has_key("program-missing")))
 
-    def test_votes_and_catches_up(self):
-        """It completes the majority for a failover, for leases, and for an unrelated change."""
+    def test_node_still_counts_for_failover_leases_and_changes(self):
         for exclusive in (False, True):
             world = self.lacking("down", "n2", exclusive=exclusive)
             world["n1"].reboot()
@@ -47,8 +46,7 @@ class MissingProgramTests(ReconfigurationCase):
             answer = self.apply(self.file | {"max_packet": 1000})
             assert_that(self.node("n2").config.revision, equal_to(answer["revision"]))
 
-    def test_moved_while_all_were_stopped(self):
-        """All start and activate nothing that they could not release; a reload repairs it."""
+    def test_nothing_is_acquired_without_a_down_program_until_a_reload(self):
         for exclusive in (False, True):
             world = self.lacking("down", *IDS, exclusive=exclusive)
             assert_that(self.served(), empty())
@@ -57,8 +55,7 @@ class MissingProgramTests(ReconfigurationCase):
             assert_that([len(held) for held in holdings(world).values()], equal_to([1] * 3))
             assert_that([self.alarms(id) for id in IDS], equal_to([{}] * 3))
 
-    def test_repair_releases_nothing(self):
-        """What has stayed active since a crash is kept, whether the path or the host is fixed."""
+    def test_fixing_the_path_or_the_host_releases_nothing(self):
         for ids, moved in ((IDS, True), (["n2"], True), (["n2"], False)):
             world = self.running(with_system(larger(3, 3), down="old"))
             for id in ids:
@@ -81,8 +78,8 @@ class MissingProgramTests(ReconfigurationCase):
             changes.append((machine.id, point))
         Machine.cease(machine, point, *members)
 
-    def test_one_host_is_repaired(self):
-        """The attempts of the others leave no claim in its way."""
+    def test_first_repaired_host_acquires_everything(self):
+        """The failed attempts of its peers leave no claims."""
         for setting, exclusive in (("down", False), ("down", True), ("alive", False)):
             world = self.lacking(setting, *IDS, exclusive=exclusive)
             world["n1"].lacks.clear()
@@ -97,7 +94,7 @@ class MissingProgramTests(ReconfigurationCase):
         self.restart("n2")
         return world
 
-    def test_appears_during_the_shutdown(self):
+    def test_shutdown_completes_once_the_down_program_appears(self):
         world = self.running(with_system(larger(3, 3), down="old", exclusive=True))
         world["n2"].reboot()
         world["n2"].lacks.add("old")
@@ -108,7 +105,7 @@ class MissingProgramTests(ReconfigurationCase):
         world["n2"].lacks.clear()
         world.await_end(world["n2"], 5)
 
-    def test_leftover_is_no_proof_of_a_second_owner(self):
+    def test_leftover_is_reported_as_only_possibly_active(self):
         self.leftover()
         for id in IDS:
             troubles = {one["code"]: one["text"] for one in status(self.node(id).parts)["troubles"]}
@@ -125,8 +122,7 @@ class MissingProgramTests(ReconfigurationCase):
         assert_that(served_systems(node.parts.reconciler.claims()), empty())
         assert_that(self.result(Deferred.fromCoroutine(node.restart.prepare())), is_(None))
 
-    def test_leftover_blocks_no_handover(self):
-        """It stays on record, and is cleaned up when the program is back."""
+    def test_leftover_blocks_no_handover_and_is_cleaned_up_later(self):
         for exclusive in (False, True):
             world = self.leftover(exclusive=exclusive)
             owner = next(id for id, held in holdings(world).items() if "d2" in held)
@@ -140,8 +136,7 @@ class MissingProgramTests(ReconfigurationCase):
             world.run(5)
             assert_that(journal.held(), empty())
 
-    def test_leftover_is_not_claimed_again(self):
-        """Not even by a run that starts while no peer holds it."""
+    def test_leftover_is_not_claimed_after_a_restart_without_an_owner(self):
         world = self.leftover()
         owner = next(id for id, held in holdings(world).items() if "d2" in held)
         world["n2"].kill()
@@ -151,7 +146,7 @@ class MissingProgramTests(ReconfigurationCase):
         assert_that(self.served(), equal_to(DATA))
         assert_that([one.datum for one in self.node("n2").journal.held()], equal_to(["d2"]))
 
-    def test_first_change_replaces_it(self):
+    def test_first_revision_can_replace_a_missing_program(self):
         world = self.running(founded=False)
         for machine in world.machines.values():
             machine.lacks.add(self.file["cluster"]["system"]["ip"]["alive"])
@@ -159,8 +154,7 @@ class MissingProgramTests(ReconfigurationCase):
         world.run(5)
         assert_that([self.served(), *map(self.alarms, IDS)], equal_to([DATA, {}, {}, {}]))
 
-    def test_notify_script(self):
-        """If no node has it, they serve all the same, and it is told their roles once it exists."""
+    def test_notify_script_missing_on_all_nodes_does_not_stop_serving(self):
         scripts = [{"name": "VI", "notify": "old"}]
         world = self.lacking("on_acquire", *IDS, keepalived_notify=scripts)
         assert_that(self.served(), equal_to(DATA))
@@ -169,8 +163,8 @@ class MissingProgramTests(ReconfigurationCase):
         world.run(15)
         assert_that([self.alarms(id) for id in IDS], equal_to([{}] * 3))
 
-    def test_review(self):
-        """A change that introduces a missing program is refused; if forced, the node hands over."""
+    def test_change_to_a_missing_program_is_refused_unless_forced(self):
+        """If it is forced, the node hands over."""
         world = self.running()
         world["n2"].lacks.add("new")
         changed = with_system(self.file, alive="new", down="new")
@@ -181,7 +175,7 @@ class MissingProgramTests(ReconfigurationCase):
 
 
 class ReplacedProgramTests(ReconfigurationCase):
-    """The `down` program with which n2 has acquired d2 is deleted before it has run there."""
+    """The `down` program under which n2 acquired d2 is deleted before it has run."""
 
     def changes(self, **settings):
         """Yield a file, and each successor of it that requires a release and has a new program."""
@@ -203,7 +197,7 @@ class ReplacedProgramTests(ReconfigurationCase):
         assert_that(len(self.served()), equal_to(len({*self.served()})))
         assert_that(self.node("n2").parts.reconciler.holds_outdated, is_(False))
 
-    def test_stopped_during_the_change(self):
+    def test_node_stopped_during_the_change_releases_with_the_new_program(self):
         for file, changed in (*self.changes(), next(self.changes(exclusive=True))):
             self.running(file)
             self.crash()
@@ -211,13 +205,13 @@ class ReplacedProgramTests(ReconfigurationCase):
             self.restart("n2")
             self.assert_recovered()
 
-    def test_running_during_the_change(self):
+    def test_running_node_releases_with_the_new_program(self):
         for file, changed in self.changes():
             self.running(file)["n2"].lacks.add("old")
             self.apply(changed, force=True)
             self.assert_recovered()
 
-    def test_starts_with_the_changed_file(self):
+    def test_node_started_with_the_new_file_releases_with_the_new_program(self):
         file, changed = next(self.changes())
         self.running(file, founded=False)
         self.crash()
@@ -225,8 +219,8 @@ class ReplacedProgramTests(ReconfigurationCase):
         self.restart("n2", changed)
         self.assert_recovered()
 
-    def test_pending_cleanup(self):
-        """The claim had given way to a peer's before the change."""
+    def test_pending_cleanup_uses_the_new_program(self):
+        """The node had yielded its claim to a peer before the change."""
         for file, changed in self.changes():
             self.running(file)
             self.crash(Machine.reboot)
@@ -234,7 +228,7 @@ class ReplacedProgramTests(ReconfigurationCase):
             self.apply(changed, force=True)
             self.assert_recovered()
 
-    def test_pending_cleanup_is_forced(self):
+    def test_forced_release_clears_a_pending_cleanup(self):
         file, changed = next(self.changes())
         self.running(file)
         self.crash(Machine.reboot)
@@ -245,8 +239,7 @@ class ReplacedProgramTests(ReconfigurationCase):
         self.world.run(1)
         assert_that(self.node("n2").journal.held(), empty())
 
-    def test_without_successor(self):
-        """The record stays, also for a pending cleanup, until the old program is back."""
+    def test_resource_without_a_successor_waits_for_the_old_program(self):
         file, changed = next(self.changes())
         for restarted in (False, True):
             world = self.running(file)

@@ -143,8 +143,8 @@ class Model(Operator, RuleBasedStateMachine):
 
 class ModelTests(SynchronousTestCase):
     @sampled(20, small=4)
-    def test_model(self, runs):
-        """No change is undone unless a request names it, and a reload commits all of its edits."""
+    def test_changes_persist_until_a_request_reverts_them(self, runs):
+        """A successful reload also commits all of its edits."""
         chosen = settings(
             derandomize=True,
             max_examples=runs,

@@ -25,8 +25,8 @@ class OlderNodeTests(ReconfigurationCase):
     def assert_unordered(self):
         assert_that(self.node().config.systems["ip"].order, equal_to(()))
 
-    def test_every_way(self):
-        """Neither force nor a reload gets the setting in, but other changes work."""
+    def test_new_setting_is_refused_by_apply_force_and_reload(self):
+        """Other changes still work."""
         self.begin_mixed()
         for options in ({}, {"dry": True}, {"force": True}):
             assert_that(self.refused(self.apply, self.ordered, **options), contains_string(REFUSED))
@@ -34,8 +34,7 @@ class OlderNodeTests(ReconfigurationCase):
         assert_that(self.apply(with_data(self.file, "d0"))["outcome"], equal_to("decided"))
         self.assert_unordered()
 
-    def test_before_the_first_revision(self):
-        """Neither a local reload nor a restart applies it to one node."""
+    def test_local_reload_and_restart_do_not_apply_a_new_setting(self):
         self.begin_mixed(founded=False)
         assert_that(self.refused(self.reload, "n0", self.ordered), contains_string(REFUSED))
         self.restart("n1", self.ordered)
@@ -44,8 +43,7 @@ class OlderNodeTests(ReconfigurationCase):
         assert_that(self.alarms("n0")["config-uncommitted"], contains_string(REFUSED))
         self.assert_unordered()
 
-    def test_down(self):
-        """A member that was last seen old counts until a change removes it."""
+    def test_older_node_that_is_down_blocks_the_setting_until_removed(self):
         self.begin_mixed()
         self.world["n2"].reboot()
         self.world.run(5)
@@ -53,7 +51,7 @@ class OlderNodeTests(ReconfigurationCase):
         assert_that(error, contains_string("the flip version last seen on n2 does not support"))
         assert_that(self.apply(with_servers(self.ordered, n2=None))["outcome"], equal_to("decided"))
 
-    def test_never_seen(self):
+    def test_node_of_unknown_version_causes_only_a_warning(self):
         world = self.running()
         for machine in world.machines.values():
             machine.reboot()
@@ -62,8 +60,7 @@ class OlderNodeTests(ReconfigurationCase):
         answer = self.apply(with_system(self.file, order=["n1"]))
         assert_that(answer["doubts"], has_item(contains_string("version on n2 is unknown")))
 
-    def test_downgraded_later(self):
-        """Its peers raise an alarm, and changes that add no such setting still work."""
+    def test_later_downgrade_raises_an_alarm_but_allows_other_changes(self):
         self.running()
         ordered = with_system(self.file, order=["n1"])
         self.apply(ordered)

@@ -13,8 +13,8 @@ class OverrideTests(ReconfigurationCase):
     def interfaces(self, id):
         return {one.interface for one, found in self.world[id].stack.dump().items() if found.marked}
 
-    def test_life(self):
-        """An override moves only its server's address, and a removed server releases it."""
+    def test_override_moves_only_its_servers_address(self):
+        """The server releases that address when it is removed."""
         world = self.running(addresses())
         file = with_servers(self.file, n1=ENS3)
         assert_that(self.apply(file)["changes"], equal_to(["servers.n1.config: changed"]))
@@ -22,8 +22,7 @@ class OverrideTests(ReconfigurationCase):
         self.apply(with_servers(file, n1=None))
         world.run_until(lambda: len(self.served()) == 2 and not self.interfaces("n1"), 10)
 
-    def test_outage(self):
-        """The review judges each server by its own interface."""
+    def test_review_checks_each_servers_own_interface(self):
         world = self.running(addresses(2))
         for machine in world.machines.values():
             machine.lacks.add("ens3")
@@ -33,8 +32,7 @@ class OverrideTests(ReconfigurationCase):
         error = self.refused(self.apply, with_servers(self.file, n0=ENS3, n1=ENS3))
         assert_that(error, contains_string("no node could serve"))
 
-    def test_detection(self):
-        """Omitting the interface is refused unless a host can detect it."""
+    def test_omitting_the_interface_requires_a_host_that_can_detect_it(self):
         world = self.running(with_system(addresses(2), exclusive=True, **ENS3))
         detected = with_system(self.file, config={})
         for machine in world.machines.values():
@@ -50,14 +48,13 @@ class OverrideTests(ReconfigurationCase):
 
 
 class OrderTests(ReconfigurationCase):
-    def test_failover(self):
+    def test_failover_follows_the_order(self):
         world = self.running(with_system(larger(3, 1), type="failover", order=["n2", "n1"]))
         assert_that(holdings(world)["n2"], equal_to({"d0"}))
         world["n2"].reboot()
         self.await_holdings(world, {"n0": set(), "n1": {"d0"}, "n2": set()})
 
-    def test_shard(self):
-        """A new order reassigns default owners; a server that has not joined is skipped."""
+    def test_new_order_reassigns_shards_and_skips_unjoined_servers(self):
         world = self.running()
         file = with_servers(self.file, n3={"ip": "10.0.0.4", "port": 2200, "systems": ["ip"]})
         self.apply(with_system(file, order=["n3", "n2", "n1"]))

@@ -74,7 +74,7 @@ class PredictionCase(ReconfigurationCase):
 
 
 class PlacementTests(PredictionCase):
-    def test_new_vip_releases_all(self):
+    def test_new_vip_that_would_release_all_others_is_refused(self):
         """One VIP on a missing interface makes every node unhealthy, also an older one."""
         self.without_typo(with_system(addresses(), all_unfit="release", check=CHECK))
         added = with_data(self.file, ONE, TWO, {"id": "198.51.100.1", **TYPO})
@@ -84,8 +84,8 @@ class PlacementTests(PredictionCase):
             assert_that(self.preview(with_system(added, all_unfit="stay"))["refusals"], empty())
             self.as_older("n0", "n1", "n2")
 
-    def test_link_local_on_two_links(self):
-        """These are two resources, so one can be exclusive, and each is removed by itself."""
+    def test_link_local_address_on_two_links_is_two_resources(self):
+        """One can be exclusive, and each is removed separately."""
         self.running(with_system(addresses(), exclusive=True, data=["fe80::1"]))
         both = with_servers(self.file, n0={"systems": ["ip", "web"]})
         systems = both["cluster"]["system"]
@@ -96,8 +96,7 @@ class PlacementTests(PredictionCase):
         systems["ip"] = systems["ip"] | {"data": ["fe80::2"]}
         assert_that(self.releases(both), equal_to([("fe80::1", "n0", "removed")]))
 
-    def test_drain(self):
-        """A drained node is no target, under whatever name."""
+    def test_drained_node_is_no_target_even_after_a_rename(self):
         self.running()
         self.result(self.node("n0").parts.reconciler.failback.drain())
         self.world.run(2)
@@ -105,8 +104,8 @@ class PlacementTests(PredictionCase):
             targets = {one["target"] for one in self.preview(file)["moves"]}
             assert_that(targets - {"n1", "n2", None}, empty())
 
-    def test_end_of_a_drain(self):
-        """Resources that join an undrained system are no longer covered, unlike renamed ones."""
+    def test_moving_resources_out_of_a_drained_system_causes_a_warning(self):
+        """A rename keeps the drain, except on an older node."""
         file = with_servers(larger(3, 2), n0={"systems": ["ip", "web"]})
         systems = file["cluster"]["system"]
         systems["web"] = systems["ip"] | {"data": ["w"]}
@@ -125,8 +124,7 @@ class PlacementTests(PredictionCase):
         for changed in (merged, rename):
             assert_that(self.preview(changed)["doubts"], warning)
 
-    def test_deferred_failback(self):
-        """The resources return if the change ends the wait, and not otherwise."""
+    def test_deferred_failback_is_predicted_only_if_the_change_ends_it(self):
         world = self.running(with_system(larger(3, 3), failback="manual"))
         self.restart("n0")
         assert_that(self.releases(with_system(self.file, delay=60)), empty())
@@ -134,8 +132,7 @@ class PlacementTests(PredictionCase):
         auto = with_system(self.file, failback="auto")
         assert_that(self.releases(auto), equal_to([("d0", holder, "moved")]))
 
-    def test_new_check(self):
-        """It is tried on every host, and a penalty counts."""
+    def test_new_check_is_tried_on_each_host_and_predicts_moves(self):
         world = self.running()
         world["n1"].ailing.fails.add("ip")
         answer = self.preview(with_system(self.file, check=CHECK))
@@ -144,8 +141,7 @@ class PlacementTests(PredictionCase):
             found = self.releases(with_system(self.file, check=check))
             assert_that(found, equal_to([("d1", "n1", "moved")]))
 
-    def test_new_check_on_an_older_node(self):
-        """Its result there is unknown, and so are the owners."""
+    def test_new_check_on_an_older_node_makes_the_preview_uncertain(self):
         self.running()
         self.as_older("n1")
         warning = has_item(contains_string("on n1 cannot forecast"))
@@ -154,14 +150,13 @@ class PlacementTests(PredictionCase):
         answer = self.preview(with_system(self.file, delay=60))
         assert_that(answer, has_entries(doubts=[], uncertain=[]))
 
-    def test_check_that_hangs(self):
-        """The host answers before the reviewer gives up on it."""
+    def test_hanging_check_is_reported_before_the_review_times_out(self):
         world = self.running()
         world["n1"].ailing.hangs.add("ip")
         slow = with_system(self.file, check=CHECK | {"interval": 30_000, "timeout": 20_000})
         assert_that(self.preview(slow)["doubts"], has_item(contains_string("no result within 7")))
 
-    def test_check_that_fails_everywhere(self):
+    def test_check_that_fails_everywhere_makes_releases_uncertain(self):
         """The nodes notice one after the other, so resources may move before they stay."""
         world = self.running()
         for machine in world.machines.values():
@@ -170,8 +165,8 @@ class PlacementTests(PredictionCase):
         assert_that(answer, has_entries(refusals=[], moves=[], uncertain=["ip"]))
         assert_that([one["certain"] for one in answer["releases"]], equal_to([False] * 3))
 
-    def test_race_towards_a_broken_node(self):
-        """The node that notices last gets everything, and keeps it."""
+    def test_check_that_could_strand_a_resource_on_a_broken_node_is_refused(self):
+        """The node that notices the failure last acquires everything, and keeps it."""
         world = self.running(with_system(larger(3, 1), type="replicate"))
         world["n1"].failing.add(("alive", "d0"))
         self.restart("n1")
@@ -179,8 +174,8 @@ class PlacementTests(PredictionCase):
             machine.ailing.fails.add("ip")
         self.assert_refused(with_system(self.file, check=CHECK), "it may stay on n1")
 
-    def test_race_through_a_vacancy(self):
-        """What is released while nodes notice one after the other is placed among all of them."""
+    def test_check_that_could_place_a_vacancy_on_a_broken_node_is_refused(self):
+        """A resource released while nodes notice the failure in turn can go to any of them."""
         world = self.running(with_system(larger(3, 1), alive_attempts=1))
         world["n1"].failing.add(("alive", "d0"))
         self.apply(file := with_system(self.file, order=["n1"]))
@@ -189,7 +184,7 @@ class PlacementTests(PredictionCase):
             machine.ailing.fails.add("ip")
         self.assert_refused(with_system(file, check=CHECK), "it may stay on n1")
 
-    def test_demoted_replica_without_a_replacement(self):
+    def test_demoted_replica_without_a_replacement_is_not_released(self):
         minor = CHECK | {"name": "minor", "penalty": 10}
         world = self.running(with_system(larger(2, 1), type="replicate", check=[minor]))
         world["n1"].failing.add(("alive", "d0"))
@@ -199,7 +194,7 @@ class PlacementTests(PredictionCase):
         answer = self.preview(with_system(self.file, delay=0))
         assert_that(answer, has_entries(refusals=[], moves=[], releases=[]))
 
-    def test_end_of_a_quarantine(self):
+    def test_change_that_ends_a_quarantine_makes_the_preview_uncertain(self):
         """Only an attempt shows whether the hook has been repaired."""
         world = self.running(with_system(larger(3, 1), alive_attempts=1))
         world["n1"].failing.add(("alive", "d0"))
@@ -209,7 +204,7 @@ class PlacementTests(PredictionCase):
         answer = self.preview(with_system(file, hook_timeout=20000))
         assert_that(answer["uncertain"], equal_to(["ip"]))
 
-    def test_failure_of_a_replaced_hook(self):
+    def test_failure_of_a_replaced_hook_does_not_quarantine_the_node(self):
         """An `alive` that was already running says nothing about the new configuration."""
         for change in ({"alive": "other"}, {"config": {"new": 1}}, {"hook_timeout": 20000}):
             world = self.running(with_system(larger(3, 1), alive_attempts=1))
@@ -225,14 +220,14 @@ class PlacementTests(PredictionCase):
             world.run(4)
             self.await_holdings(world, {"n0": set(), "n1": {"d0"}, "n2": set()}, 1)
 
-    def test_only_a_quarantined_node_remains(self):
+    def test_leaving_only_a_quarantined_node_is_refused(self):
         world = self.running(with_system(larger(3, 1), alive_attempts=1))
         world["n1"].failing.add(("alive", "d0"))
         self.apply(with_system(self.file, order=["n1"]))
         world.run(3)
         self.assert_refused(with_servers(self.file, n0=IDLE, n2=IDLE), "n1: its alive hook is fail")
 
-    def test_only_a_drained_broken_replica_remains(self):
+    def test_leaving_only_a_drained_failing_replica_is_refused(self):
         """Its failures still count after it has stopped trying."""
         world = self.running(with_system(larger(3, 1), type="replicate"))
         world["n1"].failing.add(("alive", "d0"))
@@ -241,14 +236,13 @@ class PlacementTests(PredictionCase):
         world.run(10)
         self.assert_refused(with_servers(self.file, n0=IDLE, n2=IDLE), "n1: its alive hook is fail")
 
-    def test_missing_capability(self):
+    def test_provider_without_cap_net_admin_is_refused(self):
         world = self.running(with_data(larger(3, 0), ONE, TWO))
         for id in world.machines:
             self.patch(self.node(id)._reload.host, "address_error", lambda: "CAP_NET_ADMIN missing")
         self.assert_refused(addresses(), "CAP_NET_ADMIN missing")
 
-    def test_rejected_address(self):
-        """A group needs a host that accepts all of its members."""
+    def test_group_needs_a_host_that_accepts_all_its_addresses(self):
         self.running(addresses())
         dual = with_data(self.file, [ONE, SIX], TWO)
         self.without_ipv6("n0")
@@ -259,7 +253,7 @@ class PlacementTests(PredictionCase):
         self.assert_refused(dual, "no IPv6")
         self.assert_refused(with_system(dual, config={}), "no IPv6")
 
-    def test_failing_vip_is_corrected(self):
+    def test_correcting_a_failing_vip_predicts_its_move_back(self):
         """A change that ends the quarantine also ends the expectation of a failure."""
         world = self.running(with_data(addresses(), ONE))
         world["n0"].stack.refuses = adds_ipv6
@@ -268,7 +262,7 @@ class PlacementTests(PredictionCase):
         corrected = with_system(self.file, config={"interface": "eth0", "label": "x"})
         assert_that(self.releases(corrected), equal_to([(ONE, "n1", "moved")]))
 
-    def test_failing_member_is_removed(self):
+    def test_replacing_the_failing_group_member_lifts_the_refusal(self):
         world = self.running(with_system(with_data(larger(3, 0), ["a", "b"]), alive_attempts=1))
         world["n1"].failing.add(("alive", "b"))
         self.apply(with_system(self.file, order=["n1"]))
@@ -277,7 +271,7 @@ class PlacementTests(PredictionCase):
         self.assert_refused(alone, "n1: its alive hook is failing")
         assert_that(self.preview(with_data(alone, ["a", "c"]))["refusals"], empty())
 
-    def test_route_that_discards_a_server(self):
+    def test_route_that_makes_a_server_unreachable_is_refused(self):
         self.running(addresses())
 
         def routed(route):
@@ -309,7 +303,7 @@ class PlacementTests(PredictionCase):
         ):
             assert_that(self.apply(routed(route), dry=True)["refusals"], empty(), route)
 
-    def test_rule_that_discards_a_server(self):
+    def test_rule_that_makes_a_server_unreachable_is_refused(self):
         self.running(addresses())
         table, out = "to 10.0.0.0/24 table 7", "10.0.0.0/24 table 7"
         for discards, rules, routes in (
@@ -328,8 +322,8 @@ class PlacementTests(PredictionCase):
             found = any("from reaching the server n1" in one for one in refusals)
             assert_that((found, bool(refusals)), equal_to((discards, discards)), str(rules))
 
-    def test_server_address_as_a_vip(self):
-        """Other hooks may do anything with it, and an existing one blocks no change."""
+    def test_server_address_as_a_new_vip_is_refused(self):
+        """Custom hooks may use such an address, and an existing VIP blocks no change."""
         self.running(addresses())
         taken = with_data(self.file, ONE, [TWO, self.file["servers"]["n1"]["ip"] + "/32"])
         self.assert_refused(taken, "has the address of the server n1")
@@ -342,37 +336,33 @@ class PlacementTests(PredictionCase):
             change = effects.Proposal(before, after, after, {}, [*after.servers], {})
             assert_that([*effects.partitions(change)], empty())
 
-    def test_existing_outage(self):
-        """What is not served now does not block a change."""
+    def test_existing_outage_does_not_block_a_change(self):
         world = self.running(addresses())
         for machine in world.machines.values():
             machine.stack.set_link("eth0", up=False)
         world.run(2)
         assert_that(self.preview(renamed(self.file))["refusals"], empty())
 
-    def test_namesake(self):
-        """A new system that cannot start yet takes nothing from one with the same names."""
+    def test_new_system_with_the_same_data_names_releases_nothing(self):
         self.running()
         file = with_servers(self.file, n3={"ip": "10.0.0.4", "port": 2200, "systems": ["web"]})
         file["cluster"]["system"]["web"] = file["cluster"]["system"]["ip"]
         assert_that(self.preview(file), has_entries(refusals=[], releases=[]))
 
-    def test_quorum_after_a_departure(self):
-        """The quorum that counts is the one that applies once a removed server has left."""
+    def test_quorum_is_checked_as_it_will_be_after_a_removal(self):
         world = self.running(with_system(larger(4, 2), on_isolation="release"))
         world["n1"].reboot()
         world.run(5)
         self.assert_refused(with_servers(self.file, n2=None) | {"quorum": 3}, "would be no quorum")
 
-    def test_missing_program(self):
-        """A node that lacks one gets nothing."""
+    def test_node_that_lacks_a_program_is_no_target(self):
         world = self.running(with_system(larger(3, 3), verify="look"))
         world["n2"].lacks.add("look")
         self.restart("n2")
         assert_that(self.preview(with_system(self.file, delay=60))["moves"], empty())
 
-    def test_exclusive_while_a_node_is_down(self):
-        """It may be cut off, and still serve."""
+    def test_making_a_system_exclusive_needs_down_nodes_confirmed(self):
+        """A node that seems down may be isolated and still serving."""
         world = self.running()
         world["n2"].reboot()
         world.run(5)
@@ -381,15 +371,14 @@ class PlacementTests(PredictionCase):
         confirm(world, "n0", "n2")
         assert_that(self.preview(exclusive)["refusals"], empty())
 
-    def test_rename_waits_for_a_lease(self):
+    def test_rename_warns_of_the_wait_for_a_down_nodes_lease(self):
         world = self.running(with_system(larger(3, 3), exclusive=True))
         world["n2"].reboot()
         world.run(15)
         warning = contains_string("is unserved for up to 6 s")
         assert_that(self.preview(renamed(self.file))["doubts"], has_item(warning))
 
-    def test_failing_replica_becomes_the_owner(self):
-        """It gives way at once, and not only after its backoff."""
+    def test_failing_replica_made_sole_owner_yields_without_backoff(self):
         world = self.running(with_system(larger(3, 1), type="replicate", alive_attempts=1))
         world["n0"].failing.add(("alive", "d0"))
         self.restart("n0")
@@ -397,8 +386,7 @@ class PlacementTests(PredictionCase):
         self.apply(with_system(self.file, type="failover"))
         self.await_holdings(world, {"n0": set(), "n1": {"d0"}, "n2": set()}, 2)
 
-    def test_released_signature(self):
-        """`effects.outages` still takes the claims without their owners."""
+    def test_outages_still_accepts_claims_without_owners(self):
         config = self.running().base
         lacking = (Unservable("ip", "", "no interface"),)
         answer = ConsensusResponse(0, 0, "", 0, (0, 0, ""), unservable=lacking)
@@ -408,7 +396,7 @@ class PlacementTests(PredictionCase):
 
 
 class ReleaseTests(PredictionCase):
-    def test_hook_releases_what_the_provider_never_had(self):
+    def test_hook_releases_an_address_that_the_provider_never_had(self):
         """The provider leaves an address in place unless it has added or adopted it."""
         hooked = with_system(with_data(larger(3, 0), ONE), config={"interface": "eth0"})
         provided = with_system(with_data(addresses(), ONE), order=["n1"])
@@ -423,15 +411,14 @@ class ReleaseTests(PredictionCase):
                 world.start("n0")
             self.await_holdings(world, {"n0": set(), "n1": {ONE}, "n2": set()}, 10)
 
-    def test_provider_takes_over_from_an_unknown_hook(self):
+    def test_switching_from_custom_hooks_to_the_provider_causes_a_warning(self):
         hooked = with_system(with_data(larger(3, 0), ONE), config={"interface": "eth0"})
         warning = has_item(contains_string("the down hook will not run"))
         for hooks, expected in (({}, not_(warning)), ({"alive": "own", "down": "own"}, warning)):
             self.running(with_system(hooked, **hooks))
             assert_that(self.preview(with_data(addresses(), ONE))["doubts"], expected)
 
-    def test_brief_releases(self):
-        """They are listed although no owner changes, also for older nodes."""
+    def test_release_and_reacquisition_on_the_same_node_is_listed(self):
         self.running(addresses())
         both = [(ONE, "n0", "reacquired"), (TWO, "n1", "reacquired")]
         for _ in range(2):
@@ -446,8 +433,8 @@ class ReleaseTests(PredictionCase):
             )
             self.as_older("n0", "n1")
 
-    def test_deleted_down_hook_of_an_exclusive_system(self):
-        """The provider cannot take its place."""
+    def test_deleted_down_hook_of_an_exclusive_system_causes_a_warning(self):
+        """The provider cannot release in its place."""
         world = self.running(with_system(with_data(larger(3, 0), ONE), exclusive=True))
         provided = with_system(with_data(addresses(), ONE), exclusive=True)
         warning = has_item(contains_string("the down hook is failing on n0"))
@@ -455,8 +442,7 @@ class ReleaseTests(PredictionCase):
         world["n0"].lacks.add(self.file["cluster"]["system"]["ip"]["down"])
         assert_that(self.preview(provided)["doubts"], warning)
 
-    def test_failing_down_hook(self):
-        """It matters only if the change releases something on that node."""
+    def test_failing_down_hook_causes_a_warning_only_if_it_must_run(self):
         world = self.running(with_system(larger(3, 2), type="failover"))
         world["n0"].failing.add(("down", "d1"))
         changed = with_system(with_data(self.file, "d0"), config={"x": 1})
@@ -466,23 +452,22 @@ class ReleaseTests(PredictionCase):
         assert_that(self.preview(changed)["doubts"], has_item(warning))
         assert_that(self.preview(with_data(self.file, "d0", "d2"))["doubts"], empty())
 
-    def test_same_interface(self):
-        """Detection finds the interface that was named; only an older node releases for that."""
+    def test_detecting_the_same_interface_releases_only_on_older_nodes(self):
         self.running(addresses())
         self.as_older("n1")
         found = self.releases(with_system(self.file, config={}))
         assert_that(found, equal_to([(TWO, "n1", "reacquired")]))
 
-    def test_other_interface_is_detected(self):
+    def test_detecting_a_different_interface_releases_the_addresses(self):
         self.running(with_system(addresses(), config={"interface": "eth1"}))
         assert_that(self.releases(with_system(self.file, config={})), has_length(2))
 
-    def test_reload_reports_them(self):
+    def test_reload_reports_the_releases(self):
         self.running(with_data(larger(3, 0), ["a", "b"]))
         report = self.reload("n0", with_system(self.file, config={"x": 1}))
         assert_that(report, contains_string("ip: released on n0, then acquired there again: a, b"))
 
-    def test_every_resource_is_named(self):
+    def test_release_line_names_every_resource(self):
         release = {"system": "ip", "node": "a", "then": "moved", "certain": False}
         lines = release_lines(release | {"members": [f"d{n}"]} for n in range(9))
         names = ", ".join(f"d{n}" for n in range(9))
@@ -490,7 +475,7 @@ class ReleaseTests(PredictionCase):
         assert_that(lines, contains_exactly(expected))
 
 
-class SilenceTests(PredictionCase):
+class UnresponsiveNodeTests(PredictionCase):
     def restarting(self, id, seconds):
         """Begin a graceful restart that takes this long."""
         now = self.world.now
@@ -501,21 +486,19 @@ class SilenceTests(PredictionCase):
         """Make a node's consensus requests fail, although it gossips."""
         self.node(id).parts.membership.sync.answers = None
 
-    def test_typo_with_a_silent_node(self):
+    def test_change_that_only_an_unresponsive_node_could_serve_is_refused(self):
         self.without_typo(addresses())
         self.block("n2")
         self.assert_refused(with_system(self.file, **TYPO), "n2: did not answer")
 
-    def test_silent_node_keeps_what_is_unchanged(self):
-        """It is not trusted with anything else."""
+    def test_unresponsive_node_is_relied_on_only_for_unchanged_systems(self):
         self.running(with_servers(larger(3, 3), n0=IDLE, n1=IDLE))
         self.block("n2")
         answer = self.preview(self.file | {"ping_timeout": 1400})
         assert_that(answer, has_entries(refusals=[], releases=[]))
         self.assert_refused(with_system(self.file, alive="other"), "n2: did not answer")
 
-    def test_sole_server_restarts(self):
-        """The review waits for it, and no longer."""
+    def test_review_waits_only_until_the_sole_server_has_restarted(self):
         world = self.running(with_servers(larger(3, 3), n0=IDLE, n1=IDLE))
         self.restarting("n2", 4)
         began = world.now
@@ -523,8 +506,7 @@ class SilenceTests(PredictionCase):
         assert_that(answer, has_entries(outcome="decided", releases=[]))
         assert_that(world.now - began, less_than(8))
 
-    def test_peer_has_just_died(self):
-        """The review sees the cluster after the failover."""
+    def test_review_after_a_peer_died_sees_the_completed_failover(self):
         world = self.running()
         world["n2"].kill()
         answer = self.preview(with_system(self.file, delay=60))
@@ -539,7 +521,7 @@ class HookTimeoutTests(PredictionCase):
         self.begin(world, file)
         return world
 
-    def test_exclusive_default(self):
+    def test_exclusive_default_timeout_below_the_hooks_run_time_is_refused(self):
         """The default falls to 1 s, of which the grace period takes a part."""
         self.slow(larger(3, 3), 0.9)
         exclusive = with_system(self.file, exclusive=True)
@@ -547,13 +529,12 @@ class HookTimeoutTests(PredictionCase):
         self.assert_refused(renamed(exclusive), "the alive hook took 0.9 s")
         assert_that(self.preview(with_system(exclusive, hook_timeout=3000))["refusals"], empty())
 
-    def test_unknown_run_time(self):
+    def test_lower_timeout_for_an_unmeasured_hook_causes_a_warning(self):
         self.running()
         answer = self.preview(with_system(self.file, exclusive=True, alive="other"))
         assert_that(answer["doubts"], has_item(contains_string("falls from 10000 to 1000 ms")))
 
-    def test_lower_timeout(self):
-        """It is refused if the change needs the hook, and a warning otherwise."""
+    def test_too_low_timeout_is_refused_only_if_the_hook_must_run(self):
         self.slow(larger(3, 3))
         lower = with_system(self.file, hook_timeout=1000)
         answer = self.preview(lower)
@@ -561,20 +542,17 @@ class HookTimeoutTests(PredictionCase):
         self.assert_refused(with_servers(lower, n0=IDLE), "took 2.0 s")
         self.assert_refused(with_system(lower, order=["n1"], alive="quick"), "the down hook took")
 
-    def test_node_that_has_not_run_the_hook(self):
-        """It is assumed to be as slow as its peers."""
+    def test_node_that_has_not_run_the_hook_is_judged_by_its_peers(self):
         self.slow(with_servers(larger(3, 3), n1=IDLE, n2=IDLE))
         moved = with_servers(self.file, n0=IDLE, n1={"systems": ["ip"]})
         self.assert_refused(with_system(moved, hook_timeout=1000), "n1: the alive hook took")
 
-    def test_larger_group(self):
-        """The members of a group share one timeout."""
+    def test_group_too_large_for_its_shared_timeout_is_refused(self):
         self.slow(with_system(larger(3, 3), hook_timeout=5000))
         assert_that(self.preview(with_data(self.file, ["d0", "d1"], "d2"))["refusals"], empty())
         self.assert_refused(with_data(self.file, ["d0", "d1", "d2"]), "took 6.0 s")
 
-    def test_release_under_old_terms(self):
-        """The old `down` hook gets the timeout that the resource was acquired under."""
+    def test_down_hook_keeps_the_timeout_from_the_time_of_acquisition(self):
         world = self.slow(larger(3, 3))
         self.apply(with_data(with_system(self.file, hook_timeout=1000), "d0", "d1"))
         world.run(3)

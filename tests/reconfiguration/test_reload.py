@@ -1,4 +1,4 @@
-"""Tests for `flip.reconfiguration.reload`: a file in force at once, or not at all."""
+"""Tests for `flip.reconfiguration.reload`, which applies a file completely or not at all."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.cluster.case import ClusterTestCase, system
 
 
 class ReloadTests(ClusterTestCase):
-    """The node flip1 of the story, with a file on a real disk."""
+    """The node flip1 of the example cluster, with a file on a real disk."""
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).resolve()
@@ -44,7 +44,7 @@ class ReloadTests(ClusterTestCase):
         self.path.write_text(json.dumps(self.description | changes))
 
     def begin(self) -> None:
-        """The node runs what the file says."""
+        """Write the file, and start the cluster with it."""
         self.write()
         self.world = World(self.description, 1)
         self.addCleanup(self.world.close)
@@ -57,16 +57,14 @@ class ReloadTests(ClusterTestCase):
             self.switch,
         )
 
-    def test_first(self) -> None:
-        """The first revision is refused where another file runs."""
+    def test_first_revision_is_refused_if_a_different_file_is_active(self) -> None:
         self.begin()
         own = shared(self.description)
         for file, found in ((own, empty()), (own | {"ping_timeout": 900}, not_(empty()))):
             examined = self.reload.examine(first(file, dict.fromkeys(file["servers"], "")))
             assert_that(self.successResultOf(Deferred.fromCoroutine(examined)), found)
 
-    def test_state_directory(self):
-        """It stays in use until the process ends."""
+    def test_changing_the_state_directory_requires_a_restart(self):
         self.begin()
         self.write(state_dir="/elsewhere")
         assert_that(self.refused(), contains_string("without a restart"))
@@ -77,20 +75,18 @@ class ReloadTests(ClusterTestCase):
         self.switched.append(loaded)
 
     def refused(self) -> str:
-        """Why the file is not taken."""
+        """Return the message with which a reload fails."""
         error = self.failureResultOf(self.reload.reload(), ConfigError)
         assert_that(self.switched, empty())
         return str(error.value)
 
-    def test_nothing_new(self) -> None:
-        """A file that says the same again switches nothing."""
+    def test_unchanged_file_switches_nothing(self) -> None:
         self.begin()
         self.write()
         assert_that(self.successResultOf(self.reload.reload()), empty())
         assert_that(self.switched, empty())
 
-    def test_change(self) -> None:
-        """It is said what has changed, and kept for those who ask later."""
+    def test_change_is_applied_reported_and_recorded_as_an_event(self) -> None:
         self.begin()
         self.write(ping_timeout=700)
         assert_that(self.successResultOf(self.reload.reload()), equal_to(["ping_timeout: changed"]))
@@ -100,8 +96,7 @@ class ReloadTests(ClusterTestCase):
         assert_that([(one.kind, one.text) for one in events], has_items(("reloaded", text)))
         assert_that(self.successResultOf(self.reload.reload()), empty())
 
-    def test_wrong(self) -> None:
-        """All that is wrong is said at once, as by `flip check`."""
+    def test_all_errors_in_the_file_are_reported_together(self) -> None:
         self.begin()
         self.write(quorum=9, ping_timeout="soon")
         refusal = self.refused()
@@ -111,8 +106,7 @@ class ReloadTests(ClusterTestCase):
         self.write()
         assert_that(self.refused(), contains_string("ip_up"))
 
-    def test_cannot_be_bound(self) -> None:
-        """What fails last leaves the old one in force as well: the next try is a change again."""
+    def test_failed_switch_keeps_the_old_configuration_active(self) -> None:
         self.begin()
         self.write(ping_timeout=700)
         self.refusal = CannotListen("(taken)")
@@ -120,8 +114,8 @@ class ReloadTests(ClusterTestCase):
         self.refusal = None
         assert_that(self.successResultOf(self.reload.reload()), equal_to(["ping_timeout: changed"]))
 
-    def test_server_that_runs(self) -> None:
-        """Who still runs would go on with what it holds: it is stopped before it is taken out."""
+    def test_removing_a_server_is_refused_while_it_runs(self) -> None:
+        """It would keep its resources."""
         self.begin()
         servers = {id: one for id, one in self.description["servers"].items() if id != "flip2"}
         self.write(servers=servers)
@@ -131,8 +125,7 @@ class ReloadTests(ClusterTestCase):
         self.world.run(5)
         self.successResultOf(self.reload.reload())
 
-    def test_one_after_the_other(self) -> None:
-        """Who decides changes again only when all go by the last change."""
+    def test_adding_a_server_is_refused_during_an_unfinished_rollout(self) -> None:
         self.begin()
         description = copy.deepcopy(self.description)
         description["cluster"]["system"]["ip"]["data"].append("192.168.0.3")
@@ -144,7 +137,7 @@ class ReloadTests(ClusterTestCase):
         self.write(servers=self.description["servers"] | server)
         assert_that(self.refused(), contains_string("flip runs a third configuration"))
 
-    def test_revision_does_not_read_the_file(self):
+    def test_following_a_revision_does_not_read_the_file(self):
         """Node-local settings change only when the node is reloaded."""
         self.begin()
         self.write(log_level="debug")
@@ -152,8 +145,7 @@ class ReloadTests(ClusterTestCase):
         self.successResultOf(Deferred.fromCoroutine(self.reload.follow(revision)))
         assert_that(self.switched[-1].config.log_level, equal_to("info"))
 
-    def test_two_at_once(self):
-        """Concurrent requests are served one after the other."""
+    def test_concurrent_reloads_run_one_after_the_other(self):
         self.begin()
         waiting = []
 

@@ -34,11 +34,11 @@ from tests.reconciler.fakes import open_journal
 
 
 class TicketTests(SynchronousTestCase):
-    def test_of_an_older_version(self):
+    def test_ticket_of_an_older_version_is_decoded(self):
         ticket = decode_ticket('{"deadline": 12.5, "eligible": ["ip"], "muted": null}')
         assert_that(ticket, equal_to(RestartTicket(12.5, frozenset({"ip"}))))
 
-    def test_large(self):
+    def test_large_ticket_encodes_to_a_short_string(self):
         """The kernel would refuse to execute a program with so long a variable."""
         ticket = RestartTicket(1.0, memories={"large": msgspec.Raw(b'"%s"' % (b"x" * 200_000))})
         encoded = encode_ticket(ticket)
@@ -47,7 +47,7 @@ class TicketTests(SynchronousTestCase):
 
 
 class ReleasedSignatureTests(SynchronousTestCase):
-    def test_check_comes_first(self):
+    def test_released_constructor_still_runs_the_check_first(self):
         config = SimpleNamespace(path=Path("file"), key_file=None, id="a", state_dir="state")
         parts = SimpleNamespace(config=config, reconciler=SimpleNamespace(claims=dict))
         command = restart_command.RestartCommand(
@@ -102,8 +102,7 @@ class CommandTests(FileTestCase):
         error = self.failureResultOf(self.restart(), CannotRestart).value
         assert_that(str(error), contains_string(why))
 
-    def test_deleted_state(self):
-        """Whatever was deleted is written again, also if that happens after the check."""
+    def test_deleted_state_is_written_again_even_after_the_check(self):
         journal = self.parts.journal
         held = Held("ip", "one", Phase.HELD, ("down",), "{}", ("one",))
         journal.hold(held)
@@ -122,26 +121,26 @@ class CommandTests(FileTestCase):
             assert_that(found, equal_to((True, [held], {"ip"}, True)), name)
             assert_that(stored("", self.state, str), equal_to(self.store.page))
 
-    def test_state_cannot_be_written_again(self):
+    def test_restart_is_refused_if_deleted_state_cannot_be_written(self):
         self.parts.journal.durable()
         (self.state / "register.json").unlink()
         (self.state / "register.new").mkdir()
         self.refused("cannot be written again")
 
-    def test_written_file(self):
+    def test_writing_the_file_invalidates_the_check(self):
         self.successResultOf(self.restart())
         self.write(log_level="debug")
         assert self.outdated()
 
-    def test_written_key_file(self):
+    def test_writing_the_key_file_invalidates_the_check(self):
         key_file = self.root / "key"
         self.parts.config = replace(self.parts.config, key_file=key_file)
         self.successResultOf(self.restart())
         key_file.touch()
         assert self.outdated()
 
-    def test_needed_witness(self):
-        """The file may keep one address; with a revision, its list of servers does not count."""
+    def test_restart_is_refused_if_it_drops_a_needed_witness(self):
+        """One answering address suffices. With a revision, the file's servers do not count."""
         self.parts.config = self.write(witness={"ping": ["10.0.0.254"]})
         membership = self.parts.membership
         membership.roster = [*self.parts.config.servers]
@@ -158,7 +157,7 @@ class CommandTests(FileTestCase):
         self.parts.config = replace(self.parts.config, revision=1)
         self.refused("only through its witness")
 
-    def test_quorum_is_reported(self):
+    def test_response_reports_missing_quorum(self):
         self.parts.membership.in_touch = False
         assert self.successResultOf(self.restart())["in_touch"] is False
 
@@ -181,15 +180,15 @@ class RehearsalTests(FileTestCase):
         error = self.assertRaises(CannotRestart, self.rehearse, **settings)
         assert_that(str(error), contains_string(why))
 
-    def test_unreachable_bind(self):
+    def test_new_bind_address_that_peers_cannot_reach_is_refused(self):
         self.patch(rehearsal, "is_local", lambda address: True)
         self.rehearse(bind="0.0.0.0")
         self.refused("could not reach this node", bind="127.0.0.78")
         self.patch(Predecessor, "listens_on", lambda *arguments: True)
         self.rehearse(bind="127.0.0.78")  # it is not an edit
 
-    def test_occupied_directory(self):
-        """The state moves beside a user's files, and replaces nothing but a copy of itself."""
+    def test_new_state_directory_must_not_hold_conflicting_files(self):
+        """Unrelated files and a copy of this node's state are allowed."""
         target = self.root / "new"
         (target / "revisions").mkdir(parents=True)
         (target / "revisions" / "mine.json").touch()
@@ -223,13 +222,13 @@ class RelocationTests(SynchronousTestCase):
         users = {"revisions/mine": "current", "hooks/mine": "current"}
         assert_that(self.files(self.source), equal_to(users))
 
-    def test_directory_of_a_running_node(self):
+    def test_move_into_the_directory_of_a_running_node_fails(self):
         directory = StateDirectory(self.target)
         directory.lock()
         self.addCleanup(directory.unlock)
         self.assertRaises(StateDirectoryInUse, move, self.source, self.target, "1")
 
-    def test_same_directory(self):
+    def test_symlink_to_the_same_directory_needs_no_move(self):
         self.target.symlink_to(self.source.absolute())
         assert not must_move(self.source, self.target)
 
@@ -239,8 +238,7 @@ class PredecessorTests(SynchronousTestCase):
         if sys.platform != "linux":
             raise SkipTest("needs /proc")
 
-    def test_sockets(self):
-        """Only the daemon's own sockets are closed by its restart."""
+    def test_restart_frees_only_the_daemons_own_sockets(self):
         with socket.create_server(("127.0.0.1", 0)) as server:
             port = server.getsockname()[1]
             own, other = Predecessor(os.getpid(), "", ()), Predecessor(os.getppid(), "", ())
@@ -249,7 +247,7 @@ class PredecessorTests(SynchronousTestCase):
             assert not other.frees("127.0.0.1", port)
             assert not other.frees("::", port)
 
-    def test_options(self):
+    def test_options_are_read_from_the_command_line(self):
         running = Predecessor(1, "", ("python", "twistd", "-n", "-l", "log", "flip", "--id=a"))
         found = [running.option("--id"), running.option("-l"), running.option("--pidfile")]
         assert_that(found, equal_to(["a", "log", None]))

@@ -26,8 +26,7 @@ def naming(count):
 
 
 class ServerReferenceTests(ReconfigurationCase):
-    def test_join(self):
-        """The settings for a new server take effect when it has joined."""
+    def test_settings_for_a_new_server_take_effect_when_it_joins(self):
         world = self.cluster(naming(4))
         self.world, self.file = world, naming(3)
         world.agree(self.file, "n0", "n1", "n2")
@@ -39,8 +38,7 @@ class ServerReferenceTests(ReconfigurationCase):
         world["n3"].start()
         world.run_until(lambda: "d1" in world["n3"].held(), 40)
 
-    def test_removed_in_an_outdated_file(self):
-        """The references that only the cluster has are removed with the server."""
+    def test_removing_a_server_drops_references_that_the_file_lacks(self):
         self.running(larger(3, 2))
         self.apply(
             with_system(self.file, order=["n2", "n1"], data=["d0", {"id": "d1", "prefer": "n2"}])

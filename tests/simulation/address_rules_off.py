@@ -1,4 +1,4 @@
-"""The rules of addresses, health checks and groups, and how to take them out of flip."""
+"""The rules of addresses, health checks and groups, and the patches that disable them."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def _checked(settings: Settings) -> bool:
     return "check" in settings
 
 
-def _kept_out(settings: Settings) -> bool:
+def _delays_failback(settings: Settings) -> bool:
     return bool(settings.get("failback", "auto") != "auto")
 
 
@@ -63,41 +63,41 @@ def _outlives_the_lease(self: Lifetimes, point: Point, now: float) -> int | None
     return None if valid is None else valid + LONGER
 
 
-def _for_ever(self: Lifetimes, point: Point, now: float) -> None:
+def _permanent(self: Lifetimes, point: Point, now: float) -> None:
     return None
 
 
 _judge = HealthCheck._judge
 
 
-def _always_fit(self: HealthCheck, reason: str | None) -> None:
+def _always_healthy(self: HealthCheck, reason: str | None) -> None:
     _judge(self, None)
 
 
-def _all_are_fit(standings: Mapping[str, EligibilityState], all_unfit: str) -> Candidates:
-    return Candidates(frozenset(standings))
+def _all_are_eligible(states: Mapping[str, EligibilityState], all_unfit: str) -> Candidates:
+    return Candidates(frozenset(states))
 
 
-def _all_unfit_divide(standings: Mapping[str, EligibilityState], all_unfit: str) -> Candidates:
-    return candidates(standings, "divide")
+def _divide_among_unhealthy(states: Mapping[str, EligibilityState], all_unfit: str) -> Candidates:
+    return candidates(states, "divide")
 
 
 _ended = GroupCall.ended
 
 
-def _nothing_is_undone(self: GroupCall, failure: str | None) -> None:
+def _skip_rollback(self: GroupCall, failure: str | None) -> None:
     self._undo = None
     _ended(self, failure)
 
 
-def _go_on(self: GroupCall, failure: str | None) -> None:
+def _ignore_alive_failure(self: GroupCall, failure: str | None) -> None:
     _ended(self, failure if self._event == "down" else None)
 
 
 ADDRESS_RULES: Mapping[str, Rule] = {
     "A-valid": Rule(
         "With a kernel lease, no address is permanent.",
-        [(Lifetimes, "valid", _for_ever)],
+        [(Lifetimes, "valid", _permanent)],
         _leased,
     ),
     "A-renew": Rule(
@@ -154,30 +154,32 @@ ADDRESS_RULES: Mapping[str, Rule] = {
     ),
     "H-check": Rule(
         "A failing health check makes a node unhealthy.",
-        [(HealthCheck, "_judge", _always_fit)],
+        [(HealthCheck, "_judge", _always_healthy)],
         _checked,
     ),
     "H-unfit": Rule(
         "An unhealthy node is assigned nothing, and hands over.",
-        [(cluster_view, "candidates", _all_are_fit)],
+        [(cluster_view, "candidates", _all_are_eligible)],
         _checked,
     ),
     "H-stay": Rule(
         "While no node is healthy, resources stay where they are.",
-        [(cluster_view, "candidates", _all_unfit_divide)],
+        [(cluster_view, "candidates", _divide_among_unhealthy)],
         _checked,
     ),
     "H-failback": Rule(
         "A returning node waits if `failback` requires it.",
         [(Failback, "_impose", nothing)],
-        _kept_out,
+        _delays_failback,
     ),
     "G-undo": Rule(
         "When one member of a group fails, the others are rolled back.",
-        [(GroupCall, "ended", _nothing_is_undone)],
+        [(GroupCall, "ended", _skip_rollback)],
         _grouped,
     ),
     "G-all": Rule(
-        "A group is live when all its members are.", [(GroupCall, "ended", _go_on)], _grouped
+        "A group is live when all its members are.",
+        [(GroupCall, "ended", _ignore_alive_failure)],
+        _grouped,
     ),
 }

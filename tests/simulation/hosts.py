@@ -1,4 +1,4 @@
-"""Hosts on a network of their own, without nodes on them."""
+"""Simulated hosts and their network, without flip nodes."""
 
 from __future__ import annotations
 
@@ -16,52 +16,52 @@ PORT = 2200
 
 
 class Receiver(DatagramProtocol):
-    """Keeps what arrives, with the time by its host's clock."""
+    """Records each datagram with its arrival time on the host's clock."""
 
     def __init__(self, reactor: VirtualReactor) -> None:
-        self.heard: list[tuple[float, bytes]] = []
+        self.received: list[tuple[float, bytes]] = []
         self._reactor = reactor
 
     def datagramReceived(self, datagram: bytes, addr: object) -> None:
-        self.heard.append((self._reactor.seconds(), datagram))
+        self.received.append((self._reactor.seconds(), datagram))
 
 
-class Talk(Protocol):
-    """One end of a connection: what it heard, and how it ended."""
+class RecordingProtocol(Protocol):
+    """One end of a connection. Records the received bytes and the reason for closing."""
 
     def __init__(self) -> None:
-        self.heard = b""
+        self.received = b""
         self.ended: str | None = None
 
     def dataReceived(self, data: bytes) -> None:
-        self.heard += data
+        self.received += data
 
     def connectionLost(self, reason: Failure) -> None:  # type: ignore[override]
         self.ended = type(reason.value).__name__
 
 
-class Talks(Factory):
-    """Makes one end per connection, and keeps them all."""
+class RecordingFactory(Factory):
+    """Records the protocols that it builds and the failed connection attempts."""
 
     noisy = False
 
     def __init__(self) -> None:
-        self.made: list[Talk] = []
+        self.made: list[RecordingProtocol] = []
         self.failures: list[str] = []
 
-    def buildProtocol(self, addr: object) -> Talk:
-        self.made.append(Talk())
+    def buildProtocol(self, addr: object) -> RecordingProtocol:
+        self.made.append(RecordingProtocol())
         return self.made[-1]
 
     def startedConnecting(self, connector: object) -> None:
-        """Part of what a client's factory needs."""
+        """Do nothing; client factories must have this method."""
 
     def clientConnectionFailed(self, connector: object, reason: Failure) -> None:
         self.failures.append(type(reason.value).__name__)
 
 
 class HostsTestCase(SynchronousTestCase):
-    """Hosts a and b, and the time."""
+    """Two hosts, a and b, on virtual time."""
 
     def setUp(self) -> None:
         self.agenda = Agenda()
@@ -70,37 +70,37 @@ class HostsTestCase(SynchronousTestCase):
         self.a, self.b = self.host("a"), self.host("b")
 
     def host(self, address: str) -> VirtualReactor:
-        """The reactor of a process on a host, which is new if its address is."""
+        """Return a new process's reactor, creating the host if the address is new."""
         clock = self.clocks.setdefault(address, Clock(self.agenda))
         return VirtualReactor(address, self.network, self.agenda, clock)
 
     def listen(self, reactor: VirtualReactor) -> Receiver:
-        """A socket of a host."""
+        """Open a UDP socket on a host."""
         receiver = Receiver(reactor)
         reactor.listenUDP(PORT, receiver, interface=reactor.address)
         return receiver
 
     def send(self, count: int = 1) -> None:
-        """Datagrams from a to b, numbered from 0."""
+        """Send datagrams from a to b, numbered from 0."""
         for number in range(count):
             self.network.send_datagram(("a", PORT), bytes([number % 256]), ("b", PORT))
 
     def run_for(self, seconds: float) -> None:
-        """Let time pass."""
+        """Advance virtual time."""
         end = self.agenda.now + seconds
         while self.agenda.step(end):
             pass
         self.agenda.now = end
 
-    def connect(self, timeout: float = 10.0) -> tuple[Talks, Talks]:
-        """The ends of a connection from a to b, when it comes about."""
-        clients, servers = Talks(), Talks()
+    def connect(self, timeout: float = 10.0) -> tuple[RecordingFactory, RecordingFactory]:
+        """Start connecting from a to b, and return the client and server factories."""
+        clients, servers = RecordingFactory(), RecordingFactory()
         self.b.listenTCP(PORT, servers, interface="b")
         self.a.connectTCP("b", PORT, clients, timeout=timeout)
         return clients, servers
 
-    def connected(self) -> tuple[Talk, Talk]:
-        """Both ends of a connection."""
+    def connected(self) -> tuple[RecordingProtocol, RecordingProtocol]:
+        """Connect from a to b, and return both ends."""
         clients, servers = self.connect()
         self.run_for(0.1)
         return clients.made[0], servers.made[0]

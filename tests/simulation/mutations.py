@@ -1,9 +1,8 @@
-"""`python -m tests.simulation.mutations`: how many schedules flip survives without a rule.
+"""`python -m tests.simulation.mutations`: mutation testing of the design rules.
 
-Each rule of `tests.simulation.rules_off` in turn is switched off, and random
-schedules are played until one of them breaks an invariant. Few is good: the
-schedules and the invariants find out what a rule is for. With --save the schedule
-is shrunk and becomes the regression file of its rule.
+Each rule of `tests.simulation.rules_off` is disabled in turn, and random schedules run until one
+violates an invariant. A low count means that the schedules and invariants cover the rule well.
+With --save, the failing schedule is shrunk and saved as the rule's regression file.
 """
 
 from __future__ import annotations
@@ -30,9 +29,9 @@ from tests.simulation.rules_off import RULES, switched_off
 
 
 def survived(rule: str, most: int, first: int) -> tuple[int, Schedule | None, str]:
-    """How many schedules pass without a rule, and the first that does not, and why.
+    """Return how many schedules pass without a rule, the first that fails, and its violation.
 
-    :param most: how many to try.
+    :param most: the number of schedules to try.
     """
     for number, schedule in enumerate(islice(_concerned(rule, first), most)):
         try:
@@ -44,8 +43,8 @@ def survived(rule: str, most: int, first: int) -> tuple[int, Schedule | None, st
 
 
 def _concerned(rule: str, first: int) -> Iterator[Schedule]:
-    """Schedules of systems such as a rule is about."""
-    # Those of exclusive systems have odd seeds.
+    """Generate schedules whose system the rule applies to."""
+    # Schedules of exclusive systems have odd seeds.
     seeds = count(first + 1, 2) if rule.startswith(("E", "AE")) else count(first, 2)
     for schedule in map(generate, seeds):
         if RULES[rule].concerns(schedule.config["cluster"]["system"]["s"]):
@@ -53,7 +52,7 @@ def _concerned(rule: str, first: int) -> Iterator[Schedule]:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the command; its exit status is 1 when a rule was not missed."""
+    """Run the command. Return 1 if some disabled rule caused no violation."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n\n", 1)[1])
     parser.add_argument("rules", nargs="*", metavar="RULE", help="test only these rules")
     parser.add_argument("--most", type=int, default=1000, help="schedules per rule (%(default)s)")
@@ -62,16 +61,16 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--workers", type=int, default=len(os.sched_getaffinity(0)))
     options = parser.parse_args(arguments)
     table = Table("rule", "behaviour", "survived", "seconds", "violation")
-    missed = True
+    all_detected = True
     attempt = partial(_attempt, most=options.most, first=options.first, save=options.save)
     with worker_processes(options.workers) as pool:
         for rule, number, seconds, report in pool.imap(attempt, options.rules or RULES):
-            missed = missed and bool(report)
-            told = f"{number}" if report else f"all {number}"
-            print(f"{rule}: {told}, {seconds:.0f} s: {report}", file=sys.stderr, flush=True)
-            table.add_row(rule, RULES[rule].says, told, f"{seconds:.0f}", report)
+            all_detected = all_detected and bool(report)
+            survivors = f"{number}" if report else f"all {number}"
+            print(f"{rule}: {survivors}, {seconds:.0f} s: {report}", file=sys.stderr, flush=True)
+            table.add_row(rule, RULES[rule].says, survivors, f"{seconds:.0f}", report)
     Console(width=160).print(table)
-    return 0 if missed else 1
+    return 0 if all_detected else 1
 
 
 def _attempt(rule: str, most: int, first: int, save: Path | None) -> tuple[str, int, float, str]:
@@ -81,14 +80,14 @@ def _attempt(rule: str, most: int, first: int, save: Path | None) -> tuple[str, 
     if schedule is not None and save is not None:
         with switched_off(rule):
             invariant = broken(schedule)
-        short = shrink(schedule, partial(_shows, rule, invariant), plays=120)
+        short = shrink(schedule, partial(_needs_rule, rule, invariant), plays=120)
         text = f"{RULES[rule].says} Without that: {report.partition(': ')[2]}"
         replace(short, description=text, rule=rule).save(save / f"{rule}.json")
     return rule, number, seconds, report
 
 
-def _shows(rule: str, invariant: str | None, schedule: Schedule) -> bool:
-    """Whether a schedule breaks the same invariant without the rule, and none with it."""
+def _needs_rule(rule: str, invariant: str | None, schedule: Schedule) -> bool:
+    """Return whether a schedule violates the invariant without the rule, and none with it."""
     with switched_off(rule):
         without = broken(schedule)
     return without == invariant and broken(schedule) is None

@@ -1,4 +1,4 @@
-"""A rule of flip, and what takes it out."""
+"""A design rule, and the patches that disable it."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ Settings = Mapping[str, Any]
 
 
 def any_system(settings: Settings) -> bool:
-    """Whatever a system is like."""
+    """Match every system."""
     return True
 
 
 @dataclass(frozen=True)
 class Rule:
-    """One rule.
+    """A design rule that tests can disable.
 
-    :ivar says: what flip does by it.
-    :ivar patches: what stands in its place: object, attribute, replacement.
-    :ivar concerns: says of a system's settings whether the rule is about such ones.
+    :ivar says: the behaviour that the rule requires.
+    :ivar patches: the object, attribute and replacement of each patch that disables it.
+    :ivar concerns: returns whether the rule applies to a system with the given settings.
     """
 
     says: str
@@ -29,9 +29,9 @@ class Rule:
 
 
 def nothing(*args: object, **kw: object) -> None:
-    """What a rule does when it is off."""
+    """Do nothing, in place of a disabled function."""
 
 
 def false(*args: object, **kw: object) -> bool:
-    """What it answers then."""
+    """Return False, in place of a disabled predicate."""
     return False

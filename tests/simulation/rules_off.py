@@ -1,8 +1,8 @@
-"""Every rule of docs/internals/design.md that a fault made, and how to take it out of flip.
+"""The fault tolerance rules of docs/internals/design.md, and the patches that disable them.
 
-A rule is switched off by replacing the function that implements it; nothing in
-flip knows of that. A schedule that belongs to a rule must break an invariant
-then, and random schedules must find it out as well: `tests.simulation.mutations`.
+A rule is disabled by replacing the function that implements it; flip has no switch for this. The
+rule's saved schedule must then violate an invariant, and random schedules must find a violation
+too: see `tests.simulation.mutations`.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ from tests.simulation.rule import Rule, Settings, false, nothing
 
 @contextmanager
 def switched_off(name: str) -> Iterator[None]:
-    """Run without one rule."""
+    """Disable one rule within the context."""
     with ExitStack() as stack:
         for target, attribute, replacement in RULES[name].patches:
             stack.enter_context(patch.object(target, attribute, replacement))
@@ -93,7 +93,7 @@ def _votes_ahead_are_lost(self: Roster, member: Member, update: Update) -> None:
         _merge_votes(self, member, update)
 
 
-def _votes_of_any_life(self: Member) -> frozenset[str]:
+def _votes_of_any_incarnation(self: Member) -> frozenset[str]:
     return self.voters
 
 
@@ -116,29 +116,31 @@ def _no_epoch_after_stall(self: Membership, silence: float) -> None:
 _judge = QuorumTracker.judge
 
 
-def _nobody_is_silent(self: QuorumTracker) -> bool:
+def _ignore_silent_peers(self: QuorumTracker) -> bool:
     silent, self.silent_since = self.silent_since, {}
     changed = _judge(self)
     self.silent_since = silent
     return changed
 
 
-def _settled_in_touch(self: QuorumTracker, needed: int) -> bool:
+def _ready_with_quorum(self: QuorumTracker, needed: int) -> bool:
     return self._has_quorum(needed)
 
 
-def _everybody(self: ClusterView, system: str) -> frozenset[str]:
+def _all_peers(self: ClusterView, system: str) -> frozenset[str]:
     return frozenset(self._roster.others)
 
 
-def _unheard_claim_nothing(self: ClusterView, system: str, datum: str) -> dict[str, Phase | None]:
+def _unknown_peers_claim_nothing(
+    self: ClusterView, system: str, datum: str
+) -> dict[str, Phase | None]:
     return {id: phase for id, phase in _claims(self, system, datum).items() if phase is not None}
 
 
 _claims = ClusterView.claims
 
 
-def _the_dead_claim(self: ClusterView, system: str, datum: str) -> dict[str, Phase | None]:
+def _dead_nodes_keep_claims(self: ClusterView, system: str, datum: str) -> dict[str, Phase | None]:
     return {**self.claimants(system, datum), **_claims(self, system, datum)}
 
 
@@ -212,11 +214,11 @@ def _ready_by_its_record(self: ClusterView, id: str, system: str, datum: str) ->
 _updates = Dissemination.updates
 
 
-def _suspects_are_not_told(self: Dissemination, peer: str, **kw: Any) -> tuple[Update, ...]:
+def _suspects_are_not_notified(self: Dissemination, peer: str, **kw: Any) -> tuple[Update, ...]:
     return tuple(update for update in _updates(self, peer, **kw) if update.member != peer)
 
 
-def _votes_are_borne(self: OwnRecord, change: Change) -> None:
+def _votes_are_not_refuted(self: OwnRecord, change: Change) -> None:
     if change.member == self._roster.me and not self._roster[self._roster.me].voters:
         _own_changed(self, change)
 
@@ -239,24 +241,24 @@ def _sweep_again(self: Sweep, suspect: str) -> None:
     self._widen()
 
 
-_voter_begins = Voter.__init__
+_voter_init = Voter.__init__
 
 
 def _grants_are_forgotten(self: Voter, config: Config, store: Journal, **kw: Any) -> None:
     store.revoke(list(store.grants()))
-    _voter_begins(self, config, store, **kw)
+    _voter_init(self, config, store, **kw)
 
 
 def _grants_are_old(self: Voter, config: Config, store: Journal, **kw: Any) -> None:
-    _voter_begins(self, config, store, **kw)
+    _voter_init(self, config, store, **kw)
     self._answered = dict.fromkeys(self._answered, -math.inf)
 
 
-_silence_begins = VoterHoldDown.__init__
+_hold_down_init = VoterHoldDown.__init__
 
 
-def _never_silent(self: VoterHoldDown, config: Config, clock: Any, *others: Any) -> None:
-    _silence_begins(self, config, clock, *others)
+def _no_hold_down(self: VoterHoldDown, config: Config, clock: Any, *others: Any) -> None:
+    _hold_down_init(self, config, clock, *others)
     self._seconds, self.until = 0.0, clock.seconds()
 
 
@@ -279,7 +281,7 @@ def _once_granted(self: Claimant, datum: str, now: float) -> bool:
 _requested = LeaseServer._requested
 
 
-def _told_at_once(self: LeaseServer, awards: Sequence[PendingGrant]) -> None:
+def _granted_before_fsync(self: LeaseServer, awards: Sequence[PendingGrant]) -> None:
     if awards:
         self._keep({award.point: award.grant for award in awards})
         self._kept(True, awards)
@@ -301,7 +303,7 @@ def _whole_lease_permits(self: LeaseTerms) -> float:
 _released = Voter.release
 
 
-def _any_number_is_over(
+def _release_any_claim_number(
     self: Voter, sender: str, system: str, points: Any, now: float
 ) -> list[Any]:
     for datum, _ in points:
@@ -311,7 +313,7 @@ def _any_number_is_over(
     return _released(self, sender, system, points, now)
 
 
-def _little_of_a_lease(lease: float) -> float:
+def _quarter_of_a_lease(lease: float) -> float:
     return lease / 4
 
 
@@ -323,15 +325,15 @@ def _by_hooks(settings: Settings) -> bool:
     return "provider" not in settings
 
 
-def _time_passes(self: GuardCore, point: Any, post: Any, why: str) -> None:
+def _ignore_deadline(self: GuardCore, point: Any, post: Any, why: str) -> None:
     post.at = None
 
 
-_claimant_begins = Claimant.__init__
+_claimant_init = Claimant.__init__
 
 
-def _nothing_is_left(self: Claimant, *args: Any, **kw: Any) -> None:
-    _claimant_begins(self, *args, **kw)
+def _forget_leftovers(self: Claimant, *args: Any, **kw: Any) -> None:
+    _claimant_init(self, *args, **kw)
     self._left.clear()
 
 
@@ -362,11 +364,11 @@ def _no_age(self: Claimant, datum: str) -> float | None:
 RULES: Mapping[str, Rule] = {
     "R1": Rule(
         "A node acts only while it has quorum.",
-        [(QuorumTracker, "_has_quorum", _true), (QuorumTracker, "judge", _nobody_is_silent)],
+        [(QuorumTracker, "_has_quorum", _true), (QuorumTracker, "judge", _ignore_silent_peers)],
     ),
     "R1+": Rule(
         "A node that starts or returns finishes the initial sync first.",
-        [(QuorumTracker, "_has_settled", _settled_in_touch)],
+        [(QuorumTracker, "_has_settled", _ready_with_quorum)],
     ),
     "D5": Rule(
         "After a stall, only fresh acks count.",
@@ -382,15 +384,15 @@ RULES: Mapping[str, Rule] = {
     ),
     "R2-first": Rule(
         "Of several nodes that have only claimed a data point, one goes first.",
-        [(ClusterView, "_later", _everybody)],
+        [(ClusterView, "_later", _all_peers)],
     ),
     "R2-unheard": Rule(
         "A peer with no known record counts as claiming everything.",
-        [(ClusterView, "claims", _unheard_claim_nothing)],
+        [(ClusterView, "claims", _unknown_peers_claim_nothing)],
     ),
     "R2-gone": Rule(
         "A data point that only dead nodes claim is acquired.",
-        [(ClusterView, "claims", _the_dead_claim)],
+        [(ClusterView, "claims", _dead_nodes_keep_claims)],
     ),
     "R3-first": Rule(
         "The claim is journaled and published before the hook runs.",
@@ -478,11 +480,11 @@ RULES: Mapping[str, Rule] = {
     ),
     "refutation": Rule(
         "A node refutes failure votes by raising its incarnation.",
-        [(OwnRecord, "_changed", _votes_are_borne)],
+        [(OwnRecord, "_changed", _votes_are_not_refuted)],
     ),
     "votes": Rule(
         "A vote counts against the incarnation that it names.",
-        [(Member, "votes", property(_votes_of_any_life))],
+        [(Member, "votes", property(_votes_of_any_incarnation))],
     ),
     "vote": Rule("A node whose probe fails casts a failure vote.", [(Detector, "_vote", nothing)]),
     "D10": Rule(
@@ -502,7 +504,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "K7": Rule(
         "Nothing is handed over to a silent peer, and a starting node syncs first.",
-        [(QuorumTracker, "_has_settled", _settled_in_touch), (ClusterView, "ready", _true)],
+        [(QuorumTracker, "_has_settled", _ready_with_quorum), (ClusterView, "ready", _true)],
     ),
     "K8": Rule(
         "An operator can force the release of a data point whose `down` never succeeds.",
@@ -519,7 +521,7 @@ RULES: Mapping[str, Rule] = {
         ],
     ),
     "suspect": Rule(
-        "A suspect is notified first.", [(Dissemination, "updates", _suspects_are_not_told)]
+        "A suspect is notified first.", [(Dissemination, "updates", _suspects_are_not_notified)]
     ),
     "anti-entropy": Rule(
         "Nodes whose digests keep differing exchange their full state.",
@@ -528,7 +530,7 @@ RULES: Mapping[str, Rule] = {
     "E1": Rule("A voter's grants are on its disk.", [(Voter, "__init__", _grants_are_forgotten)]),
     "E1-wait": Rule(
         "A grant is sent only once it would survive a power failure.",
-        [(LeaseServer, "_award", _told_at_once)],
+        [(LeaseServer, "_award", _granted_before_fsync)],
     ),
     "E2": Rule(
         "A response is dated by the sending of its request.",
@@ -540,7 +542,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "E3-number": Rule(
         "A release frees the claim that it names, and older ones.",
-        [(Voter, "release", _any_number_is_over)],
+        [(Voter, "release", _release_any_claim_number)],
     ),
     "E3-record": Rule(
         "No record, whatever it claims, frees a grant.",
@@ -548,7 +550,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "E3-lease": Rule(
         "A grant that is not released is kept for a whole lease.",
-        [(voter, "kept", _little_of_a_lease)],
+        [(voter, "kept", _quarter_of_a_lease)],
     ),
     "E3-drift": Rule(
         "A grant is kept for longer than the lease, because clocks drift.",
@@ -560,7 +562,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "E4-silence": Rule(
         "A voter that lost its disk is in hold-down for a lease.",
-        [(VoterHoldDown, "__init__", _never_silent)],
+        [(VoterHoldDown, "__init__", _no_hold_down)],
     ),
     "E5": Rule(
         "`down` starts early enough to end within the lease.",
@@ -584,7 +586,7 @@ RULES: Mapping[str, Rule] = {
         [(Voter, "objection", nothing)],
     ),
     "E10": Rule(
-        "The guard releases on its own at the deadline.", [(GuardCore, "_leave", _time_passes)]
+        "The guard releases on its own at the deadline.", [(GuardCore, "_leave", _ignore_deadline)]
     ),
     "E11": Rule(
         "If no guard releases in time, the daemon does.",
@@ -603,7 +605,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "E-start": Rule(
         "A restarted owner runs `down` before it returns its grants.",
-        [(Claimant, "__init__", _nothing_is_left)],
+        [(Claimant, "__init__", _forget_leftovers)],
     ),
     "R3-out": Rule(
         "A node that could not hold a data point does not displace a working owner.",

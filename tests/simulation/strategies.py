@@ -32,7 +32,7 @@ from flip.simulation.faults.processes import (
     Sigkill,
 )
 
-# As the configuration allows them: no "/" and ",", no blanks around them.
+# Valid server IDs: no "/" or ",", and no surrounding whitespace.
 IDS = st.text(
     st.characters(blacklist_characters="/,", blacklist_categories=["Cs", "Cc"]),
     min_size=1,
@@ -46,7 +46,7 @@ NODES = st.lists(IDS, min_size=1, max_size=4, unique=True).map(tuple)
 
 @st.composite
 def spans(draw: st.DrawFn) -> Span:
-    """A begin, and perhaps an end after it."""
+    """Draw a start time and, optionally, a later end time."""
     begin, other = draw(TIMES), draw(st.none() | TIMES)
     if other is None or other == begin:
         return Span(begin)
@@ -55,7 +55,7 @@ def spans(draw: st.DrawFn) -> Span:
 
 @st.composite
 def groups(draw: st.DrawFn, most: int = 4) -> tuple[tuple[str, ...], ...]:
-    """Groups of nodes, none in two of them."""
+    """Draw disjoint groups of nodes."""
     ids = draw(st.lists(IDS, min_size=1, max_size=8, unique=True))
     count = draw(st.integers(1, min(most, len(ids))))
     return tuple(tuple(ids[number::count]) for number in range(count))
@@ -63,13 +63,13 @@ def groups(draw: st.DrawFn, most: int = 4) -> tuple[tuple[str, ...], ...]:
 
 @st.composite
 def latencies(draw: st.DrawFn) -> Latency:
-    """A least and a most that is no less."""
+    """Draw a latency fault whose minimum does not exceed its maximum."""
     one, two = sorted((draw(PERCENTS), draw(PERCENTS)))
     return Latency(draw(spans()), one, two)
 
 
 def faults() -> st.SearchStrategy[Fault]:
-    """Faults of every kind."""
+    """Return a strategy for faults of every kind."""
     of_nodes = [
         st.builds(cls, spans(), NODES)
         for cls in (Sigkill, Reboot, Leave, Freeze, FreezeGuard, BlindDetector, NoWitness, Overrun)

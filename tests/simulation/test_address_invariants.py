@@ -1,4 +1,4 @@
-"""Invariants of addresses and of standings: each notices what it is there for."""
+"""The address and eligibility invariants detect planted faults."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ LEASE = 3
 CHECK = {"tcp": "127.0.0.1:80", "interval": 500, "timeout": 200, "rise": 1, "fall": 2}
 
 
-def story(**settings: object) -> dict[str, object]:
-    """The story with addresses that flip sets itself."""
+def vip_config(**settings: object) -> dict[str, object]:
+    """Return the example configuration with the address provider in place of hooks."""
     described = system(provider="address", **settings)
     for event in ("alive", "down"):
         del described["cluster"]["system"]["ip"][event]
@@ -41,46 +41,43 @@ def story(**settings: object) -> dict[str, object]:
 
 
 def address(datum: str) -> Address:
-    """A data point's, as it is put."""
+    """Return the kernel address of a data point."""
     return Address("eth0", datum, 32)
 
 
 class AddressInvariantTests(ClusterTestCase):
-    """The story with addresses and a lease in the kernel, at rest."""
+    """A converged cluster with VIPs and a kernel lease."""
 
     def setUp(self) -> None:
-        self.world = self.resting(kernel_lease=LEASE * 1000, wait_for_lease=True)
+        self.world = self.converged_cluster(kernel_lease=LEASE * 1000, wait_for_lease=True)
 
-    def resting(self, **config: object) -> World:
-        """A story, at rest."""
-        world = self.cluster(story(config={"interface": "eth0", **config}))
+    def converged_cluster(self, **config: object) -> World:
+        """Start a cluster and run it until it has converged."""
+        world = self.cluster(vip_config(config={"interface": "eth0", **config}))
         world.start()
         world.run_until(lambda: holdings(world) == ALL_ACTIVE, 12)
         world.run_until(lambda: at_rest(world), 12)
         return world
 
     def assert_broken(self, seconds: float, text: str) -> None:
-        """A rule is broken within so much time."""
+        """Assert that an invariant is violated within this many seconds."""
         with self.assertRaises(Violation) as caught:
             self.world.run(seconds)
         assert_that(str(caught.exception), contains_string(text))
 
-    def test_never_lapses(self) -> None:
-        """An address that stays although its daemon is dead for longer than the lease."""
+    def test_address_that_outlives_its_kernel_lease_is_a_violation(self) -> None:
         machine = self.world["flip1"]
         machine.kill()
         machine.stack.change(AddAddress(address(TWO), 2 * LEASE))
         self.world.run(LEASE + LATEST)
         self.assert_broken(2 * SLACK, f"flip1 still has ['{TWO}'] 4.1")
 
-    def test_lapses(self) -> None:
-        """One that the kernel removes breaks nothing."""
+    def test_address_of_a_killed_node_expires_without_a_violation(self) -> None:
         self.world["flip1"].kill()
         self.world.run(LEASE + LATEST + 1)
         assert_that(self.world["flip1"].served, empty())
 
-    def test_not_waited_for(self) -> None:
-        """An address that is taken while a dead one still has it."""
+    def test_acquiring_before_the_dead_owners_lease_ends_is_a_violation(self) -> None:
         self.world["flip1"].kill()
         with self.assertRaises(Violation) as caught:
             self.world["flip"].stack.change(AddAddress(address(TWO)))
@@ -88,15 +85,14 @@ class AddressInvariantTests(ClusterTestCase):
             str(caught.exception), contains_string(f"flip acquires {TWO} while flip1 still has it")
         )
 
-    def test_cut_off_before(self) -> None:
-        """One that was down before it died was waited for while it ran."""
+    def test_no_wait_is_required_for_an_owner_voted_down_before_it_died(self) -> None:
+        """The wait began while the owner was still running."""
         self.world.cut(("flip1",), ("flip", "flip2"))
         self.world.run_until(lambda: self.world["flip"].state("flip1") is State.DOWN, 5)
         self.world["flip1"].kill()
         self.world["flip"].stack.change(AddAddress(address(TWO)))
 
-    def test_regained(self) -> None:
-        """An address that ran out while its node stood still, and is just put back."""
+    def test_restoring_an_address_that_expired_in_a_stall_is_a_violation(self) -> None:
         machine = self.world["flip1"]
         machine.freeze()
         self.world.run(LEASE + LATEST)
@@ -105,27 +101,26 @@ class AddressInvariantTests(ClusterTestCase):
             machine.stack.change(AddAddress(address(TWO)))
         assert_that(str(caught.exception), contains_string(f"flip1 restores expired {TWO}"))
 
-    def test_not_put_back(self) -> None:
-        """An address that somebody removes, and nobody puts back."""
-        self.world = self.resting()  # without a lease, whose renewal would put it back
+    def test_removed_address_that_is_not_restored_is_a_violation(self) -> None:
+        self.world = (
+            self.converged_cluster()
+        )  # no lease, because a renewal would restore the address
         with patch.object(Repair, "vanished", lambda self, address: None):
             self.world["flip1"].take_away(("ip", TWO))
             self.assert_broken(
                 PUT_BACK + 0.1, f"flip1 claims to hold {TWO}, but the address is missing"
             )
 
-    def test_never_put_back(self) -> None:
-        """One that nobody puts back after the kernel refused it for long (Upkeep tries once)."""
-        self.world = self.resting()
+    def test_giving_up_after_the_kernel_refused_an_address_is_a_violation(self) -> None:
+        self.world = self.converged_cluster()
         with patch.object(AddressMaintainer, "_try_again", lambda self: None):
             self.refuse(3.2)
             self.world["flip1"].take_away(("ip", TWO))
             self.world.run(3.2 + PUT_BACK - 0.1)
             self.assert_broken(0.2, f"flip1 claims to hold {TWO}, but the address is missing")
 
-    def test_not_put_back_unplugged(self) -> None:
-        """One whose interface was away for a moment, and is there again."""
-        self.world = self.resting()
+    def test_address_not_restored_after_a_link_flap_is_a_violation(self) -> None:
+        self.world = self.converged_cluster()
         machine = self.world["flip1"]
         off = (
             patch.object(Repair, "vanished", nothing),
@@ -139,42 +134,38 @@ class AddressInvariantTests(ClusterTestCase):
                 PUT_BACK + 0.1, f"flip1 claims to hold {TWO}, but the address is missing"
             )
 
-    def test_refused(self) -> None:
-        """One that the kernel refuses is put back soon after that; until then nothing is broken."""
-        self.world = self.resting()
+    def test_missing_address_is_excused_while_the_kernel_refuses_it(self) -> None:
+        self.world = self.converged_cluster()
         self.refuse(PUT_BACK - 0.2)
         self.world["flip1"].take_away(("ip", TWO))
         self.world.run(PUT_BACK - 0.1)
-        assert_that(self.world["flip1"].served, empty())  # the next try comes after the first look
+        assert_that(self.world["flip1"].served, empty())  # the retry follows the first check
         self.world.run(PUT_BACK)
         assert_that(self.world["flip1"].served, equal_to({("ip", TWO)}))
 
     def refuse(self, seconds: float) -> None:
-        """The kernel of one refuses what it is told, for so long from now on."""
+        """Make flip1's kernel refuse to add addresses for this many seconds."""
         now = self.world.now
         schedule_faults(self.world, [FailHook.parse(f"flip1/alive@{now:.3f}-{now + seconds:.3f}")])
         self.world.run(0.001)
 
-    def test_put_back(self) -> None:
-        """One that is put back breaks nothing, and all is well again."""
+    def test_cluster_converges_after_a_removed_address_is_restored(self) -> None:
         self.world["flip1"].take_away(("ip", TWO))
         assert_that(self.world["flip1"].served, empty())
         self.world.run(PUT_BACK + 0.1)
         assert_that(list(Convergence(self.world, self.invariants.neighbours).missing()), empty())
 
-    def test_part(self) -> None:
-        """All is not well where a link is down."""
+    def test_cluster_has_not_converged_while_an_owners_link_is_down(self) -> None:
         self.world["flip1"].stack.set_link("eth0", up=False)
         rest = Convergence(self.world, self.invariants.neighbours)
         assert_that(next(rest.missing()), equal_to(f"flip1 serves only part of {TWO} of ip"))
 
 
 class ExclusiveTests(ClusterTestCase):
-    """The same, exclusive: the kernel is the guard."""
+    """Exclusive VIPs, for which the kernel acts as the lease watchdog."""
 
-    def test_no_excuse(self) -> None:
-        """What a dead daemon left is not excused."""
-        world = self.cluster(story(config={"interface": "eth0"}, exclusive=True, lease=4000))
+    def test_address_left_by_a_dead_daemon_counts_as_a_second_owner(self) -> None:
+        world = self.cluster(vip_config(config={"interface": "eth0"}, exclusive=True, lease=4000))
         world.start()
         world.run_until(lambda: holdings(world) == ALL_ACTIVE, 20)
         world["flip1"].kill()
@@ -182,14 +173,13 @@ class ExclusiveTests(ClusterTestCase):
             world["flip"].stack.change(AddAddress(address(TWO)))
         assert_that(str(caught.exception), contains_string(f"flip and flip1 hold {TWO} of ip"))
 
-    def test_margin(self) -> None:
-        """What is kept back of a lease is more than the time for which a kernel may be late."""
-        world = self.cluster(story(config={"interface": "eth0"}, exclusive=True, lease=4000))
+    def test_lease_margin_exceeds_the_kernels_lateness(self) -> None:
+        world = self.cluster(vip_config(config={"interface": "eth0"}, exclusive=True, lease=4000))
         assert_that(LeaseTerms.of(world.base.systems["ip"]).margin, greater_than(LATEST))
 
 
-class StandingInvariantTests(ClusterTestCase):
-    """The story with a health check, at rest."""
+class EligibilityInvariantTests(ClusterTestCase):
+    """A converged cluster with a health check."""
 
     def setUp(self) -> None:
         self.world = self.story(check=CHECK)
@@ -199,24 +189,23 @@ class StandingInvariantTests(ClusterTestCase):
         self.moving = self.invariants.truth.settling + 2 * PACE
 
     def pretend(self, machine: Machine, standing: EligibilityState) -> None:
-        """A machine's node seems to say something."""
+        """Make a node appear to report an eligibility state."""
         self.patch(machine, "standing", lambda system: standing)
         for standing_changed in self.world.observers.standing_changed:
             standing_changed(machine, "ip", standing)
 
     def call(self, event: str, datum: str) -> HookCall:
-        """One of flip's hooks."""
+        """Return a hook call on the node "flip"."""
         return HookCall(Hook(event, (event,)), event, "ip", datum, "{}", "flip", 10.0, (datum,))
 
     def assert_broken(self, seconds: float, text: str) -> None:
-        """A rule is broken within so much time."""
+        """Assert that an invariant is violated within this many seconds."""
         with self.assertRaises(Violation) as caught:
             self.world.run(seconds)
         assert_that(str(caught.exception), contains_string(text))
 
-    def test_link_unseen(self) -> None:
-        """A link is down for long, and its node says that it is fit."""
-        world = self.cluster(story(config={"interface": "eth0"}))
+    def test_reporting_healthy_with_a_link_down_is_a_violation(self) -> None:
+        world = self.cluster(vip_config(config={"interface": "eth0"}))
         world.start()
         world.run(5)
         self.world = world
@@ -224,46 +213,41 @@ class StandingInvariantTests(ClusterTestCase):
         world["flip1"].stack.set_link("eth0", up=False)
         self.assert_broken(2.0, "flip1 is unhealthy for ip but reports FIT")
 
-    def test_fails_unseen(self) -> None:
-        """A check fails for long, and its node says that it is fit."""
+    def test_reporting_healthy_with_a_failing_check_is_a_violation(self) -> None:
         machine = self.world["flip1"]
         self.pretend(machine, EligibilityState.FIT)
         machine.ailing.fails.add("ip")
         self.world.fault("fail-check flip1")
         self.assert_broken(self.diagnosis + 0.1, "flip1 is unhealthy for ip but reports FIT")
 
-    def test_well_unseen(self) -> None:
-        """A check ends well for long, and its node says that it is not fit."""
+    def test_reporting_unhealthy_with_a_passing_check_is_a_violation(self) -> None:
         self.pretend(self.world["flip1"], EligibilityState.UNFIT)
         self.world.fault("fail-check flip1", False)
         self.assert_broken(self.diagnosis + 0.1, "flip1 is healthy for ip but reports UNFIT")
 
     def without_check(self) -> Machine:
-        """A machine whose check fails, and which goes by a file without one from now on."""
+        """Fail a machine's health check, then reload it with a file that has no check."""
         config = {"interface": "eth0"}
-        self.world = world = self.cluster(story(check=CHECK, config=config))
+        self.world = world = self.cluster(vip_config(check=CHECK, config=config))
         world.start()
         machine = world["flip1"]
         machine.ailing.fails.add("ip")
         world.fault("fail-check flip1")
         world.run(self.diagnosis)
         assert_that(machine.standing("ip"), equal_to(EligibilityState.UNFIT))
-        world.reload("flip1", world.configure(story(config=config)))
+        world.reload("flip1", world.configure(vip_config(config=config)))
         return machine
 
-    def test_not_checked_any_more(self) -> None:
-        """What a check would find makes nobody unfit where the file has none any more."""
+    def test_node_is_healthy_once_its_failing_check_is_removed(self) -> None:
         machine = self.without_check()
         self.world.run(self.diagnosis)
         assert_that(machine.standing("ip"), equal_to(EligibilityState.FIT))
 
-    def test_unfit_without_check(self) -> None:
-        """A node goes on saying what a check found that its file has no more."""
+    def test_reporting_unhealthy_after_the_check_is_removed_is_a_violation(self) -> None:
         self.pretend(self.without_check(), EligibilityState.UNFIT)
         self.assert_broken(self.diagnosis, "flip1 is healthy for ip but reports UNFIT")
 
-    def test_seen(self) -> None:
-        """A check that fails, and is well again, breaks nothing; the data moves and comes back."""
+    def test_failing_check_causes_handover_and_failback_without_violation(self) -> None:
         machine = self.world["flip1"]
         machine.ailing.fails.add("ip")
         self.world.fault("fail-check flip1")
@@ -274,14 +258,12 @@ class StandingInvariantTests(ClusterTestCase):
         self.world.run(self.diagnosis + self.moving)
         assert_that(holdings(self.world), equal_to(ALL_ACTIVE))
 
-    def test_keeps(self) -> None:
-        """Who is unfit keeps its data although another one is fit."""
+    def test_unhealthy_owner_that_does_not_hand_over_is_a_violation(self) -> None:
         self.world.run(self.moving)
         self.pretend(self.world["flip1"], EligibilityState.UNFIT)
         self.assert_broken(self.moving, f"{TWO} of ip has been on ineligible node flip1")
 
-    def test_not_drained(self) -> None:
-        """An operator drained a node, and it forgets that with its process."""
+    def test_forgetting_a_drain_across_a_restart_is_a_violation(self) -> None:
         drain = Drain.parse("flip1/ip@1")
         drain.befall(self.world["flip1"], "ip")
         self.world.run(1)
@@ -291,8 +273,7 @@ class StandingInvariantTests(ClusterTestCase):
             self.world["flip1"].start()
         self.assert_broken(0.3, "flip1 was drained for ip but reports FIT")
 
-    def test_moves_in_vain(self) -> None:
-        """Nobody is fit, and yet somebody lets go."""
+    def test_releasing_while_no_node_is_healthy_is_a_violation(self) -> None:
         for id in ("flip", "flip1"):
             self.world[id].ailing.fails.add("ip")
         self.world.run(self.diagnosis)
@@ -303,8 +284,7 @@ class StandingInvariantTests(ClusterTestCase):
             machine.hook_started(self.call("down", TWO))
         assert_that(str(caught.exception), contains_string("while no node is healthy"))
 
-    def test_takes_although_drained(self) -> None:
-        """Who is drained takes something while another one is fit."""
+    def test_acquiring_while_drained_is_a_violation(self) -> None:
         self.world["flip"].running_node.parts.reconciler.failback.drain(("ip",))
         self.world.run(self.moving)
         assert_that(self.world["flip"].standing("ip"), equal_to(EligibilityState.DRAINED))
@@ -314,12 +294,12 @@ class StandingInvariantTests(ClusterTestCase):
         assert_that(str(caught.exception), contains_string("while drained or waiting for failback"))
 
     def release(self, machine: Machine) -> None:
-        """What a machine holds seems to be let go of."""
+        """Make a machine appear to be releasing TWO."""
         holding = machine.running_node.parts.reconciler.systems["ip"].holdings[TWO]
         self.patch(holding, "phase", Phase.RELEASING)
 
-    def come_back(self) -> Machine:
-        """One node was away and waits; the other one is about to hand something back to it."""
+    def prepare_failback(self) -> Machine:
+        """Restart a node under manual failback; return its peer, about to hand a resource back."""
         self.world = self.cluster(system(failback="manual"))
         self.world.start()
         self.world.run(5)
@@ -334,30 +314,27 @@ class StandingInvariantTests(ClusterTestCase):
         machine.running_node.parts.reconciler.systems["ip"].owners[TWO] = "flip"
         return machine
 
-    def test_moves_back(self) -> None:
-        """Something moves back to who was away, although an operator is to be waited for."""
-        machine = self.come_back()
+    def test_manual_failback_without_an_operator_is_a_violation(self) -> None:
+        machine = self.prepare_failback()
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
-        told = f"flip1 releases {TWO} to flip, which returned only 5.0"
-        assert_that(str(caught.exception), contains_string(told))
+        expected = f"flip1 releases {TWO} to flip, which returned only 5.0"
+        assert_that(str(caught.exception), contains_string(expected))
 
-    def test_cut_later(self) -> None:
-        """Whom a cut separates long after that is no excuse either."""
-        machine = self.come_back()
+    def test_later_partition_does_not_excuse_an_early_failback(self) -> None:
+        machine = self.prepare_failback()
         self.world.cut(("flip2",), ("flip",))
         self.world.fault("cut flip2/flip")
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
         assert_that(str(caught.exception), contains_string(f"releases {TWO} to flip"))
 
-    def test_not_told_yet(self) -> None:
-        """An operator's command is no excuse before a process takes it."""
-        machine, heir = self.come_back(), self.world["flip"]
-        heir.freeze()
+    def test_undelivered_undrain_does_not_excuse_an_early_failback(self) -> None:
+        machine, next_owner = self.prepare_failback(), self.world["flip"]
+        next_owner.freeze()
         command = Drain.parse("flip/ip@1-2")
         self.world.fault(str(command), False)
-        command.relieve(heir, "ip")
+        command.relieve(next_owner, "ip")
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
         assert_that(str(caught.exception), contains_string(f"releases {TWO} to flip"))

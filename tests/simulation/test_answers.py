@@ -1,4 +1,4 @@
-"""Tests for the answers in `flip.simulation.report`, on recordings written by hand."""
+"""Tests for the answers in `flip.simulation.report`, on handwritten recordings."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from tests.cluster.case import ONE, STORY, TWO, ClusterTestCase, system
 from tests.matchers import contains_exactly, has_properties
 
 ALL = frozenset({"flip", "flip1", "flip2"})
-POINT = "ip", TWO  # by the topology flip1's, and flip's when that is down
+POINT = "ip", TWO  # owned by flip1, or by flip while flip1 is down
 
 
 class RecordingCase(ClusterTestCase):
-    """A recording of 100 s of the story's cluster, in which all run and know each other alive."""
+    """A 100 s recording of the example cluster, in which all nodes run and are seen as alive."""
 
     def setUp(self) -> None:
         self.recording = self.blank()
@@ -34,7 +34,7 @@ class RecordingCase(ClusterTestCase):
         return recording
 
     def _sound(self, recording: Recording, at: float, ids: frozenset[str]) -> None:
-        """These are sound, and all that hold anything are fit."""
+        """Record these nodes as operational, and those with a system as eligible."""
         recording.sound.set(at, ids)
         recording.able["ip"].set(at, ids & {"flip", "flip1"})
 
@@ -53,7 +53,7 @@ class RecordingCase(ClusterTestCase):
         self._sound(self.recording, at, self.recording.sound.now | {id})
 
     def own(self, id: str, begin: float, end: float | None = None) -> None:
-        """A machine serves TWO, and surely so, for a time or for good."""
+        """Record a machine as the live owner of TWO from `begin`, until `end` if given."""
         for where in (self.recording.served, self.recording.live):
             series = where.setdefault((id, POINT), Series(False))
             series.set(begin, True)
@@ -69,14 +69,13 @@ class RecordingCase(ClusterTestCase):
 
 
 class FailureTests(RecordingCase):
-    """When which failure is seen."""
+    """Failure detection times."""
 
     def failure(self) -> NodeFailure:
         (found,) = self.answers().failures
         return found
 
-    def test_seen(self) -> None:
-        """First vote, down at the first and down everywhere are counted from the failure."""
+    def test_detection_times_are_measured_from_the_failure(self) -> None:
         self.lose("flip1", 20)
         self.see(21, "flip", "flip1", State.PROBABLY_DOWN)
         self.see(22, "flip2", "flip1", State.DOWN)
@@ -88,8 +87,7 @@ class FailureTests(RecordingCase):
             ),
         )
 
-    def test_back(self) -> None:
-        """A failure that ends has a length, and it takes time until everybody knows."""
+    def test_recovered_failure_has_a_duration_and_a_rejoin_time(self) -> None:
         self.lose("flip1", 20, ProcessState.FROZEN)
         for by in ("flip", "flip2"):
             self.see(22, by, "flip1", State.DOWN)
@@ -99,8 +97,7 @@ class FailureTests(RecordingCase):
         found = has_properties(how="frozen", lasted=10.0, down_everywhere=2.0, back=4.0)
         assert_that(self.failure(), found)
 
-    def test_unseen(self) -> None:
-        """A short failure may be seen by nobody, or not by all."""
+    def test_down_verdict_after_recovery_is_not_a_detection(self) -> None:
         self.lose("flip1", 20, ProcessState.FROZEN)
         self.see(21, "flip", "flip1", State.PROBABLY_DOWN)
         self.recover("flip1", 21.5)
@@ -108,8 +105,7 @@ class FailureTests(RecordingCase):
         found = has_properties(suspected=1.0, down=none(), down_everywhere=none(), lasted=1.5)
         assert_that(self.failure(), found)
 
-    def test_of_the_sound_only(self) -> None:
-        """What a node sees that is cut off itself counts for nothing."""
+    def test_views_of_an_isolated_node_are_ignored(self) -> None:
         self.lose("flip2", 10, ProcessState.RUNNING)
         self.lose("flip1", 20)
         self.see(21, "flip2", "flip1", State.DOWN)
@@ -118,20 +114,17 @@ class FailureTests(RecordingCase):
         assert_that(first, has_properties(node="flip2", how="cut off", down=none()))
         assert_that(second, has_properties(node="flip1", down=5.0, down_everywhere=5.0))
 
-    def test_leaving(self) -> None:
-        """Who leaves is seen to have left."""
+    def test_graceful_shutdown_is_reported_as_left(self) -> None:
         self.lose("flip1", 20, ProcessState.LEAVING)
         for by in ("flip", "flip2"):
             self.see(21, by, "flip1", State.LEFT)
         assert_that(self.failure(), has_properties(how="left", down_everywhere=1.0))
 
-    def test_nobody_left(self) -> None:
-        """When nobody reaches a quorum there is nobody who could see it."""
+    def test_no_failure_is_reported_when_no_node_has_quorum(self) -> None:
         self._sound(self.recording, 20, frozenset())
         assert_that(self.answers().failures, empty())
 
-    def test_a_new_process_knows_nothing(self) -> None:
-        """What a node saw in an earlier life does not count any more."""
+    def test_views_from_before_a_restart_are_discarded(self) -> None:
         self.lose("flip1", 20)
         self.see(21, "flip", "flip1", State.DOWN)
         self.lose("flip", 22)
@@ -141,8 +134,7 @@ class FailureTests(RecordingCase):
         assert_that(first, has_properties(node="flip1", down=1.0, down_everywhere=none()))
         assert_that(second, has_properties(node="flip", lasted=3.0))
 
-    def test_false(self) -> None:
-        """Votes against a sound node are counted, those against a failed one are not."""
+    def test_only_votes_against_operational_nodes_count_as_false(self) -> None:
         self.see(10, "flip", "flip1", State.PROBABLY_DOWN)
         self.see(11, "flip", "flip1", State.DOWN)
         self.lose("flip1", 20)
@@ -150,8 +142,7 @@ class FailureTests(RecordingCase):
         counts = has_properties(false_suspicions=1, false_downs=1)
         assert_that(self.answers(), counts)
 
-    def test_opinions(self) -> None:
-        """What the others think of a node, over time."""
+    def test_opinions_progress_from_alive_to_down_everywhere(self) -> None:
         self.lose("flip1", 20)
         self.see(21, "flip", "flip1", State.PROBABLY_DOWN)
         self.see(22, "flip2", "flip1", State.DOWN)
@@ -169,10 +160,9 @@ class FailureTests(RecordingCase):
 
 
 class OwnershipTests(RecordingCase):
-    """Who owns what, for how long nobody does, and what moves in vain."""
+    """Owners, gaps in ownership, and unnecessary moves."""
 
-    def test_a_takeover(self) -> None:
-        """A failure costs the time until another has taken, and one necessary move."""
+    def test_failover_counts_as_one_gap_and_one_necessary_move(self) -> None:
         self.own("flip1", 1)
         self.lose("flip1", 20)
         self.own("flip", 23)
@@ -182,34 +172,29 @@ class OwnershipTests(RecordingCase):
         )  # fmt: skip
         assert_that(self.point(), found)
 
-    def test_nowhere(self) -> None:
-        """A handover leaves a moment in which no machine serves it."""
+    def test_handover_gap_is_reported_as_served_nowhere(self) -> None:
         self.own("flip1", 1, 20)
         self.own("flip", 20.25)
         found = has_properties(gaps=[Interval(20, 20.25)], nowhere=[Interval(20, 20.25)])
         assert_that(self.point(), found)
 
-    def test_never_placed(self) -> None:
-        """What nobody ever took has no gaps, and no owner at the end."""
+    def test_data_point_never_acquired_is_ownerless_without_gaps(self) -> None:
         assert_that(self.point(), has_properties(placed=none(), gaps=empty(), live_at_end=False))
         assert_that([point.datum for point in self.answers().ownerless], equal_to([TWO, ONE]))
 
-    def test_ends_without_owner(self) -> None:
-        """A gap that lasts is open until the end."""
+    def test_unclosed_gap_lasts_until_the_end_of_the_run(self) -> None:
         self.own("flip1", 1)
         self.lose("flip1", 20)
         found = has_properties(gaps=[Interval(20, 100)], live_at_end=False, owners=["flip1"])
         assert_that(self.point(), found)
 
-    def test_in_vain(self) -> None:
-        """Away from a sound owner and back are two moves that nothing called for."""
+    def test_moves_from_and_to_an_operational_owner_are_unnecessary(self) -> None:
         self.own("flip1", 1, 20)
         self.own("flip", 21, 30)
         self.own("flip1", 31)
         assert_that(self.point(), has_properties(moves=2, unnecessary=2))
 
-    def test_to_and_fro(self) -> None:
-        """Away while the owner is gone and back when it is there again are both called for."""
+    def test_failover_and_failback_are_necessary_moves(self) -> None:
         self.own("flip1", 1)
         self.lose("flip1", 20)
         self.own("flip", 22, 41)
@@ -217,24 +202,21 @@ class OwnershipTests(RecordingCase):
         self.own("flip1", 41)
         assert_that(self.point(), has_properties(moves=2, unnecessary=0))
 
-    def test_too_late(self) -> None:
-        """A failure that is over when its consequences come moves data for nothing."""
+    def test_failover_after_the_owner_recovered_is_unnecessary(self) -> None:
         self.own("flip1", 1, 22)
         self.lose("flip1", 20, ProcessState.FROZEN)
         self.recover("flip1", 21)
         self.own("flip", 23)
         assert_that(self.point(), has_properties(moves=1, unnecessary=1))
 
-    def test_replicas_do_not_move(self) -> None:
-        """Of what belongs on every server there are many owners, and no moves."""
+    def test_replicated_data_point_has_no_moves_or_overlaps(self) -> None:
         self.recording = self.blank(type="replicate")
         self.own("flip1", 1, 50)
         self.own("flip", 2)
         found = has_properties(gaps=[], moves=0, unnecessary=0, together=[], live_at_end=True)
         assert_that(self.point(), found)
 
-    def test_json(self) -> None:
-        """All of it is JSON, with times to the microsecond."""
+    def test_answers_serialize_to_json_with_microsecond_precision(self) -> None:
         self.own("flip1", 1 + 1e-9)
         self.lose("flip1", 20)
         text = json.dumps(self.answers().as_json())
@@ -243,8 +225,7 @@ class OwnershipTests(RecordingCase):
         assert_that(value["data"][0]["gaps"], equal_to([[20, 100]]))
         assert_that((value["moves"], value["seed"]), equal_to((0, 7)))
 
-    def test_traffic(self) -> None:
-        """It is per second of the run."""
+    def test_traffic_is_reported_per_second(self) -> None:
         self.recording.sent["flip"] = 250
         self.recording.sent_bytes["flip"] = 40_000
         assert_that(self.answers().traffic["flip"].packets, close_to(2.5, 1e-9))

@@ -1,4 +1,4 @@
-"""The invariants judge a changed system by the configuration in force, and find planted faults."""
+"""The invariants judge a changed system by its active configuration, and detect planted faults."""
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 
@@ -21,13 +21,13 @@ from flip.wire.eligibility import ExclusionCause
 from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, system
 from tests.reconfiguration.case import renamed
 from tests.simulation.rule import nothing
-from tests.simulation.test_address_invariants import address, story
+from tests.simulation.test_address_invariants import address, vip_config
 
 STATE_HOOKS = {"on_acquire": "acquire", "on_release": "release"}
 
 
 def vips(**config):
-    return story(config={"interface": "eth0", **config})
+    return vip_config(config={"interface": "eth0", **config})
 
 
 class PlantedFaultCase(ClusterTestCase):
@@ -51,14 +51,14 @@ class PlantedFaultCase(ClusterTestCase):
 
 
 class AddressTests(PlantedFaultCase):
-    def test_wait_after_a_change(self):
+    def test_skipping_a_newly_configured_lease_wait_is_a_violation(self):
         self.patch(LeaseWait, "obstacle", nothing)
         world = self.begin(vips(kernel_lease=5000))
         self.change(vips(kernel_lease=5000, wait_for_lease=True))
         world["flip1"].kill()
         self.assert_violated(f"WaitForLease: flip acquires {TWO}", world.run, 5)
 
-    def test_former_lease_is_not_awaited(self):
+    def test_wait_need_not_cover_a_longer_former_lease(self):
         """Only the address that was last renewed under the longer lease may outlast the wait."""
         world = self.begin(vips(kernel_lease=20000, wait_for_lease=True))
         world["flip1"].kill()
@@ -67,8 +67,7 @@ class AddressTests(PlantedFaultCase):
         assert_that(world["flip1"].held(), equal_to({TWO}))
         world.run(20)
 
-    def test_shorter_lease(self):
-        """The node goes on renewing with the lifetime of the earlier configuration."""
+    def test_renewing_with_the_former_longer_lifetime_is_a_violation(self):
         for before in ({}, {"kernel_lease": 20000}):
             world = self.begin(vips(**before))
             self.change(vips(kernel_lease=2000))
@@ -77,15 +76,14 @@ class AddressTests(PlantedFaultCase):
             world["flip1"].stack.change(AddAddress(address(TWO), 20))
             self.assert_violated("LeaseExpiry: flip1 still has", world.run, 4)
 
-    def test_lease_of_another_machine(self):
-        """A machine is bound by its own lease, also while a different one has none."""
+    def test_own_lease_binds_a_machine_while_a_peer_has_none(self):
         world = self.begin(vips(kernel_lease=2000))
         self.change(vips(), "flip")
         world["flip1"].kill()
         world["flip1"].stack.change(AddAddress(address(TWO), 20))
         self.assert_violated("LeaseExpiry: flip1 still has", world.run, 4)
 
-    def test_not_renewed(self):
+    def test_not_renewing_a_newly_configured_lease_is_a_violation(self):
         world = self.begin(vips())
         self.patch(Lifetimes, "pause", lambda lifetimes, system: 0.0)
         self.change(vips(kernel_lease=2000))
@@ -95,7 +93,7 @@ class AddressTests(PlantedFaultCase):
 
 
 class FailbackTests(PlantedFaultCase):
-    def come_back(self):
+    def reboot_and_rejoin(self):
         world = self.world
         world["flip1"].reboot()
         world.await_served("flip", {ONE, TWO}, 5)
@@ -107,30 +105,30 @@ class FailbackTests(PlantedFaultCase):
         """End the wait as a stray timer would, without an operator's command."""
         self.world["flip1"].running_node.parts.reconciler.failback.undrain(["ip"])
 
-    def test_set_before_the_return(self):
+    def test_failback_setting_changed_before_a_reboot_is_enforced(self):
         world = self.begin(system())
         self.change(system(failback="manual"))
-        self.come_back()
+        self.reboot_and_rejoin()
         self.end_wait()
         self.assert_violated("FailbackRespected: flip releases", world.run, 2)
 
-    def test_lengthened_during_the_wait(self):
+    def test_failback_wait_lengthened_while_it_runs_is_enforced(self):
         """The timer of the earlier setting must not move the resource."""
         world = self.begin(system(failback={"after": 6000}))
-        self.come_back()
+        self.reboot_and_rejoin()
         self.change(system(failback="manual"))
         world.run(3.5)
         self.end_wait()
         self.assert_violated("FailbackRespected: flip releases", world.run, 2)
 
-    def test_shortened_during_the_wait(self):
+    def test_failback_wait_shortened_while_it_runs_may_end_early(self):
         world = self.begin(system(failback="manual"))
-        self.come_back()
+        self.reboot_and_rejoin()
         self.change(system(failback={"after": 1000}))
         self.end_wait()
         self.await_holdings(world, ALL_ACTIVE)
 
-    def test_release_by_the_watchdog(self):
+    def test_release_by_the_watchdog_is_not_a_failback(self):
         world = self.begin(system(failback="manual", exclusive=True))
         world["flip1"].kill()
         self.await_holdings(world, {"flip": {ONE, TWO}, "flip1": set(), "flip2": set()})
@@ -159,12 +157,12 @@ class DrainTests(PlantedFaultCase):
         eligibility.remove(ExclusionCause.DRAINED, name)
         self.assert_violated(f"flip1 was drained for {name}", self.world.run, 1)
 
-    def test_added_to_a_drained_node(self):
+    def test_node_drain_is_enforced_for_an_added_system(self):
         self.drained("flip1")
         self.change(self.with_systems(ip=[TWO, ONE], job=["x"]))
         self.assert_required("job")
 
-    def test_renamed(self):
+    def test_system_drain_is_enforced_after_a_rename(self):
         self.drained("flip1/ip")
         self.change(self.with_systems(vips=[TWO, ONE], job=["x"]))
         self.assert_required("vips")
@@ -174,21 +172,21 @@ class ServedTests(PlantedFaultCase):
     def stop_deciding(self):
         self.patch(flip.reconciler.situations, "decide", lambda now: Step.REST)
 
-    def test_newer_file_on_a_dead_node(self):
+    def test_newer_file_on_a_dead_node_excuses_no_unserved_resource(self):
         world = self.begin(system())
         self.stop_deciding()
         world["flip1"].reboot()
         self.change(system(data=[TWO]), "flip1")
         self.assert_violated(f"Served: {TWO} of ip has been unserved", world.run, 15)
 
-    def test_outdated_node(self):
+    def test_outdated_node_excuses_no_unserved_resource(self):
         """The nodes with the prevailing configuration serve what it adds (R7)."""
         world = self.begin(system())
         self.stop_deciding()
         self.change(system(data=[TWO, ONE, "d3"]), "flip", "flip2")
         self.assert_violated("Served: d3 of ip has been unserved", world.run, 15)
 
-    def test_unrelated_changes(self):
+    def test_unrelated_changes_excuse_no_unserved_resource(self):
         world = self.begin(system())
         self.stop_deciding()
         world["flip1"].reboot()
@@ -200,7 +198,7 @@ class ServedTests(PlantedFaultCase):
 
         self.assert_violated(f"Served: {TWO} of ip has been unserved", keep_changing)
 
-    def test_wait_for_a_node_that_held_nothing(self):
+    def test_waiting_for_a_node_that_held_nothing_is_a_violation(self):
         """Only a failed holder excuses a resource that has become exclusive."""
         former = {"flip2": ResourceSlot(ONE, "ip", ONE)}
         world = self.begin(system())
@@ -223,8 +221,7 @@ class OwnerTests(PlantedFaultCase):
         self.patch(type(world["flip"]), "guarded", True)
         return world
 
-    def test_single_owner_beside_an_old_file(self):
-        """A dead node that still replicates excuses no others."""
+    def test_dead_node_that_still_replicates_excuses_no_overlap(self):
         world = self.begin(system(type="replicate"))
         world["flip2"].reboot()
         self.change(system(), "flip", "flip1")
@@ -237,26 +234,26 @@ class OwnerTests(PlantedFaultCase):
         world["flip"].running_node.parts.reconciler.systems["ip"].mark([TWO])
         self.assert_violated(f"BreakBeforeMake: flip acquires {TWO}", world.run, 1)
 
-    def test_acquired_under_a_new_name(self):
+    def test_overlap_across_a_system_rename_is_a_violation(self):
         self.patch(Succession, "_obstacle", nothing)
         world = self.begin(system(data=[ONE]))
         world["flip1"].hook_time = Uniform(2, 2)
         self.change(renamed(system(data=[ONE], order=["flip"])))
         self.assert_violated(f"BreakBeforeMake: flip acquires {ONE} while flip1", world.run, 2)
 
-    def test_exclusive_beside_an_old_file(self):
+    def test_split_brain_is_detected_while_one_node_has_an_old_file(self):
         world = self.alone(system())
         self.change(system(exclusive=True), "flip", "flip1")
         world["flip"].serve(("ip", ONE))
         self.assert_violated("split brain", world["flip1"].serve, ("ip", ONE))
 
-    def test_exclusive_under_a_new_name(self):
+    def test_split_brain_is_detected_under_a_new_data_point_name(self):
         world = self.alone(system(exclusive=True))
         world["flip"].serve(("ip", ONE))
         self.change(system(exclusive=True, data=[{"id": "both", "members": [ONE, TWO]}]))
         self.assert_violated(f"holds it as {ONE} of ip", world["flip1"].serve, ("ip", "both"))
 
-    def test_held_before_it_was_exclusive(self):
+    def test_overlap_from_before_exclusivity_is_excused_only_briefly(self):
         """The exemption ends once a running node has had the time to release."""
         world = self.alone(system())
         self.patch(type(world["flip"]), "running", True)
@@ -267,8 +264,7 @@ class OwnerTests(PlantedFaultCase):
         world.run(1)
         self.assert_violated("split brain", world.run, 30)
 
-    def test_lease_beside_an_old_file(self):
-        """A lease must not run out just because one voter still has a different file."""
+    def test_lease_lapse_is_a_violation_while_one_voter_has_an_old_file(self):
         world = self.begin(system(exclusive=True))
         world["flip2"].reboot()
         self.change(system(exclusive=True, data=[TWO, ONE, "d3"]), "flip", "flip1")
@@ -280,8 +276,7 @@ class OwnerTests(PlantedFaultCase):
 
 
 class TimingTests(PlantedFaultCase):
-    def test_shorter_timeout(self):
-        """A failure must be detected within the bound of the new `ping_timeout`."""
+    def test_detection_bound_follows_a_shortened_ping_timeout(self):
         world = self.begin(system() | {"ping_timeout": 5000})
         self.change(system() | {"ping_timeout": 500})
         world.run(60)
@@ -291,7 +286,7 @@ class TimingTests(PlantedFaultCase):
 
 
 class StateHookTests(PlantedFaultCase):
-    def test_added(self):
+    def test_mismatch_is_detected_for_newly_added_state_hooks(self):
         world = self.begin(system())
         self.change(system(**STATE_HOOKS))
         world.run(5)
@@ -299,7 +294,7 @@ class StateHookTests(PlantedFaultCase):
         found = [*state_hook_mismatches(world)]
         assert_that(found, has_item(contains_string("flip does not serve")))
 
-    def test_released_without_a_hook(self):
+    def test_release_before_on_release_was_added_is_no_mismatch(self):
         world = self.begin(system(on_acquire="acquire"))
         world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
         world.run(2)

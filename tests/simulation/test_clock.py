@@ -17,7 +17,7 @@ spans = st.floats(0, 1000)
 
 
 class AgendaTests(SynchronousTestCase):
-    """What happens when."""
+    """The order of scheduled calls."""
 
     def setUp(self) -> None:
         self.agenda = Agenda()
@@ -27,8 +27,7 @@ class AgendaTests(SynchronousTestCase):
         self.happened.append((self.agenda.now, what))
 
     @given(delays=st.lists(st.floats(0, 100)))
-    def test_order(self, delays: list[float]) -> None:
-        """Everything happens at its time, and what is due at one time in the order of entry."""
+    def test_calls_run_in_order_of_time_then_of_scheduling(self, delays: list[float]) -> None:
         agenda = Agenda()
         happened: list[tuple[float, int]] = []
         for number, delay in enumerate(delays):
@@ -38,22 +37,19 @@ class AgendaTests(SynchronousTestCase):
         expected = sorted((delay, number) for number, delay in enumerate(delays))
         assert_that(happened, equal_to(expected))
 
-    def test_end(self) -> None:
-        """What is due after the end does not happen, and time does not go on for it."""
+    def test_call_due_after_the_end_neither_runs_nor_advances_time(self) -> None:
         self.agenda.after(2.0, lambda: self.note("late"))
         assert_that(self.agenda.step(1.9), equal_to(False))
         assert_that((self.agenda.now, self.happened), equal_to((0.0, [])))
 
-    def test_past(self) -> None:
-        """What should have happened happens now: time never goes back."""
+    def test_overdue_call_runs_now_without_turning_time_back(self) -> None:
         self.agenda.after(5.0, lambda: self.note("first"))
         self.agenda.step(10)
         self.agenda.at(1.0, lambda: self.note("overdue"))
         self.agenda.step(10)
         assert_that(self.happened, equal_to([(5.0, "first"), (5.0, "overdue")]))
 
-    def test_nothing_to_do(self) -> None:
-        """A call that finds nothing to do is no step."""
+    def test_call_that_returns_false_does_not_count_as_a_step(self) -> None:
         self.agenda.after(1.0, lambda: False)
         self.agenda.after(2.0, lambda: self.note("something"))
         assert_that(self.agenda.step(10), equal_to(True))
@@ -63,8 +59,7 @@ class AgendaTests(SynchronousTestCase):
 class ClockTests(SynchronousTestCase):
     """A machine's clock."""
 
-    def test_true(self) -> None:
-        """Without drift it shows the world's time exactly."""
+    def test_clock_without_drift_shows_exact_world_time(self) -> None:
         agenda = Agenda()
         clock = Clock(agenda)
         agenda.now = 0.1 + 0.2
@@ -72,8 +67,9 @@ class ClockTests(SynchronousTestCase):
         assert_that(clock.when(7.7), equal_to(7.7))
 
     @given(changes=st.lists(st.tuples(drifts, spans), min_size=1), ahead=spans)
-    def test_drift(self, changes: list[tuple[float, float]], ahead: float) -> None:
-        """It gains what its drifts make of the time they last, and knows when it shows what."""
+    def test_clock_accumulates_drift_and_converts_back_to_world_time(
+        self, changes: list[tuple[float, float]], ahead: float
+    ) -> None:
         agenda = Agenda()
         clock = Clock(agenda)
         shown = 0.0
@@ -87,21 +83,21 @@ class ClockTests(SynchronousTestCase):
         agenda.now = clock.when(target)
         assert_that(clock.seconds(), close_to(target, 1e-6))
 
-    def test_backwards(self) -> None:
-        """A monotonic clock goes forward."""
+    def test_drift_that_would_stop_the_clock_is_rejected(self) -> None:
         clock = Clock(Agenda())
         assert_that(calling(setattr).with_args(clock, "drift", -1.0), raises(ValueError, "-1.0"))
 
     @given(spans, drifts, st.floats(0, 1), drifts)
-    def test_alarm(self, seconds: float, drift: float, part: float, later: float) -> None:
-        """What waits for the clock happens when the clock says so, however it drifts meanwhile."""
+    def test_timer_fires_at_its_clock_time_when_the_drift_changes(
+        self, seconds: float, drift: float, part: float, later: float
+    ) -> None:
         agenda = Agenda()
         clock = Clock(agenda)
         clock.drift = drift
-        rung: list[float] = []
-        clock.after(seconds, lambda: rung.append(clock.seconds()))
+        fired: list[float] = []
+        clock.after(seconds, lambda: fired.append(clock.seconds()))
         agenda.after(clock.when(seconds) * part, lambda: setattr(clock, "drift", later))
         while agenda.step(2000):
             pass
-        (at,) = rung
+        (at,) = fired
         assert_that(at, close_to(seconds, 1e-6))

@@ -1,4 +1,4 @@
-"""The safety rules while a cluster goes from one configuration to the next."""
+"""The invariants during a configuration change."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from tests.cluster.case import ClusterTestCase, holdings, larger
 
 
 def of_type(**settings: Any) -> dict[str, Any]:
-    """Three servers with three data points, and other settings of their system."""
+    """Return three servers with three data points, and these settings for their system."""
     description = larger(3, 3)
     description["cluster"]["system"]["ip"] |= settings
     return description
 
 
 class ConfigurationsTests(ClusterTestCase):
-    """What the machines of one world have in common."""
+    """The combined view of the configurations that the machines run."""
 
     def changing(self, before: dict[str, Any], after: dict[str, Any]) -> tuple[World, list[Any]]:
-        """A cluster of which one node has changed over, and what that comes to."""
+        """Reload one node; return the world, its `Configurations` and the new configuration."""
         world = self.cluster(before)
         configurations = Configurations(world)
         world.start()
@@ -35,8 +35,7 @@ class ConfigurationsTests(ClusterTestCase):
         configurations.update()
         return world, [configurations, base]
 
-    def test_times(self) -> None:
-        """The longest timings count until the timers that used them have run out."""
+    def test_longest_timings_apply_until_their_timers_expire(self) -> None:
         world, (found, base) = self.changing(
             larger(3, 3, ping_timeout=2000, gossip_interval=300),
             larger(3, 3, ping_timeout=500, gossip_interval=700),
@@ -49,31 +48,28 @@ class ConfigurationsTests(ClusterTestCase):
         world.run(20)
         assert_that(self.invariants.truth.configs.slowest.ping_timeout, equal_to(0.5))
 
-    def test_rules_of_a_system(self) -> None:
-        """A data point has a single owner for exactly the machines whose own file says so."""
+    def test_single_ownership_follows_each_machines_own_file(self) -> None:
         world, _ = self.changing(of_type(type="replicate"), of_type(exclusive=True))
         single, point = self.invariants.truth.single, ("ip", "d0")
         found = single(point, world["n0"]), single(point, world["n1"]), single(point)
         assert_that(found, equal_to((True, False, False)))
 
-    def test_servers(self) -> None:
-        """Who is not listed is not heard."""
+    def test_unlisted_server_counts_as_unreachable_in_both_directions(self) -> None:
         _, (found, _) = self.changing(larger(3, 3), larger(2, 3))
         assert_that(found.apart["n0"], equal_to({"n2"}))
         assert_that(found.apart["n2"], equal_to({"n0"}))
         assert_that(found.apart["n1"], empty())
 
 
-class FollowingTests(ClusterTestCase):
-    """Rules that go by the new configuration."""
+class NewConfigurationTests(ClusterTestCase):
+    """Invariants that apply the new configuration."""
 
     def change(self, world: World, description: dict[str, Any]) -> None:
         base = world.configure(description)
         for id in world.machines:
             world.reload(id, base)
 
-    def test_new_data(self) -> None:
-        """A data point that was added has to be served like any other."""
+    def test_added_data_point_must_be_served(self) -> None:
         world = self.cluster(larger(3, 3))
         world.start()
         world.run(5)
@@ -83,15 +79,13 @@ class FollowingTests(ClusterTestCase):
             world.run(20)
         assert_that(str(caught.exception), contains_string("Served: d3 of ip has been unserved"))
 
-    def test_taken_back(self) -> None:
-        """A change is over that takes back one which nobody had got yet."""
+    def test_change_reverted_before_any_node_got_it_converges_quickly(self) -> None:
         files = {"new": larger(3, 4), "old": larger(3, 3)}
         faults = ("rollout new@2", "rollout old@2.001")
         played = play(Schedule(larger(3, 3), 1, 4.0, faults, files=files))
         assert_that(played.recovery < 5, str(played))
 
-    def test_left_from_before(self) -> None:
-        """A holder that dies while its system becomes exclusive gets no second owner."""
+    def test_holder_killed_as_its_system_turns_exclusive_gets_no_successor(self) -> None:
         world = self.cluster(larger(3, 3))
         world.start()
         world.run(5)
@@ -101,8 +95,7 @@ class FollowingTests(ClusterTestCase):
         assert_that(holdings(world)["n0"], equal_to({"d0"}))
         assert_that("d0" in holdings(world)["n1"] | holdings(world)["n2"], equal_to(False))
 
-    def test_left_by_an_earlier_life(self) -> None:
-        """A node that starts with a file without a system lets go of what is left, unjudged."""
+    def test_restarted_node_may_release_resources_of_a_removed_system(self) -> None:
         for settings in ({}, {"failback": {"after": 5000}}):
             both = larger(3, 3)
             systems = both["cluster"]["system"]

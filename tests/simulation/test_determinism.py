@@ -1,4 +1,4 @@
-"""One seed is one run, byte for byte, on any machine and however strings hash."""
+"""A seed determines a run byte for byte, on any machine and with any string hash seed."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ FAULTS = (
 
 
 class Digest(WorldObserver):
-    """Sums up all that happens in a world, and when: what is seen, and every datagram."""
+    """Hashes every observed event and datagram of a world, with its time."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -72,7 +72,7 @@ class Digest(WorldObserver):
 
 
 def rehearse(seed: int) -> tuple[str, int]:
-    """Run a cluster of ten through all kinds of faults; its digest, and how much it said."""
+    """Run ten nodes through many kinds of fault; return the digest and the datagram count."""
     world = World(larger(10, 7), seed)
     Invariants(world)
     world.network.latency = LogNormal(0.002, 1.0, 0.5)
@@ -89,25 +89,23 @@ def rehearse(seed: int) -> tuple[str, int]:
 
 
 class DeterminismTests(SynchronousTestCase):
-    """What may make two runs differ, and does not."""
+    """Possible sources of nondeterminism."""
 
-    def test_hash_seed(self) -> None:
-        """Sets and dicts of strings have another order in each process: no run may show it."""
-        runs = {self._elsewhere(hash_seed) for hash_seed in ("1", "2", "3")}
+    def test_run_does_not_depend_on_the_string_hash_seed(self) -> None:
+        """The order of a set of strings differs between processes."""
+        runs = {self._run_in_subprocess(hash_seed) for hash_seed in ("1", "2", "3")}
         assert_that(len(runs), equal_to(1))
         assert_that(runs.pop(), equal_to(repr(rehearse(7))))
 
-    def test_same_process(self) -> None:
-        """A run does not depend on what ran before it."""
+    def test_run_does_not_depend_on_earlier_runs_in_the_process(self) -> None:
         first = rehearse(8)
         rehearse(9)
         assert_that(rehearse(8), equal_to(first))
 
-    def test_seed(self) -> None:
-        """Another seed is another run, so the digest says something."""
+    def test_different_seeds_give_different_digests(self) -> None:
         assert_that(rehearse(1)[0] == rehearse(2)[0], equal_to(False))
 
-    def _elsewhere(self, hash_seed: str) -> str:
+    def _run_in_subprocess(self, hash_seed: str) -> str:
         script = "from tests.simulation.test_determinism import rehearse; print(rehearse(7))"
         environ = {**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(ROOT)}
         done = subprocess.run(

@@ -1,4 +1,4 @@
-"""A disk in memory is to a journal what a state directory is."""
+"""The in-memory disk behaves like a state directory."""
 
 from __future__ import annotations
 
@@ -19,28 +19,26 @@ HELD = Held("ip", "192.168.0.1", Phase.HELD, ("down",), "{}", ("192.168.0.1",))
 
 
 class MemoryDiskTests(SynchronousTestCase):
-    """Journals of one machine, one process after the other."""
+    """Successive processes that open the state database of one machine."""
 
     def setUp(self) -> None:
         self.disk = MemoryDisk("flip1")
         self.mount: Mount
 
     def journal(self) -> Journal:
-        """The journal of a process that has just started."""
+        """Open the state database as a newly started process would."""
         self.mount = self.disk.mount()
         journal = Journal(self.mount, now=lambda: 0.0)
         journal.open()
         return journal
 
-    def test_survives_a_kill(self) -> None:
-        """What was written before SIGKILL is there for the next process, and the lock is free."""
+    def test_committed_writes_survive_a_kill_and_the_lock_is_freed(self) -> None:
         self.journal().hold(HELD)
         self.mount.vanish()
-        heir = self.journal()
-        assert_that((heir.held(), heir.clean), equal_to(([HELD], True)))
+        restarted = self.journal()
+        assert_that((restarted.held(), restarted.clean), equal_to(([HELD], True)))
 
-    def test_transaction(self) -> None:
-        """What was not committed when the process was killed never was."""
+    def test_kill_discards_an_uncommitted_transaction(self) -> None:
         self.journal().hold(HELD)
         database = self.disk.database()
         database.execute("BEGIN")
@@ -48,8 +46,7 @@ class MemoryDiskTests(SynchronousTestCase):
         self.mount.vanish()
         assert_that(self.journal().held(), equal_to([HELD]))
 
-    def test_closed(self) -> None:
-        """Nor what was not committed when the database was closed."""
+    def test_close_discards_an_uncommitted_transaction(self) -> None:
         self.journal().hold(HELD)
         database = self.disk.database()
         database.execute("BEGIN")
@@ -58,25 +55,23 @@ class MemoryDiskTests(SynchronousTestCase):
         self.mount.vanish()
         assert_that(self.journal().held(), equal_to([HELD]))
 
-    def test_two_processes(self) -> None:
-        """A second live process is refused, as on a real disk."""
+    def test_second_process_cannot_lock_the_disk(self) -> None:
         self.journal()
         first = self.mount
         assert_that(calling(self.journal), raises(StateDirectoryInUse, "flip1"))
-        self.mount.vanish()  # of the process that was refused: the first keeps its lock
+        self.mount.vanish()  # the refused process ends; the first keeps its lock
         assert_that(first.locked, equal_to(True))
 
-    def test_lost(self) -> None:
-        """A new disk knows nothing, and says so."""
+    def test_replaced_disk_is_empty_and_unclean(self) -> None:
         self.journal().hold(HELD)
         self.mount.vanish()
         self.disk.lose()
         assert_that(self.disk.recorded(), none())
-        heir = self.journal()
-        assert_that((heir.held(), heir.clean), equal_to(([], False)))
+        restarted = self.journal()
+        assert_that((restarted.held(), restarted.clean), equal_to(([], False)))
 
-    def test_full(self) -> None:
-        """A full disk is reported and takes an empty file as a mark, as real ones do."""
+    def test_full_disk_reports_an_error_and_is_marked_unclean(self) -> None:
+        """Like a real full disk, it still accepts the empty marker file."""
         journal = self.journal()
         journal.hold(HELD)
         self.disk.writable = False
@@ -85,11 +80,10 @@ class MemoryDiskTests(SynchronousTestCase):
         assert_that(self.disk.recorded(), none())
         self.mount.vanish()
         self.disk.writable = True
-        heir = self.journal()
-        assert_that((heir.held(), heir.clean), equal_to(([HELD], False)))
+        restarted = self.journal()
+        assert_that((restarted.held(), restarted.clean), equal_to(([HELD], False)))
 
-    def test_power_cut(self) -> None:
-        """It may take what did not wait for the disk, and never what did."""
+    def test_power_failure_may_lose_unsynced_writes(self) -> None:
         outcomes = set()
         for seed in range(20):
             self.disk = MemoryDisk("flip1")
@@ -103,8 +97,7 @@ class MemoryDiskTests(SynchronousTestCase):
             outcomes.add(len(found.held))
         assert_that(outcomes, equal_to({0, 1}))
 
-    def test_power_cut_of_what_waited(self) -> None:
-        """What waited for the disk is there after any number of power cuts."""
+    def test_synced_writes_survive_repeated_power_failures(self) -> None:
         store = Store(self.disk.database())
         store.apply([partial(Store.hold, held={("ip", HELD.datum): HELD})])
         self.disk.save(b"")
@@ -114,8 +107,7 @@ class MemoryDiskTests(SynchronousTestCase):
             assert found is not None
             assert_that(list(found.held), equal_to([("ip", HELD.datum)]))
 
-    def test_recorded(self) -> None:
-        """It shows what the next process will find."""
+    def test_recorded_lists_the_data_points_in_the_database(self) -> None:
         journal = self.journal()
         with journal.batch():
             journal.hold(HELD)

@@ -1,4 +1,4 @@
-"""How long things take by chance."""
+"""Random distributions of durations."""
 
 from __future__ import annotations
 
@@ -23,23 +23,24 @@ class DistributionTests(SynchronousTestCase):
     """Uniform and LogNormal."""
 
     @given(distribution=distributions, seed=st.integers())
-    def test_bounds(self, distribution: Distribution, seed: int) -> None:
-        """No duration is negative, none is longer than the longest."""
+    def test_durations_lie_between_zero_and_the_longest(
+        self, distribution: Distribution, seed: int
+    ) -> None:
         rng = random.Random(seed)
         drawn = [distribution.draw(rng) for _ in range(20)]
         assert_that(all(0 <= one <= distribution.longest + 1e-9 for one in drawn), equal_to(True))
 
     @given(distribution=distributions, seed=st.integers())
-    def test_seeded(self, distribution: Distribution, seed: int) -> None:
-        """The same seed draws the same."""
+    def test_same_seed_draws_the_same_durations(
+        self, distribution: Distribution, seed: int
+    ) -> None:
         one, two = random.Random(seed), random.Random(seed)
         assert_that(
             [distribution.draw(one) for _ in range(5)],
             equal_to([distribution.draw(two) for _ in range(5)]),
         )
 
-    def test_long_tail(self) -> None:
-        """Half take less than the median, one in a hundred ten times as long."""
+    def test_log_normal_99th_percentile_is_ten_times_the_median(self) -> None:
         rng = random.Random(1)
         drawn = [LogNormal(0.001, 1.0, 10.0).draw(rng) for _ in range(20_000)]
         assert_that(statistics.median(drawn), close_to(0.001, 0.0001))

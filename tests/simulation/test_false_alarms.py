@@ -1,4 +1,4 @@
-"""No rule may call a healthy cluster broken, however slow its hooks are and however many."""
+"""No invariant fails on a healthy cluster, however slow or numerous its hooks are."""
 
 from __future__ import annotations
 
@@ -22,30 +22,27 @@ SERVERS: dict[str, Any] = {
 
 
 class FalseAlarmTests(SynchronousTestCase):
-    """Clusters in which all hooks end well, at rest and after one fault."""
+    """Clusters whose hooks all succeed, with at most one fault."""
 
     def play(self, data: int, hooks: Uniform, duration: float, fault: str = "", **more: Any) -> Any:
-        """What broke a rule, in one line."""
+        """Run a schedule, and return the first line of its violation, or ""."""
         config = system(data=[f"d{number}" for number in range(data)], **more)
         config["servers"] = SERVERS
         faults = (fault,) if fault else ()
         found = rehearse(Schedule(config, 1, duration, faults), hook_time=hooks)
         return (found.answers.violation or "").partition("\n")[0]
 
-    def test_slow(self) -> None:
-        """Hooks that take seconds, or a minute."""
+    def test_slow_hooks_cause_no_violation(self) -> None:
         assert_that(self.play(2, Uniform(4, 5), 30), equal_to(""))
         assert_that(self.play(20, Uniform(0.5, 1.5), 60, "kill n1@30"), equal_to(""))
         slow = self.play(6, Uniform(20, 60), 400, "leave n2@150-200", hook_timeout=90_000)
         assert_that(slow, equal_to(""))
 
-    def test_many(self) -> None:
-        """Quick hooks, each of which waits for a hundred others."""
+    def test_long_hook_queue_causes_no_violation(self) -> None:
         many = self.play(300, Uniform(0.05, 0.1), 30, "freeze n0@15", hook_concurrency=1)
         assert_that(many, equal_to(""))
 
-    def test_shapes(self) -> None:
-        """The same for every type, for groups, and where who is alone lets go."""
+    def test_slow_hooks_cause_no_violation_under_other_policies(self) -> None:
         for type in ("failover", "replicate"):
             assert_that(
                 self.play(20, Uniform(0.5, 1.5), 60, "reboot n0@30", type=type), equal_to("")
@@ -53,15 +50,14 @@ class FalseAlarmTests(SynchronousTestCase):
         alone = self.play(20, Uniform(0.5, 1.5), 60, "cut n0@20-40", on_isolation="release")
         assert_that(alone, equal_to(""))
 
-    def test_exclusive(self) -> None:
-        """Grants take their time as well."""
+    def test_slow_hooks_cause_no_violation_in_an_exclusive_system(self) -> None:
         exclusive = self.play(
             12, Uniform(1, 2), 60, "kill n0@30", exclusive=True, hook_timeout=2500
         )  # fmt: skip
         assert_that(exclusive, equal_to(""))
 
-    def test_answered(self) -> None:
-        """Who waits while somebody answers for an address may wait for a dead node's kernel."""
+    def test_waiting_while_a_dead_nodes_kernel_answers_is_no_violation(self) -> None:
+        """With `on_conflict` set to "wait", the address stays without a live owner."""
         config = system(provider="address", config={"interface": "eth0", "on_conflict": "wait"})
         for event in ("alive", "down"):
             del config["cluster"]["system"]["ip"][event]
@@ -70,8 +66,7 @@ class FalseAlarmTests(SynchronousTestCase):
         (gap,) = [point.gaps for point in answers.data if point.datum == TWO]
         assert_that(gap, equal_to([Interval(10.0, 40.0)]))
 
-    def test_forgotten(self) -> None:
-        """What really is forgotten is still found: the time for hooks has an end."""
+    def test_neglected_data_point_is_detected_despite_slow_hooks(self) -> None:
         consider = SystemReconciler._consider
 
         def forgetful(reconciler: SystemReconciler, datum: str, holding: Holding, now) -> None:

@@ -1,4 +1,4 @@
-"""A machine's guard on virtual time: it survives its daemon, and is survived by its hooks."""
+"""The simulated lease watchdog (guard), which outlives its daemon and is outlived by its hooks."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ DESCRIPTION: dict[str, Any] = {
 
 
 class GuardTests(ClusterTestCase):
-    """An exclusive system of two servers and an arbiter, all active: each holds one data point."""
+    """An exclusive system on two servers, each holding one data point, and an arbiter."""
 
     def setUp(self) -> None:
         self.world = self.cluster(DESCRIPTION, seed=3)
@@ -61,27 +61,24 @@ class GuardTests(ClusterTestCase):
         return self.world["two"]
 
     def taken_over(self) -> float:
-        """Seconds until the other one has everything, and nobody else anything."""
+        """Run until node two holds both data points, and return the seconds taken."""
         return self.world.run_until(lambda: self.two.held() == {"a", "b"}, 30)
 
     def frozen(self) -> list[bool]:
-        """Of each guard, whether it stands still."""
+        """Return whether each of node one's guards is frozen."""
         return [guard.frozen for guard in self.one.guards.values()]
 
-    def test_who_has_one(self) -> None:
-        """Servers with an exclusive system."""
+    def test_only_servers_with_an_exclusive_system_run_a_guard(self) -> None:
         guards = {id: len(machine.guards) for id, machine in self.world.machines.items()}
         assert_that(guards, equal_to({"one": 1, "two": 1, "arbiter": 0}))
 
-    def test_killed(self) -> None:
-        """The daemon's death is enough to let go; the guard then ends."""
+    def test_guard_releases_and_exits_when_the_daemon_is_killed(self) -> None:
         self.one.kill()
         assert_that(self.world.run_until(lambda: not self.one.held(), 5), less_than(0.1))
         self.taken_over()
         assert_that(self.one.guards, empty())
 
-    def test_frozen(self) -> None:
-        """The guard lets go at the deadline, before anybody else may begin."""
+    def test_guard_releases_at_the_deadline_when_the_daemon_is_frozen(self) -> None:
         self.one.freeze()
         took = self.world.run_until(lambda: not self.one.held(), 10)
         assert_that(took, greater_than((LEASE - MARGIN) / 2))
@@ -90,8 +87,7 @@ class GuardTests(ClusterTestCase):
         self.one.thaw()
         self.world.run_until(lambda: self.one.held() == {"a"} and self.two.held() == {"b"}, 40)
 
-    def test_guarded(self) -> None:
-        """Either of the two is enough for the promise to hold."""
+    def test_machine_is_guarded_unless_daemon_and_guard_are_both_frozen(self) -> None:
         assert_that(self.one.guarded, equal_to(True))
         self.one.freeze()
         assert_that(self.one.guarded, equal_to(True))
@@ -100,8 +96,8 @@ class GuardTests(ClusterTestCase):
         self.one.thaw_guard()
         assert_that(self.one.guarded, equal_to(True))
 
-    def test_both_frozen(self) -> None:
-        """Nobody lets go: the time of two owners is counted apart."""
+    def test_resource_stays_held_while_daemon_and_guard_are_frozen(self) -> None:
+        """The invariants count this overlap separately."""
         self.one.freeze_guard()
         self.one.freeze()
         self.taken_over()
@@ -109,8 +105,7 @@ class GuardTests(ClusterTestCase):
         self.one.thaw_guard()
         assert_that(self.world.run_until(lambda: not self.one.held(), 1), less_than(0.1))
 
-    def test_guard_killed(self) -> None:
-        """There is another one, armed; nothing moves."""
+    def test_killed_guard_is_replaced_and_armed_without_running_hooks(self) -> None:
         runs, killed = len(self.one.runs), set(self.one.guards)
         self.one.kill_guard()
         self.world.run(0.1)
@@ -121,8 +116,7 @@ class GuardTests(ClusterTestCase):
         self.one.kill()
         assert_that(self.world.run_until(lambda: not self.one.held(), 5), less_than(0.1))
 
-    def test_guard_frozen(self) -> None:
-        """The daemon misses its answers, starts another one beside it, and then replaces it."""
+    def test_frozen_guard_is_replaced_without_running_hooks(self) -> None:
         runs = len(self.one.runs)
         self.one.freeze_guard()
         self.world.run(SILENCE - 0.1)
@@ -132,8 +126,7 @@ class GuardTests(ClusterTestCase):
         self.world.run(20)
         assert_that((self.one.held(), len(self.one.runs)), equal_to(({"a"}, runs)))
 
-    def test_guard_slow(self) -> None:
-        """One that gets no processor for seconds stays, and so does what it guards."""
+    def test_briefly_starved_guard_is_kept_with_its_resources(self) -> None:
         runs, guards = len(self.one.runs), self.one.guards
         for _ in range(5):
             self.one.starve_guards()
@@ -143,31 +136,28 @@ class GuardTests(ClusterTestCase):
         assert_that((self.one.guards, self.one.held()), equal_to((guards, {"a"})))
         assert_that(self.one.runs, has_length(runs))
 
-    def cut_off(self) -> float:
-        """Seconds until a node that hears nobody has let go."""
+    def isolate(self) -> float:
+        """Isolate node one, and return the seconds until it has released."""
         self.world.cut(["one"], self.world.others("one"))
         return self.world.run_until(lambda: not self.one.held(), 10)
 
-    def test_deadline_of_a_slow_guard(self) -> None:
-        """The daemon lets go in its place, in time, and the next one goes on from there."""
+    def test_daemon_releases_in_time_when_the_guard_is_starved(self) -> None:
         self.one.starve_guards()
-        assert_that(self.cut_off(), less_than(LEASE - MARGIN + RESOLUTION))
+        assert_that(self.isolate(), less_than(LEASE - MARGIN + RESOLUTION))
         self.taken_over()
         self.world.heal()
         self.one.feed_guards()
         self.world.run_until(lambda: self.one.held() == {"a"} and self.two.held() == {"b"}, 40)
 
-    def test_slow_start(self) -> None:
-        """While no guard is there what is held stays, and is let go of in time all the same."""
+    def test_resource_is_kept_and_released_in_time_while_a_guard_starts(self) -> None:
         self.one.starve_guards()
         self.one.kill_guard()
         self.world.run(ABSENCE - 2)
         assert_that((self.one.held(), len(self.one.guards)), equal_to(({"a"}, 1)))
-        assert_that(self.cut_off(), less_than(LEASE - MARGIN + RESOLUTION))
+        assert_that(self.isolate(), less_than(LEASE - MARGIN + RESOLUTION))
         self.taken_over()
 
-    def test_restarted_with_a_slow_guard(self) -> None:
-        """What an earlier life left is let go of all the same, when its guard has had its time."""
+    def test_restarted_daemon_releases_leftovers_of_a_starved_guard(self) -> None:
         self.one.starve_guards()
         self.one.kill()
         self.one.start()
@@ -175,8 +165,7 @@ class GuardTests(ClusterTestCase):
         assert_that(took, less_than(HOOK_TIMEOUT + EVICTION + 0.5))
         self.taken_over()
 
-    def test_no_guard(self) -> None:
-        """Who has none for long hands over to those that have one, and comes back with one."""
+    def test_node_without_a_guard_hands_over_until_it_has_one_again(self) -> None:
         self.one.starve_guards()
         self.one.kill_guard()
         assert_that(self.taken_over(), greater_than(ABSENCE - 1))
@@ -185,8 +174,7 @@ class GuardTests(ClusterTestCase):
         self.one.feed_guards()
         self.world.run_until(lambda: self.one.held() == {"a"} and self.two.held() == {"b"}, 90)
 
-    def test_no_guard_for_a_new_system(self) -> None:
-        """What comes while there is none goes to the others, too."""
+    def test_node_without_a_guard_is_ineligible_for_an_added_system(self) -> None:
         self.one.starve_guards()
         self.one.kill_guard()
         self.taken_over()
@@ -201,8 +189,7 @@ class GuardTests(ClusterTestCase):
         eligibility = self.one.running_node.parts.reconciler.eligibility
         assert_that(eligibility.reasons("job"), equal_to("the lease watchdog is not running"))
 
-    def test_guard_killed_while_down_runs(self) -> None:
-        """The hook goes on to its end, and the next guard runs none before; but soon after."""
+    def test_new_guard_waits_for_the_down_hook_of_a_killed_guard(self) -> None:
         self.one.slow.add(("down", "a"))
         self.one.runs.clear()
         leaving = self.one.leave()
@@ -216,8 +203,8 @@ class GuardTests(ClusterTestCase):
         took = NARROWLY * (HOOK_TIMEOUT - grace(HOOK_TIMEOUT))
         assert_that(second - first, close_to(took, 0.02))
 
-    def test_restarted_while_letting_go(self) -> None:
-        """The new guard waits for the old one: hooks of a data point never overlap."""
+    def test_guard_of_a_restarted_daemon_waits_for_the_old_guard(self) -> None:
+        """Hooks of one data point must never overlap."""
         self.one.slow.add(("down", "a"))
         self.one.runs.clear()
         self.one.kill()
@@ -232,16 +219,14 @@ class GuardTests(ClusterTestCase):
         assert_that(downs[1] - downs[0], greater_than(0.7))
         self.world.run_until(lambda: self.one.held() == {"a"} and self.two.held() == {"b"}, 40)
 
-    def test_reboot(self) -> None:
-        """Neither guard nor hooks survive that."""
+    def test_reboot_ends_the_guard_and_clears_resources(self) -> None:
         self.one.reboot()
         assert_that((self.one.guards, self.one.held()), equal_to(({}, set())))
         self.taken_over()
         self.one.start()
         self.world.run_until(lambda: self.one.held() == {"a"} and self.two.held() == {"b"}, 40)
 
-    def test_hanging(self) -> None:
-        """A hook that hangs is killed at its timeout: it keeps the data point, and fails."""
+    def test_hanging_down_hook_is_killed_at_its_timeout_and_retried(self) -> None:
         self.one.hanging.add(("down", "a"))
         self.one.runs.clear()
         self.one.kill()

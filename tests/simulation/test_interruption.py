@@ -16,7 +16,7 @@ from tests.matchers import raises
 
 
 class InterruptibleTests(SynchronousTestCase):
-    """Ctrl-C, while a simulation runs."""
+    """Ctrl-C during a simulation."""
 
     def setUp(self) -> None:
         before = signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -24,8 +24,7 @@ class InterruptibleTests(SynchronousTestCase):
         self.world = World(STORY)
         self.addCleanup(self.world.close)
 
-    def test_swallowed(self) -> None:
-        """It ends the run, also where a `Deferred` takes it for its own failure."""
+    def test_interrupt_ends_the_run_even_if_a_deferred_swallows_it(self) -> None:
         swallowed = []
 
         def interrupt() -> None:
@@ -38,14 +37,13 @@ class InterruptibleTests(SynchronousTestCase):
             assert_that(calling(self.world.run).with_args(10.0), raises(KeyboardInterrupt))
         assert_that((len(swallowed), self.world.now), equal_to((1, 5.0)))
 
-    def test_afterwards(self) -> None:
-        """Nobody's signal is kept."""
+    def test_signal_handler_is_restored_afterwards(self) -> None:
         with interruptible(self.world):
             pass
         assert_that(signal.getsignal(signal.SIGINT), same_instance(signal.default_int_handler))
 
-    def test_others(self) -> None:
-        """Who looks after it already goes on doing so, as the processes of `--repeat` do."""
+    def test_ignored_sigint_stays_ignored(self) -> None:
+        """The worker processes of `--repeat` ignore it."""
         signal.signal(signal.SIGINT, signal.SIG_IGN)
         with interruptible(self.world):
             assert_that(signal.getsignal(signal.SIGINT), equal_to(signal.SIG_IGN))

@@ -1,4 +1,4 @@
-"""Invariants that no rule of flip alone keeps: each notices what it is there for."""
+"""Invariants that depend on no single design rule detect planted faults."""
 
 from __future__ import annotations
 
@@ -50,14 +50,13 @@ from tests.simulation.rules_off import switched_off
 
 
 class InvariantTests(ClusterTestCase):
-    """What is made wrong by hand is found."""
+    """Faults planted in a converged cluster."""
 
     def setUp(self) -> None:
-        """The story, at rest."""
         self.world = self.story()
 
-    def test_dead_heir(self) -> None:
-        """To let go of something for a member that is long dead (K7)."""
+    def test_handover_to_a_long_dead_node_is_a_violation(self) -> None:
+        """Rule K7."""
         world = self.world
         world["flip1"].reboot()
         world.run(30)
@@ -69,8 +68,8 @@ class InvariantTests(ClusterTestCase):
             world["flip"].hook_started(self.call("down", TWO))
         assert_that(str(caught.exception), contains_string("to flip1, which has been dead"))
 
-    def test_false_down(self) -> None:
-        """Two vote against somebody who answers, which is refuted at once."""
+    def test_voting_a_responsive_node_down_is_a_violation(self) -> None:
+        """This holds although the node refutes the votes immediately."""
         self.world.run(10)
         roster = self.world["flip"].running_node.parts.membership.roster
         roster.accuse("flip1", roster["flip1"].incarnation, ("flip", "flip2"))
@@ -79,8 +78,7 @@ class InvariantTests(ClusterTestCase):
         self.flushLoggedErrors(Violation)  # to the roster, it was a subscriber's error
         assert_that(str(caught.exception), contains_string("FalseDown: flip declares flip1 down"))
 
-    def test_overlap(self) -> None:
-        """Two that reach each other and serve the same, for longer than allowed."""
+    def test_overlap_beyond_the_limit_is_a_violation(self) -> None:
         overlaps = self.invariants.overlaps
         overlaps.limit = 0.1
         self.world["flip"].serve(("ip", TWO))
@@ -92,8 +90,7 @@ class InvariantTests(ClusterTestCase):
             str(caught.exception), contains_string("have both served 192.168.0.2 for 0.200 s")
         )
 
-    def test_overlap_slow(self) -> None:
-        """What waits in a slow machine when it comes to know of another owner has to be made."""
+    def test_overlap_bound_allows_for_the_backlog_of_a_slow_machine(self) -> None:
         world, overlaps, slow = self.world, self.invariants.overlaps, self.world["flip"]
         self.patch(overlaps, "_known", lambda pair: True)
         slow.slowness = 0.01
@@ -116,7 +113,7 @@ class InvariantTests(ClusterTestCase):
         )
 
     def claim(self, phase: Phase) -> Machine:
-        """Have flip claim the data point of flip1, and serve it."""
+        """Make the node "flip" claim and serve the data point of flip1."""
         machine = self.world["flip"]
         parts = machine.running_node.parts
         parts.reconciler.systems["ip"]._resource_table.claim(TWO, Holding(running="down"), phase)
@@ -124,8 +121,7 @@ class InvariantTests(ClusterTestCase):
         machine.serve(("ip", TWO))
         return machine
 
-    def test_overlap_releasing(self) -> None:
-        """One says that it lets go, and serves on."""
+    def test_serving_on_while_claiming_to_release_is_a_violation(self) -> None:
         self.claim(Phase.RELEASING)
         with self.assertRaises(Violation) as caught:
             self.world.run(1)
@@ -133,8 +129,8 @@ class InvariantTests(ClusterTestCase):
             str(caught.exception), matches_regexp("both serve 192.168.0.2 .* after noticing")
         )
 
-    def test_both_begin(self) -> None:
-        """To take what another one has, whatever was said to somebody a moment ago (R2)."""
+    def test_recent_drain_does_not_excuse_acquiring_a_served_resource(self) -> None:
+        """Rule R2."""
         self.world.run(5)
         self.world.fault("drain flip1@0-1")
         self.patch(BreakBeforeMake, "_check_known_claims", lambda *args: None)
@@ -143,8 +139,8 @@ class InvariantTests(ClusterTestCase):
             machine.hook_started(self.call("alive", TWO))
         assert_that(str(caught.exception), contains_string(f"acquires {TWO} while flip1 serves it"))
 
-    def test_forgotten(self) -> None:
-        """What only a lost journal named, and no file does any more, nobody can remember."""
+    def test_leftover_known_only_to_a_lost_disk_is_no_violation(self) -> None:
+        """The configuration no longer lists the resource, so no node can know of it."""
         machine = self.world["flip1"]
         fewer = self.world.configure(system(data=[ONE]))
         machine.kill()
@@ -153,23 +149,21 @@ class InvariantTests(ClusterTestCase):
         self.world.run(0.1)
         assert_that(TWO in machine.held(), equal_to(True))
 
-    def test_lost_claim(self) -> None:
-        """A machine that serves what its node does not claim."""
+    def test_serving_without_a_claim_is_a_violation(self) -> None:
         self.world["flip"].serve(("ip", TWO))
         with self.assertRaises(Violation) as caught:
             self.world.run(1)
         assert_that(str(caught.exception), contains_string("serves 192.168.0.2 without a claim"))
 
-    def test_rest(self) -> None:
-        """All is well, and yet a penalty that ends will move something."""
+    def test_cluster_has_not_converged_while_a_penalty_runs(self) -> None:
+        """The end of the penalty will move resources."""
         self.world.run(1)
         rest = Convergence(self.world, self.invariants.neighbours)
         assert_that(list(rest.missing()), empty())
         self.world["flip1"].running_node.parts.reconciler.eligibility.exclude("it flaps", 1.0)
         assert_that([*rest.missing()][-1], equal_to("flip1 is ineligible for ip: it flaps"))
 
-    def test_patience(self) -> None:
-        """Rest may be late while somebody waits by itself, and not for long after that."""
+    def test_convergence_limit_is_extended_by_a_running_penalty(self) -> None:
         world, eligibility = (
             self.world,
             self.world["flip1"].running_node.parts.reconciler.eligibility,
@@ -180,14 +174,14 @@ class InvariantTests(ClusterTestCase):
         expected = 20.0 + self.invariants.truth.settling
         assert_that(world.now - began, close_to(expected, 2 * PACE))
 
-    def test_in_touch_alone(self) -> None:
-        """A node that is cut off and never notices, where answers are quick (R1)."""
+    def test_reporting_quorum_while_isolated_is_a_violation(self) -> None:
+        """Rule R1, on a fast network."""
         config = self.world.base
         knows = rotation(config) + 6 * config.ping_timeout + SLACK
         assert_that(self.unnoticed(), close_to(knows, config.ping_timeout))  # at the next event
 
-    def test_in_touch_late(self) -> None:
-        """What was asked before a cut may be answered until its probe is over, by a slow clock."""
+    def test_isolation_bound_allows_for_late_acks_and_a_slow_clock(self) -> None:
+        """A probe sent before the partition can be answered until it times out."""
         config = self.world.base
         self.world["flip1"].drift = -0.05
         self.world.network.latency = Uniform(2.0, 2.0)
@@ -198,7 +192,7 @@ class InvariantTests(ClusterTestCase):
         assert_that(self.unnoticed(), close_to(knows, config.ping_timeout))  # at the next event
 
     def unnoticed(self) -> float:
-        """Cut off the owner of TWO, ill and heedless; seconds until that is found."""
+        """Isolate flip1 with the worst health score and no quorum check; time the violation."""
         membership = self.world["flip1"].running_node.parts.membership
         membership.health.score = WORST
         self.patch(membership.quorum_tracker, "judge", lambda: False)
@@ -210,9 +204,9 @@ class InvariantTests(ClusterTestCase):
         found: float = caught.exception.at
         return found - began
 
-    def test_takes_unsettled(self) -> None:
-        """To begin to hold something before it has settled (R1)."""
-        machine = self.unsettled(Phase.TAKING)
+    def test_acquiring_before_being_ready_is_a_violation(self) -> None:
+        """Rule R1."""
+        machine = self.not_ready(Phase.TAKING)
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("alive", TWO))
         assert_that(
@@ -220,8 +214,8 @@ class InvariantTests(ClusterTestCase):
             contains_string(f"Minority: flip1 acquires {TWO} although it is not ready"),
         )
 
-    def test_takes_left(self) -> None:
-        """To make live again what an earlier life left here is to take it (R1, R2)."""
+    def test_running_alive_for_a_leftover_counts_as_acquiring(self) -> None:
+        """Rules R1 and R2."""
         world, machine = self.world, self.world["flip1"]
         machine.kill()
         world.run_until(lambda: holdings(world)["flip"] == {ONE, TWO}, 12)
@@ -238,22 +232,21 @@ class InvariantTests(ClusterTestCase):
                 machine.hook_started(self.call("alive", TWO))
             assert_that(str(caught.exception), contains_string(text))
 
-    def test_keeps_unsettled(self) -> None:
-        """To announce what it claims to hold breaks nothing, although nothing is here now."""
-        machine = self.unsettled(Phase.HELD)
+    def test_reannouncing_a_held_resource_while_not_ready_is_allowed(self) -> None:
+        """This holds even if the resource is currently missing."""
+        machine = self.not_ready(Phase.HELD)
         machine.hook_started(self.call("alive", TWO))
 
-    def test_ran_out(self) -> None:
-        """An ordinary address that ran out is begun anew, whatever is claimed."""
-        machine = self.unsettled(Phase.HELD)
+    def test_restoring_an_expired_address_counts_as_acquiring(self) -> None:
+        machine = self.not_ready(Phase.HELD)
         for lapsed in self.world.observers.lapsed:
             lapsed(machine, ("ip", TWO))
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("alive", TWO))
         assert_that(str(caught.exception), contains_string("although it is not ready"))
 
-    def unsettled(self, phase: Phase) -> Machine:
-        """The owner of TWO, which has not settled and does not serve it."""
+    def not_ready(self, phase: Phase) -> Machine:
+        """Return the owner of TWO, made not ready and no longer serving it."""
         machine = self.world["flip1"]
         parts = machine.running_node.parts
         parts.membership.quorum_tracker.settled = False
@@ -262,29 +255,27 @@ class InvariantTests(ClusterTestCase):
         return machine
 
     def call(self, event: str, datum: str) -> HookCall:
-        """One of flip's hooks."""
+        """Return a hook call on the node "flip"."""
         return HookCall(Hook(event, (event,)), event, "ip", datum, "{}", "flip", 10.0, (datum,))
 
-    def test_lapse(self) -> None:
-        """To let go because nobody renewed a lease that nothing kept from being renewed (E8)."""
+    def test_needless_lease_lapse_is_a_violation(self) -> None:
+        """Rule E8."""
         schedule = Schedule.load(Path(__file__).parent.parent / "schedules" / "E8.json")
         with switched_off("E8"), self.assertRaises(Violation) as caught:
             play(schedule)
         self.flushLoggedErrors(Violation)
         assert_that(caught.exception.invariant, equal_to("LeaseStability"))
 
-    def test_lapse_again(self) -> None:
-        """A `down` that is tried again, long after the lease is over, lets go of nothing new."""
+    def test_down_retried_long_after_the_lease_is_not_a_new_lapse(self) -> None:
         faults = ("fail-hook flip/down@20", "kill flip1,flip2@25")
-        found = rehearse(Schedule(exclusive_story(), 1, 60, faults))
+        found = rehearse(Schedule(exclusive_config(), 1, 60, faults))
         assert_that(found.answers.violation, equal_to(None))
 
 
-class LastingTests(SynchronousTestCase):
-    """What is wrong for long, whatever the nodes know of it."""
+class PersistentOverlapTests(SynchronousTestCase):
+    """Lasting faults are violations, whether or not the nodes know of them."""
 
-    def test_two(self) -> None:
-        """Two serve the same, and do not know of each other."""
+    def test_lasting_overlap_unknown_to_both_nodes_is_a_violation(self) -> None:
         world = World(STORY, 1)
         self.addCleanup(world.close)
         truth = GroundTruth(world)
@@ -296,16 +287,15 @@ class LastingTests(SynchronousTestCase):
         hooks = queueing(world.base.systems["ip"], world.machines.values())
         with self.assertRaises(Violation) as caught:
             world.run(truth.settling + hooks + 4 * PACE)
-        told = f"Served: {TWO} of ip has been on both flip1 and flip"
-        assert_that(str(caught.exception), contains_string(told))
+        expected = f"Served: {TWO} of ip has been on both flip1 and flip"
+        assert_that(str(caught.exception), contains_string(expected))
 
 
-class ExcuseTests(SynchronousTestCase):
-    """What a machine serves without flip and guard makes two owners; with them it must not."""
+class UnguardedOverlapTests(SynchronousTestCase):
+    """A second owner is excused only on a machine that runs neither daemon nor guard."""
 
-    def test_restarted(self) -> None:
-        """A restarted holder has let go after the time of its `down` hooks."""
-        world = World(exclusive_story(), 1)
+    def test_restarted_holder_must_release_within_its_down_timeouts(self) -> None:
+        world = World(exclusive_config(), 1)
         self.addCleanup(world.close)
         truth = GroundTruth(world)
         exclusive = Exclusive(world, truth)
@@ -329,8 +319,8 @@ class ExcuseTests(SynchronousTestCase):
         assert_that(world.now - began, greater_than_or_equal_to(2 * timeout))
 
 
-def exclusive_story() -> dict[str, Any]:
-    """The story, with an exclusive system."""
-    story = deepcopy(STORY)
-    story["cluster"]["system"]["ip"]["exclusive"] = True
-    return story
+def exclusive_config() -> dict[str, Any]:
+    """Return the example configuration with an exclusive system."""
+    config = deepcopy(STORY)
+    config["cluster"]["system"]["ip"]["exclusive"] = True
+    return config

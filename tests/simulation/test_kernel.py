@@ -1,4 +1,4 @@
-"""The kernel as a process of the simulation sees it."""
+"""The kernel interface of a simulated process."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ from tests.cluster.case import STORY
 
 ONE, TWO = Address("eth0", "10.9.0.1", 32), Address("eth0", "10.9.0.2", 32)
 MANY = [Address("eth0", f"10.9.1.{number}", 32) for number in range(AT_ONCE + 5)]
-AWAY = "02:ff:ff:ff:ff:01"
+FOREIGN_MAC = "02:ff:ff:ff:ff:01"
 
 
-class News:
-    """What a kernel's observer heard."""
+class EventRecorder:
+    """Records the events that a kernel reports."""
 
     def __init__(self) -> None:
-        self.heard: list[object] = []
+        self.events: list[object] = []
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
-        self.heard.append(("appeared", address))
+        self.events.append(("appeared", address))
 
     def vanished(self, address: Address) -> None:
-        self.heard.append(("vanished", address))
+        self.events.append(("vanished", address))
 
     def link_changed(self, name: str, link: Link | None) -> None:
-        self.heard.append(("link", name, link is not None and link.up))
+        self.events.append(("link", name, link is not None and link.up))
 
 
 class KernelTests(SynchronousTestCase):
@@ -46,11 +46,11 @@ class KernelTests(SynchronousTestCase):
         self.machine = self.world["flip"]
         self.process = self.machine.spawn("daemon")
         self.kernel = self.started("flip", "daemon")
-        self.news = News()
-        self.kernel.observe(self.news)
+        self.recorder = EventRecorder()
+        self.kernel.observe(self.recorder)
 
     def started(self, id: str, name: str) -> SimulatedKernel:
-        """The kernel as seen by a process of a machine."""
+        """Start and return the kernel interface of a process on a machine."""
         machine = self.world[id]
         process = machine.processes.get(name) or machine.spawn(name)
         kernel = SimulatedKernel(machine, process)
@@ -58,51 +58,45 @@ class KernelTests(SynchronousTestCase):
         return kernel
 
     def fired(self, deferred: Deferred[Any]) -> Any:
-        """Let time pass until a deferred fires, and return its result."""
+        """Run until a Deferred fires, and return its result."""
         self.world.run_until(lambda: bool(deferred.called), 10)
         return self.successResultOf(deferred)
 
-    def test_protocol(self) -> None:
-        """It is what flip expects of a kernel."""
+    def test_kernel_lists_the_machines_links(self) -> None:
         kernel: Kernel = self.kernel
         assert_that(set(kernel.links()), equal_to({"eth0"}))
 
-    def test_apply(self) -> None:
-        """The changes are made at once, shown when they are answered, and told after that."""
+    def test_changes_apply_at_once_and_are_reported_after_the_reply(self) -> None:
         done = self.kernel.apply(
             [AddAddress(ONE), AddAddress(TWO), RemoveAddress(ONE), RemoveAddress(MANY[0])]
         )
         assert_that(list(self.machine.stack.dump()), equal_to([TWO]))
-        assert_that((self.news.heard, dict(self.kernel.addresses())), equal_to(([], {})))
+        assert_that((self.recorder.events, dict(self.kernel.addresses())), equal_to(([], {})))
         assert_that(self.fired(done), equal_to([None] * 4))
         assert_that(list(self.kernel.addresses()), equal_to([TWO]))
         self.world.run(0.1)
-        assert_that(self.news.heard, equal_to([("appeared", TWO)]))
+        assert_that(self.recorder.events, equal_to([("appeared", TWO)]))
 
-    def test_errors(self) -> None:
-        """What is refused is told in its place, and the others are done."""
+    def test_refused_change_returns_its_error_and_the_others_succeed(self) -> None:
         self.machine.stack.refuses = lambda change: change.address == ONE
         one, two = self.fired(self.kernel.apply([AddAddress(ONE), AddAddress(TWO)]))
         assert_that((type(one), two), equal_to((AddressError, None)))
 
-    def test_batches(self) -> None:
-        """Of many changes some are made at once and the others later."""
+    def test_many_changes_are_applied_in_batches(self) -> None:
         done = self.kernel.apply([AddAddress(address) for address in MANY])
         assert_that(len(self.machine.stack.dump()), equal_to(AT_ONCE))
         assert_that(len(self.fired(done)), equal_to(len(MANY)))
         assert_that(len(self.kernel.addresses()), equal_to(len(MANY)))
 
-    def test_renewal(self) -> None:
-        """Another lifetime is no news."""
+    def test_renewal_extends_the_lifetime_without_an_event(self) -> None:
         self.fired(self.kernel.apply([AddAddress(ONE, 5)]))
         self.world.run(1)
         self.fired(self.kernel.apply([AddAddress(ONE, 5)]))
         until = self.kernel.addresses()[ONE].until or 0.0
         assert_that(until, greater_than(5.9))
-        assert_that(self.news.heard, equal_to([("appeared", ONE)]))
+        assert_that(self.recorder.events, equal_to([("appeared", ONE)]))
 
-    def test_others(self) -> None:
-        """What others do to addresses and links is told as well, also when time is over."""
+    def test_external_changes_and_expiry_are_reported(self) -> None:
         self.fired(self.kernel.apply([AddAddress(ONE, 1), AddAddress(TWO)]))
         self.world.run(0.1)
         self.machine.stack.remove(TWO)
@@ -110,31 +104,28 @@ class KernelTests(SynchronousTestCase):
         self.machine.stack.set_link("eth0", up=False)
         self.world.run(3)
         assert_that(
-            self.news.heard[2:],
+            self.recorder.events[2:],
             equal_to([("vanished", TWO), ("link", "eth0", False), ("vanished", ONE)]),
         )
 
-    def test_frozen(self) -> None:
-        """A frozen process hears when it thaws; meanwhile the kernel goes on."""
+    def test_frozen_process_learns_of_an_expiry_when_it_thaws(self) -> None:
         self.fired(self.kernel.apply([AddAddress(ONE, 1)]))
         self.world.run(0.1)
         self.process.freeze()
         self.world.run(3)
         assert_that(self.machine.stack.dump(), equal_to({}))
-        assert_that(self.news.heard, equal_to([("appeared", ONE)]))
+        assert_that(self.recorder.events, equal_to([("appeared", ONE)]))
         self.process.thaw(sockets_first=True)
         self.world.run(0.1)
-        assert_that(self.news.heard[1:], equal_to([("vanished", ONE)]))
+        assert_that(self.recorder.events[1:], equal_to([("vanished", ONE)]))
 
-    def test_killed(self) -> None:
-        """The addresses of a killed process stay, and are what the next one finds."""
+    def test_addresses_outlive_a_killed_process(self) -> None:
         self.fired(self.kernel.apply([AddAddress(ONE)]))
         self.machine.end("daemon")
         again = self.started("flip", "daemon again")
         assert_that(list(again.addresses()), equal_to([ONE]))
 
-    def test_stopped(self) -> None:
-        """What is under way fails, nothing more is told, and addresses stay."""
+    def test_stop_fails_pending_changes_and_keeps_addresses(self) -> None:
         done = self.kernel.apply([AddAddress(address) for address in MANY])
         self.kernel.stop()
         results = self.successResultOf(done)
@@ -142,13 +133,12 @@ class KernelTests(SynchronousTestCase):
         (error,) = self.successResultOf(self.kernel.apply([AddAddress(TWO)]))
         assert_that(isinstance(error, AddressError), equal_to(True))
         self.world.run(1)
-        assert_that(self.news.heard, equal_to([]))
+        assert_that(self.recorder.events, equal_to([]))
         assert_that(
             (MANY[0] in self.machine.stack, TWO in self.machine.stack), equal_to((True, False))
         )
 
-    def test_overrun(self) -> None:
-        """What does not fit the socket is found out by asking for everything."""
+    def test_events_lost_in_an_overrun_are_recovered_by_a_dump(self) -> None:
         self.fired(self.kernel.apply([AddAddress(ONE), AddAddress(TWO)]))
         self.world.run(0.1)
         self.machine.overruns = 1.0
@@ -157,14 +147,13 @@ class KernelTests(SynchronousTestCase):
         self.world.run(1)
         assert_that(dict(self.kernel.addresses()), equal_to({}))
         assert_that(
-            sorted(map(str, self.news.heard[2:])),
+            sorted(map(str, self.recorder.events[2:])),
             equal_to(
                 sorted(map(str, [("vanished", ONE), ("vanished", TWO), ("link", "eth0", False)]))
             ),
         )
 
-    def test_probe(self) -> None:
-        """Another machine that has an address answers, whatever runs on it, if it can be asked."""
+    def test_probe_finds_an_address_on_a_reachable_machine(self) -> None:
         other = self.world["flip1"]
         other.stack.change(AddAddress(ONE))
         assert_that(self.fired(self.kernel.probe(ONE)), equal_to(other.stack.mac_of(ONE.ip)))
@@ -173,8 +162,7 @@ class KernelTests(SynchronousTestCase):
         assert_that(self.fired(self.kernel.probe(ONE)), equal_to(None))
         assert_that(self.world.now - began, less_than(PROBE_LIMIT + 0.01))
 
-    def test_probe_finds_others_only(self) -> None:
-        """This machine's own address is no answer, nor one whose link is down."""
+    def test_probe_ignores_own_addresses_and_links_that_are_down(self) -> None:
         self.machine.stack.change(AddAddress(ONE))
         self.world["flip1"].stack.change(AddAddress(ONE))
         self.world["flip1"].stack.set_link("eth0", up=False)
@@ -182,7 +170,6 @@ class KernelTests(SynchronousTestCase):
         self.machine.stack.set_link("eth0", up=False)
         assert_that(self.successResultOf(self.kernel.probe(ONE)), equal_to(None))
 
-    def test_stranger(self) -> None:
-        """Somebody who belongs to no cluster answers, too."""
-        self.world.strangers[ONE.ip] = AWAY
-        assert_that(self.fired(self.kernel.probe(ONE)), equal_to(AWAY))
+    def test_probe_finds_a_host_outside_the_cluster(self) -> None:
+        self.world.strangers[ONE.ip] = FOREIGN_MAC
+        assert_that(self.fired(self.kernel.probe(ONE)), equal_to(FOREIGN_MAC))

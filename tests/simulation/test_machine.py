@@ -30,11 +30,11 @@ class HookTests(SynchronousTestCase):
         self.hooks = SimulatedHooks(self.machine, self.machine.spawn("daemon"))
 
     def call(self, event: str) -> HookCall:
-        """One run of a hook for `TWO`."""
+        """Return a hook call for `TWO`."""
         return HookCall(Hook(event, (event,)), event, "ip", TWO, "{}", "flip1", TIMEOUT, (TWO,))
 
     def run_hook(self, event: str) -> tuple[float, object]:
-        """Run one hook to its end: the seconds it took, and how it ended."""
+        """Run a hook to completion, and return its duration and its result or error."""
         began = self.world.now
         results: list[object] = []
         done = self.hooks.run(self.call(event))
@@ -42,8 +42,7 @@ class HookTests(SynchronousTestCase):
         self.world.run_until(lambda: bool(results), 100)
         return self.world.now - began, results[0]
 
-    def test_served(self) -> None:
-        """`alive` makes it live from its start, `down` until its end."""
+    def test_resource_is_served_from_alive_until_down_succeeds(self) -> None:
         self.run_hook("alive")
         assert_that(self.machine.held(), equal_to({TWO}))
         self.machine.failing.add(("down", TWO))
@@ -53,15 +52,13 @@ class HookTests(SynchronousTestCase):
         self.run_hook("down")
         assert_that(self.machine.held(), equal_to(set()))
 
-    def test_durations(self) -> None:
-        """Hooks take as long as their machine's distribution says, within its tail."""
+    def test_hook_durations_follow_the_machines_distribution(self) -> None:
         self.machine.hook_time = LogNormal(0.1, 0.5, 1.0)
         taken = sorted(self.run_hook("alive")[0] for _ in range(101))
         assert_that(taken[50], close_to(0.1, 0.03))
         assert_that(taken[-1], greater_than(0.2))
 
-    def test_how_it_ends(self) -> None:
-        """One that fails, hangs or takes too long ends badly; the last two at their timeout."""
+    def test_failing_hanging_and_overlong_hooks_fail_but_slow_ones_succeed(self) -> None:
         cases = {
             "failing": (0.5, False),
             "hanging": (TIMEOUT, False),
@@ -79,15 +76,13 @@ class HookTests(SynchronousTestCase):
         assert_that(took, close_to(TIMEOUT, 0.001))
         assert_that(isinstance(result, HookFailed), equal_to(True))
 
-    def test_timeout_by_its_clock(self) -> None:
-        """A timeout is measured by the machine's clock, which may be fast."""
+    def test_hook_timeout_is_measured_on_the_machines_clock(self) -> None:
         self.machine.drift = 0.05
         self.machine.hanging.add(("alive", TWO))
         took, _ = self.run_hook("alive")
         assert_that(took, close_to(TIMEOUT / 1.05, 0.001))
 
-    def test_orphan(self) -> None:
-        """A hook goes on when the process that ran it is killed, and nobody hears of its end."""
+    def test_hook_outlives_a_killed_parent_and_reports_no_result(self) -> None:
         self.run_hook("alive")
         done = self.hooks.run(self.call("down"))
         self.machine.end("daemon")
@@ -97,7 +92,7 @@ class HookTests(SynchronousTestCase):
 
 
 class ProcessTests(ClusterTestCase):
-    """The processes of a machine, and what a fault of one does to the others."""
+    """The effects of faults on the separate processes of a machine."""
 
     def setUp(self) -> None:
         self.world = self.story()
@@ -111,18 +106,16 @@ class ProcessTests(ClusterTestCase):
         self.other.callLater(1.0, self.tick)
 
     def ticked(self, seconds: float) -> int:
-        """How often the other process's timer runs in so many seconds."""
+        """Run for this many seconds, and return how often the other process's timer fired."""
         before = len(self.ticks)
         self.world.run(seconds)
         return len(self.ticks) - before
 
-    def test_killed(self) -> None:
-        """Another process of the machine outlives its daemon."""
+    def test_other_process_outlives_a_killed_daemon(self) -> None:
         self.machine.kill()
         assert_that((self.ticked(5.5), self.machine.running), equal_to((5, False)))
 
-    def test_frozen(self) -> None:
-        """One process may stand still while another goes on, either of them."""
+    def test_processes_freeze_independently(self) -> None:
         self.machine.freeze()
         assert_that(self.ticked(5.5), equal_to(5))
         self.machine.thaw()
@@ -131,14 +124,12 @@ class ProcessTests(ClusterTestCase):
         self.machine.thaw("other")
         assert_that(self.ticked(5), close_to(5, 1))
 
-    def test_reboot(self) -> None:
-        """Without power no process goes on, and nothing is served."""
+    def test_reboot_ends_all_processes_and_clears_resources(self) -> None:
         self.machine.reboot()
         assert_that((self.ticked(5), self.machine.served), equal_to((0, set())))
         assert_that(list(self.machine.processes), equal_to([]))
 
-    def test_one_clock(self) -> None:
-        """All processes of a machine have its clock, and wall time goes with it."""
+    def test_drift_affects_process_timers_and_wall_time(self) -> None:
         wall = self.machine.wall()
         self.machine.drift = 0.05
         assert_that(self.ticked(20.2), equal_to(21))
@@ -147,18 +138,16 @@ class ProcessTests(ClusterTestCase):
         self.machine.wall_offset = -5.0
         assert_that(self.machine.wall() - wall, close_to(16.21, 0.001))
 
-    def test_drift_moves_timers(self) -> None:
-        """A clock that begins to drift moves the timers that its processes have set."""
+    def test_drift_change_moves_pending_timers(self) -> None:
         over: list[float] = []
         began = self.world.now
-        waiting = self.machine.spawn("waiting")  # for nothing but this
+        waiting = self.machine.spawn("waiting")  # has no other timers
         waiting.callLater(10.5, lambda: over.append(self.world.now - began))
         self.machine.drift = 0.05
         self.world.run(20)
         assert_that(over[0], close_to(10.0, 0.001))
 
-    def test_started_slow(self) -> None:
-        """A process that starts on a slow machine is slow."""
+    def test_process_started_on_a_slow_machine_is_slow(self) -> None:
         over: list[float] = []
         self.machine.slowness = 0.5
         began = self.world.now
@@ -167,11 +156,11 @@ class ProcessTests(ClusterTestCase):
         assert_that(over[0], close_to(1.5, 0.001))
 
 
-class TroubleTests(ClusterTestCase):
-    """Real nodes on machines that are not in order."""
+class DegradedMachineTests(ClusterTestCase):
+    """Real nodes on degraded machines."""
 
     def story(self, seed: int = 1, **settings: Any) -> World:
-        """The story's cluster, at rest; what its rules are worth in trouble is not asked here."""
+        """Return the converged example cluster, without invariant checks."""
         world = World(STORY, seed)
         self.addCleanup(world.close)
         world.start()
@@ -179,8 +168,7 @@ class TroubleTests(ClusterTestCase):
         world.run(3)
         return world
 
-    def test_drift(self) -> None:
-        """Clocks that are 5 % apart either way make no member look dead."""
+    def test_five_percent_drift_leaves_all_members_alive(self) -> None:
         world = self.story()
         world["flip"].drift, world["flip1"].drift = 0.05, -0.05
         world.run(60)
@@ -188,8 +176,7 @@ class TroubleTests(ClusterTestCase):
         states = {machine.state(id) for machine in world.machines.values() for id in world.machines}
         assert_that(states, equal_to({State.ALIVE}))
 
-    def test_slow(self) -> None:
-        """A slow node keeps what it holds; one too slow to answer at all loses it."""
+    def test_slow_node_keeps_its_resource_until_it_cannot_answer(self) -> None:
         world = self.story()
         world["flip1"].slowness = 0.01
         world.run(30)
@@ -197,8 +184,7 @@ class TroubleTests(ClusterTestCase):
         world["flip1"].slowness = 3.0
         world.await_served("flip", {ONE, TWO}, 30)
 
-    def test_slow_is_slower(self) -> None:
-        """What a slow machine does takes longer: a takeover by it, for one."""
+    def test_failover_to_a_slow_machine_takes_longer(self) -> None:
         seconds = []
         for slowness in (0.0, 0.05):
             world = self.story()
@@ -207,8 +193,7 @@ class TroubleTests(ClusterTestCase):
             seconds.append(world.await_served("flip", {ONE, TWO}, 30))
         assert_that(seconds[0], less_than(seconds[1]))
 
-    def test_lost_disk(self) -> None:
-        """A node that starts with an empty disk takes its place again."""
+    def test_node_with_a_lost_disk_rejoins_and_reacquires(self) -> None:
         world = self.story()
         world["flip1"].kill()
         world["flip1"].lose_disk()
@@ -220,11 +205,10 @@ class TroubleTests(ClusterTestCase):
         assert_that(world["flip1"].disk.recorded(), equal_to({("ip", TWO)}))
 
 
-class AcquaintedTests(ClusterTestCase):
-    """A large cluster that need not begin at the beginning."""
+class WarmStartTests(ClusterTestCase):
+    """A large cluster that starts with its membership already synchronized."""
 
-    def test_start(self) -> None:
-        """Everybody knows everybody, agrees, and takes its share within the delay of a plan."""
+    def test_nodes_are_ready_and_hold_their_share_within_two_seconds(self) -> None:
         world = World(larger(30, 30), 1)
         self.addCleanup(world.close)
         world.start_acquainted()
@@ -233,8 +217,7 @@ class AcquaintedTests(ClusterTestCase):
         assert_that(all(node.membership.settled for node in nodes), equal_to(True))
         assert_that({len(machine.served) for machine in world.machines.values()}, equal_to({1}))
 
-    def test_no_news(self) -> None:
-        """They have nothing to say but that they are there."""
+    def test_nodes_send_only_small_packets(self) -> None:
         world = World(larger(30, 0), 1)
         self.addCleanup(world.close)
         world.start_acquainted()
@@ -242,8 +225,7 @@ class AcquaintedTests(ClusterTestCase):
         sent, sent_bytes = world.network.sent, world.network.sent_bytes
         assert_that(sum(sent_bytes.values()) / sum(sent.values()), less_than(200))
 
-    def test_death(self) -> None:
-        """From then on it is a cluster like any other: a death is seen and made good."""
+    def test_killed_nodes_resource_fails_over(self) -> None:
         world = World(larger(30, 30), 1)
         self.addCleanup(world.close)
         world.start_acquainted()

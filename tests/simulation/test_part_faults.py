@@ -1,4 +1,4 @@
-"""Faults of links, addresses, checks and operators: what they do, and to whom they can happen."""
+"""Faults of links, addresses and health checks, and operator commands."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ from tests.cluster.case import (
 from tests.matchers import raises
 
 CHECK = {"tcp": "127.0.0.1:80", "interval": 300, "timeout": 200, "rise": 1, "fall": 2}
-REST = 4.0  # seconds until the story's cluster is at rest
+CONVERGENCE_TIME = 4.0  # seconds until the example cluster has converged
 WITNESS = "10.0.0.254"
 
 
 def addresses(**settings: Any) -> dict[str, Any]:
-    """The story with addresses that flip sets itself."""
+    """Return the example configuration with the address provider in place of hooks."""
     described = system(provider="address", config={"interface": "eth0"}, **settings)
     for event in ("alive", "down"):
         del described["cluster"]["system"]["ip"][event]
@@ -43,23 +43,22 @@ def addresses(**settings: Any) -> dict[str, Any]:
 
 
 class FaultTestCase(ClusterTestCase):
-    """A world, and faults in it."""
+    """Base class for tests that schedule faults."""
 
     def faulty(self, description: dict[str, Any], *texts: str) -> World:
-        """A started cluster that faults will befall."""
+        """Start a cluster with these faults scheduled, and run it until it has converged."""
         world = self.cluster(description)
         schedule_faults(world, map(read, texts))
         world.start()
-        world.run(REST)
+        world.run(CONVERGENCE_TIME)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
         return world
 
 
 class LinkTests(FaultTestCase):
-    """What befalls addresses."""
+    """Faults of links and addresses."""
 
-    def test_link(self) -> None:
-        """Whose link is down hands over, and has it back when it is up again."""
+    def test_node_hands_over_while_its_link_is_down(self) -> None:
         world = self.faulty(addresses(), "link flip1@5-10")
         world.run(2)
         assert_that(world["flip1"].stack.links["eth0"].up, equal_to(False))
@@ -68,16 +67,14 @@ class LinkTests(FaultTestCase):
         assert_that(world["flip1"].stack.links["eth0"].up, equal_to(True))
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_overlapping(self) -> None:
-        """A link is up again when the last of its faults is over."""
+    def test_link_stays_down_until_its_last_fault_ends(self) -> None:
         world = self.faulty(addresses(), "link flip1@5-10", "link flip,flip1/eth0@6-12")
         world.run(7)
         assert_that(world["flip1"].stack.links["eth0"].up, equal_to(False))
         world.run(2)
         assert_that(world["flip1"].stack.links["eth0"].up, equal_to(True))
 
-    def test_unplug(self) -> None:
-        """An interface vanishes with its addresses; afterwards all is as before."""
+    def test_node_hands_over_while_its_interface_is_unplugged(self) -> None:
         world = self.faulty(addresses(), "unplug flip1/eth0@5-10")
         world.run(2)
         assert_that(dict(world["flip1"].stack.links), equal_to({}))
@@ -85,28 +82,24 @@ class LinkTests(FaultTestCase):
         world.run(7)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_vanish(self) -> None:
-        """Somebody removes an address, which is put back."""
+    def test_removed_address_is_restored(self) -> None:
         world = self.faulty(addresses(), f"vanish flip1/{TWO}@5")
         world.run_until(lambda: not world["flip1"].served, 2)
         world.run(1)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_vanish_with_hooks(self) -> None:
-        """What is looked after by a `verify` hook is made live again."""
+    def test_removed_resource_with_a_verify_hook_is_restored(self) -> None:
         world = self.faulty(system(verify="look", check_interval=1000), "vanish flip1@5")
         world.run_until(lambda: not world["flip1"].served, 2)
         world.run(3)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_refused(self) -> None:
-        """What fails hooks lets the kernel refuse."""
+    def test_fail_hook_makes_the_kernel_refuse_addresses(self) -> None:
         world = self.faulty(addresses(), "fail-hook flip/alive@5", "kill flip1@6")
         world.run(6)
         assert_that(holdings(world)["flip"], equal_to({ONE}))
 
-    def test_conflict(self) -> None:
-        """A stranger answers for an address."""
+    def test_conflict_makes_a_foreign_host_answer_for_the_address(self) -> None:
         world = self.faulty(addresses(), f"conflict {TWO}@5-8", f"conflict {TWO}@6-9")
         ip = Address("eth0", TWO, 32).ip
         world.run(4.5)
@@ -114,8 +107,7 @@ class LinkTests(FaultTestCase):
         world.run(1)
         assert_that(list(answers(world["flip1"], ip)), empty())
 
-    def test_overrun(self) -> None:
-        """What the kernel tells gets lost, and is found out all the same."""
+    def test_link_changes_are_noticed_despite_netlink_overruns(self) -> None:
         world = self.faulty(addresses(), "overrun flip1@4.5-9", "link flip1@5-8")
         assert_that(world["flip1"].overruns, equal_to(0.0))
         world.run(3)
@@ -126,10 +118,9 @@ class LinkTests(FaultTestCase):
 
 
 class CheckFaultTests(FaultTestCase):
-    """What befalls health checks."""
+    """Faults of health checks."""
 
-    def test_fails(self) -> None:
-        """A node whose check fails, at once or at its timeout, hands over for as long."""
+    def test_node_hands_over_while_its_check_fails_or_hangs(self) -> None:
         for kind in ("fail-check", "hang-check"):
             world = self.faulty(system(check=CHECK), f"{kind} flip1/ip@5-10")
             world.run(5)
@@ -138,29 +129,26 @@ class CheckFaultTests(FaultTestCase):
             world.run(6)
             assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_flaps(self) -> None:
-        """A check that flaps fails now and then."""
+    def test_flapping_check_alternates_between_healthy_and_unhealthy(self) -> None:
         world = self.faulty(system(check=CHECK | {"fall": 1}), "flap-check flip1@5-20")
-        said: set[EligibilityState] = set()
+        reported: set[EligibilityState] = set()
         for _ in range(100):
             world.run(0.1)
-            said.add(world["flip1"].standing("ip"))
-        assert_that(said, equal_to({EligibilityState.FIT, EligibilityState.UNFIT}))
+            reported.add(world["flip1"].standing("ip"))
+        assert_that(reported, equal_to({EligibilityState.FIT, EligibilityState.UNFIT}))
 
 
 class OperatorTests(FaultTestCase):
-    """What operators say."""
+    """Operator commands."""
 
-    def test_drain(self) -> None:
-        """A drained node hands over, until that is taken back."""
+    def test_node_hands_over_while_it_is_drained(self) -> None:
         world = self.faulty(STORY, "drain flip1@5-10")
         world.run(3)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
         world.run(5)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_drain_of_the_dead(self) -> None:
-        """The command is repeated until a process takes it, unless another follows."""
+    def test_drain_of_a_stopped_node_is_retried_until_superseded(self) -> None:
         world = self.faulty(STORY, "kill flip1@4.5-9", "drain flip1@5-7")
         world.run(10)
         assert_that(world["flip1"].standing("ip"), equal_to(EligibilityState.FIT))
@@ -168,22 +156,19 @@ class OperatorTests(FaultTestCase):
         world.run(10)
         assert_that(world["flip1"].standing("ip"), equal_to(EligibilityState.DRAINED))
 
-    def test_confirm_down(self) -> None:
-        """Two of three are gone for good: the last one takes all over when it is told so."""
+    def test_last_node_acquires_everything_after_confirm_down(self) -> None:
         world = self.faulty(STORY, "reboot flip1,flip2@5", "confirm-down flip1,flip2@12")
         world.run(7)
         assert_that(holdings(world)["flip"], equal_to({ONE}))
         world.run(8)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
 
-    def test_not_believed(self) -> None:
-        """Nobody believes that of a server that answers."""
+    def test_confirm_down_of_a_responsive_node_moves_nothing(self) -> None:
         world = self.faulty(STORY, "confirm-down flip1@5")
         world.run(8)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_no_witness(self) -> None:
-        """Of two, one that reaches no witness takes nothing."""
+    def test_survivor_of_two_takes_over_only_if_it_reaches_the_witness(self) -> None:
         pair: dict[str, Any] = {**STORY, "servers": dict(STORY["servers"])}
         del pair["servers"]["flip2"], pair["quorum"]
         pair["witness"] = {"ping": [WITNESS]}
@@ -198,17 +183,17 @@ class OperatorTests(FaultTestCase):
             assert_that((fault, world["flip"].held()), equal_to((fault, held)))
 
 
-class ProblemTests(SynchronousTestCase):
-    """To whom it cannot happen."""
+class ValidationTests(SynchronousTestCase):
+    """Faults that do not apply to a cluster."""
 
     def config(self, description: dict[str, Any]) -> Config:
-        """A configuration as it is loaded."""
+        """Load a configuration from its description."""
         path = Path(self.mktemp())
         path.write_text(json.dumps({"id": "flip", **description}))
         return load(path, environ={})
 
     def assert_refused(self, description: dict[str, Any], text: str, reason: str) -> None:
-        """A fault does not fit a cluster, for a reason."""
+        """Assert that a fault is rejected for this cluster, with this reason."""
         config = self.config(description)
         matcher = has_string(contains_string(reason))
         assert_that(
@@ -216,8 +201,7 @@ class ProblemTests(SynchronousTestCase):
             raises(BadFault, matching=matcher),
         )
 
-    def test_nothing_to_break(self) -> None:
-        """Nodes without addresses, checks, systems or witnesses are told so."""
+    def test_fault_is_rejected_if_the_node_lacks_the_feature(self) -> None:
         for text, reason in {
             "link flip@5": '"flip" has no addresses that flip manages itself',
             "overrun flip@5": '"flip" has no addresses that flip manages itself',
@@ -230,21 +214,18 @@ class ProblemTests(SynchronousTestCase):
         }.items():
             self.assert_refused(STORY, text, reason)
 
-    def test_no_hooks(self) -> None:
-        """Hooks that flip does not need do not hang; the kernel may refuse."""
+    def test_address_provider_accepts_fail_hook_but_not_hang_hook(self) -> None:
         self.assert_refused(addresses(), "hang-hook flip/alive@5", "no data points that use hooks")
         check([read("fail-hook flip/alive@5")], self.config(addresses()), 60.0)
 
-    def test_other_names(self) -> None:
-        """A part that a node has not is named, with what is meant."""
+    def test_unknown_interface_system_or_address_gets_a_suggestion(self) -> None:
         self.assert_refused(addresses(), "link flip/eth1@5", 'no interface "eth1"; did you mean')
         self.assert_refused(
             system(check=CHECK), "fail-check flip/pi@5", 'health-checked system "pi"; available: ip'
         )
         self.assert_refused(addresses(), f"conflict {ONE}1@5", "did you mean")
 
-    def test_moments(self) -> None:
-        """What happens once has no end."""
+    def test_single_event_with_an_end_time_is_rejected(self) -> None:
         for text in ("vanish flip@5-6", "confirm-down flip@5-6"):
             matcher = has_string(contains_string("is a single event"))
             assert_that(calling(read).with_args(text), raises(BadFault, matching=matcher))

@@ -11,10 +11,9 @@ from tests.cluster.case import STORY, system
 
 
 class UplinkTests(SynchronousTestCase):
-    """Which interface most likely carries the gossip."""
+    """Guessing the interface that carries the gossip."""
 
-    def test_nearest(self) -> None:
-        """The one whose addresses are most like the servers' own, whatever it is called."""
+    def test_uplink_is_the_interface_with_vips_nearest_the_server_addresses(self) -> None:
         for near, far in (("eth0", "eth1"), ("eth1", "eth0")):
             description = system(provider="address", config={"interface": far})
             ip = description["cluster"]["system"]["ip"]
@@ -26,6 +25,5 @@ class UplinkTests(SynchronousTestCase):
             ]
             assert_that(uplink(configured(description)), equal_to(near))
 
-    def test_hooks(self) -> None:
-        """Nobody knows what hooks do with which interface."""
+    def test_system_with_hooks_has_no_uplink(self) -> None:
         assert_that(uplink(configured(STORY)), none())

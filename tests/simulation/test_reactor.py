@@ -30,8 +30,9 @@ class TimerTests(HostsTestCase):
             max_size=30,
         )
     )
-    def test_like_twisted(self, plans: list[tuple[float, str]]) -> None:
-        """Timers that are moved and cancelled run when a real reactor runs them."""
+    def test_reset_delayed_and_cancelled_timers_behave_as_in_twisted(
+        self, plans: list[tuple[float, str]]
+    ) -> None:
         HostsTestCase.setUp(self)
         called: list[int] = []
         expected: list[tuple[float, int]] = []
@@ -54,14 +55,13 @@ class TimerTests(HostsTestCase):
         assert_that(all(x <= y + 1e-9 for x, y in pairwise(order)))
         assert_that(self.a.getDelayedCalls(), empty())
 
-    def test_time(self) -> None:
-        """A timer runs at its time, neither sooner nor later."""
+    def test_timer_fires_exactly_on_time(self) -> None:
         self.a.callLater(1.5, self.call, "one")
         self.run_for(10)
         assert_that(self.called, equal_to([(1.5, "one")]))
 
-    def test_next_round(self) -> None:
-        """A call at zero delay comes after what has arrived meanwhile, as in a real reactor."""
+    def test_zero_delay_call_runs_after_pending_reads(self) -> None:
+        """A real reactor has the same order."""
         receiver = self.listen(self.a)
         self.network.latency = Uniform(1.0, 1.0)
         self.network.send_datagram(("b", 1), b"x", ("a", 2200))
@@ -76,8 +76,7 @@ class TimerTests(HostsTestCase):
         self.run_for(2)
         assert_that(order, equal_to(["first", "read", "second"]))
 
-    def test_work(self) -> None:
-        """No two calls see the same time."""
+    def test_consecutive_calls_see_different_times(self) -> None:
         for number in range(3):
             self.a.callLater(1.0, self.call, number)
         self.run_for(2)
@@ -85,27 +84,25 @@ class TimerTests(HostsTestCase):
         assert_that(len(set(times)), equal_to(3))
         assert_that(times[2] - times[0], close_to(2 * WORK, WORK / 10))
 
-    def test_dead(self) -> None:
-        """A dead process does nothing, whatever was due."""
+    def test_dead_process_runs_no_timers(self) -> None:
         self.a.callLater(1.0, self.call, "late")
         self.a.die()
         self.a.callLater(1.0, self.call, "later")
         self.run_for(5)
         assert_that(self.called, empty())
 
-    def test_at_end(self) -> None:
-        """What follows from the end of a process finds its port free."""
+    def test_exit_callbacks_run_after_the_port_is_freed(self) -> None:
         self.listen(self.a)
         self.a.at_end.append(lambda: self.listen(self.host("a")))
-        self.a.at_end.append(lambda: self.call("heir"))
+        self.a.at_end.append(lambda: self.call("exited"))
         self.run_for(1)
         assert_that(self.called, empty())
         self.a.die()
-        assert_that(self.called, equal_to([(1.0, "heir")]))
+        assert_that(self.called, equal_to([(1.0, "exited")]))
 
 
 class StallTests(HostsTestCase):
-    """Processes that stand still, or are slow."""
+    """Frozen and slow processes."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -115,8 +112,7 @@ class StallTests(HostsTestCase):
     def tick(self) -> None:
         self.ticks.append(self.b.seconds())
 
-    def test_waiting(self) -> None:
-        """What a slow process has to do before anything new: due timers and what has arrived."""
+    def test_waiting_counts_due_timers_and_pending_deliveries(self) -> None:
         self.b.work = 1.0
         for delay in (0.0, 0.0, 60.0):
             self.b.callLater(delay, self.tick)
@@ -129,59 +125,53 @@ class StallTests(HostsTestCase):
         self.run_for(10)
         assert_that(self.b.waiting, equal_to(0))
 
-    def test_frozen(self) -> None:
-        """What was due or arrived while it stood still comes at once when it goes on."""
+    def test_thaw_runs_overdue_timers_then_reads(self) -> None:
         self.b.callLater(1.0, self.tick)
         self.b.freeze()
         self.send()
         self.run_for(5)
-        assert_that((self.ticks, self.receiver.heard), equal_to(([], [])))
+        assert_that((self.ticks, self.receiver.received), equal_to(([], [])))
         self.b.thaw(sockets_first=False)
         assert_that(self.ticks[0], close_to(5.0, 0.001))
-        assert_that(self.receiver.heard[0][0] > self.ticks[0], equal_to(True))
+        assert_that(self.receiver.received[0][0] > self.ticks[0], equal_to(True))
 
-    def test_sockets_first(self) -> None:
-        """It may read its sockets before it looks at its timers."""
+    def test_thaw_can_read_sockets_before_timers(self) -> None:
         self.b.callLater(1.0, self.tick)
         self.b.freeze()
         self.send()
         self.run_for(5)
         self.b.thaw(sockets_first=True)
-        assert_that(self.receiver.heard[0][0] < self.ticks[0], equal_to(True))
+        assert_that(self.receiver.received[0][0] < self.ticks[0], equal_to(True))
 
-    def test_behind_what_is_due(self) -> None:
-        """What arrives at the very moment of a timer is read behind it, as always."""
+    def test_datagram_arriving_with_a_timer_is_read_after_it(self) -> None:
         self.network.latency = Uniform(1.0, 1.0)
         self.b.callLater(1.0, self.tick)
         self.send(2)
         self.run_for(2)
-        read = [at for at, _ in self.receiver.heard]
+        read = [at for at, _ in self.receiver.received]
         assert_that((len(read), min(read) > self.ticks[0]), equal_to((2, True)))
 
-    def test_slow(self) -> None:
-        """Every call of a slow process takes its time, and the next one waits for it."""
+    def test_calls_of_a_slow_process_take_time_and_queue(self) -> None:
         self.network.latency = Uniform(0.0, 0.0)
         self.b.work = 0.5
         self.b.callLater(1.0, self.tick)
         self.agenda.at(1.0, partial(self.send, 2))
         self.run_for(10)
-        heard = [at for at, _ in self.receiver.heard]
+        received = [at for at, _ in self.receiver.received]
         assert_that(self.ticks[0], close_to(1.5, 0.001))
-        assert_that((heard[0], heard[1]), equal_to((2.0, 2.5)))
+        assert_that((received[0], received[1]), equal_to((2.0, 2.5)))
 
-    def test_overloaded(self) -> None:
-        """A process that gets more work than it can do falls behind, and catches up."""
+    def test_overloaded_process_falls_behind_and_catches_up(self) -> None:
         self.network.latency = Uniform(0.0, 0.0)
         self.b.work = 0.2
         for second in range(3):
             self.agenda.at(second, partial(self.send, 10))
         self.run_for(3)
-        assert_that(len(self.receiver.heard), close_to(15, 1))
+        assert_that(len(self.receiver.received), close_to(15, 1))
         self.run_for(4)
-        assert_that(len(self.receiver.heard), equal_to(30))
+        assert_that(len(self.receiver.received), equal_to(30))
 
-    def test_cancelled_meanwhile(self) -> None:
-        """What a slow process cancels before its turn comes never runs."""
+    def test_queued_timers_can_still_be_cancelled_and_reset(self) -> None:
         self.b.work = 0.5
         self.b.callLater(1.0, lambda: cancelled.cancel())
         self.b.callLater(1.0, lambda: moved.reset(5.0))
@@ -191,30 +181,27 @@ class StallTests(HostsTestCase):
         assert_that(len(self.ticks), equal_to(1))
         assert_that(self.ticks[0], close_to(2.0 + 5.0 + 0.5, 0.001))
 
-    def test_quick_again(self) -> None:
-        """What waits in a process that is slow no more is worked off."""
+    def test_backlog_drains_when_the_slowness_ends(self) -> None:
         self.network.latency = Uniform(0.0, 0.0)
         self.b.work = 1.0
         self.send(10)
         self.run_for(2.5)
         self.b.work = WORK
         self.run_for(1)
-        assert_that(len(self.receiver.heard), equal_to(10))
+        assert_that(len(self.receiver.received), equal_to(10))
 
 
 class DriftTests(HostsTestCase):
-    """A process on a machine whose clock is wrong."""
+    """A process on a machine whose clock drifts."""
 
-    def test_too_fast(self) -> None:
-        """On a fast clock a timer is over too soon."""
+    def test_timer_fires_early_on_a_fast_clock(self) -> None:
         self.clocks["a"].drift = 0.05
         over: list[float] = []
         self.a.callLater(10.5, lambda: over.append(self.agenda.now))
         self.run_for(20)
         assert_that(over[0], close_to(10.0, 1e-6))
 
-    def test_changes(self) -> None:
-        """A clock that begins to drift moves the timers that run already."""
+    def test_drift_change_moves_pending_timers(self) -> None:
         over: list[float] = []
         self.a.callLater(10.0, lambda: over.append(self.agenda.now))
         self.run_for(5)
@@ -223,8 +210,7 @@ class DriftTests(HostsTestCase):
         self.run_for(20)
         assert_that(over[0], close_to(5 + 5 / 0.95, 1e-6))
 
-    def test_never_early(self) -> None:
-        """However clocks are rounded, no timer sees a time before its own."""
+    def test_rounding_never_fires_a_timer_before_its_clock_time(self) -> None:
         self.clocks["a"].drift = 0.0123
         early: list[float] = []
 

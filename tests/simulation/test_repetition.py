@@ -19,20 +19,17 @@ SCHEDULE = Schedule(STORY, 3, 30, ("kill flip1@10",))
 class SpreadTests(SynchronousTestCase):
     """Median, 95th percentile and maximum."""
 
-    def test_by_hand(self) -> None:
-        """They are answers that were given (nearest rank)."""
+    def test_percentiles_use_the_nearest_rank(self) -> None:
         values: list[float | None] = [float(number) for number in range(100, 0, -1)]
         assert_that(spread(values), equal_to(AnswerDistribution(50, 95, 100, 100, 100)))
         assert_that(spread([3.0, 1.0]), equal_to(AnswerDistribution(1, 3, 3, 2, 2)))
 
-    def test_no_answer(self) -> None:
-        """Runs without an answer are counted apart."""
+    def test_runs_without_an_answer_are_counted_separately(self) -> None:
         assert_that(spread([None, 2.0, None]), equal_to(AnswerDistribution(2, 2, 2, 1, 3)))
         assert_that(spread([None]), equal_to(AnswerDistribution(None, None, None, 0, 1)))
 
     @given(st.lists(st.floats(0, 1e6), min_size=1))
-    def test_order(self, values: list[float]) -> None:
-        """Median, p95 and maximum are in this order, and answers."""
+    def test_median_p95_and_maximum_are_ordered_sample_values(self, values: list[float]) -> None:
         found = spread(values)
         assert found.median is not None
         assert found.p95 is not None
@@ -48,20 +45,17 @@ class RepetitionTests(SynchronousTestCase):
         with repeated(rehearse, SCHEDULE, count, workers) as runs:
             return list(runs)
 
-    def test_workers(self) -> None:
-        """However many processes play them, the runs and their order are the same."""
+    def test_results_do_not_depend_on_the_number_of_workers(self) -> None:
         alone, shared = self.play(4, 1), self.play(4, 3)
         assert_that([run.seed for run in alone], equal_to([3, 4, 5, 6]))
         assert_that(shared, equal_to(alone))
 
-    def test_stopped(self) -> None:
-        """Who has seen enough gets what there is, and the processes end."""
+    def test_caller_can_stop_after_the_first_result(self) -> None:
         with repeated(rehearse, SCHEDULE, 1000, 2) as runs:
             first = next(runs)
         assert_that(first.seed, equal_to(3))
 
-    def test_spreads(self) -> None:
-        """Every question has its spread: per failure, per data point, of all, per node."""
+    def test_spreads_cover_failures_data_points_cluster_and_traffic(self) -> None:
         found = spreads(self.play(4, 1))
         down = found.failures["flip1 killed at 10.0 s"]["down"]
         assert_that(

@@ -1,4 +1,4 @@
-"""Tests for `flip.simulation.rollout`: an administrator who changes a file on all machines."""
+"""Tests for `flip.simulation.rollout`, which changes the file on every machine."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.cluster.test_reload import planned
 
 
 class Log(WorldObserver):
-    """Who took a file, and who refused one, in order."""
+    """Records which machines accepted a file and the reasons for refusals, in order."""
 
     def __init__(self, world: World) -> None:
         self.taken: list[str] = []
@@ -31,17 +31,17 @@ class Log(WorldObserver):
 
 
 def exclusive(**voters: Any) -> dict[str, Any]:
-    """Three servers, one exclusive system."""
+    """Return three servers with one exclusive system."""
     description = larger(3, 3)
     description["cluster"]["system"]["ip"] |= {"exclusive": True, "hook_timeout": 500} | voters
     return description
 
 
 class RolloutTests(ClusterTestCase):
-    """One file after another."""
+    """Rolling out successive files."""
 
     def changing(self, before: dict[str, Any], **files: dict[str, Any]) -> World:
-        """A cluster at rest that has other files at hand."""
+        """Return a converged cluster that has these files available for rollout."""
         world = World(before, 1, files)
         Invariants(world)
         self.addCleanup(world.close)
@@ -52,12 +52,11 @@ class RolloutTests(ClusterTestCase):
         return world
 
     def roll_out(self, world: World, file: str) -> float:
-        """Seconds until all go by a file."""
+        """Roll out a file, and return the seconds until every node runs it."""
         world.roll_out(file)
         return world.run_until(lambda: not world.changing, 30)
 
-    def test_all(self) -> None:
-        """All take it within a second or so, who only votes at last."""
+    def test_rollout_takes_about_a_second_and_reaches_the_arbiter_last(self) -> None:
         before, after = larger(4, 4), larger(4, 5, config_version=1)
         for description in (before, after):
             del description["servers"]["n0"]["systems"]
@@ -67,8 +66,7 @@ class RolloutTests(ClusterTestCase):
         assert_that(self.log.taken[-1], equal_to("n0"))
         self.await_holdings(world, planned(world.base))
 
-    def test_away(self) -> None:
-        """Who does not run has it at the next start; who is frozen takes it when that is over."""
+    def test_stopped_and_frozen_nodes_get_the_file_when_they_return(self) -> None:
         world = self.changing(larger(3, 3), more=larger(3, 4, config_version=1))
         world["n1"].kill()
         world["n2"].freeze()
@@ -80,8 +78,7 @@ class RolloutTests(ClusterTestCase):
         self.await_holdings(world, planned(world.base))
         assert_that(world.changing, equal_to(False))
 
-    def test_servers(self) -> None:
-        """Who is new is started at last, who is taken out is stopped first, and stays so."""
+    def test_added_server_is_started_and_removed_server_stays_stopped(self) -> None:
         world = self.changing(larger(3, 6), more=larger(4, 6), less=larger(3, 6))
         self.roll_out(world, "more")
         self.await_holdings(world, planned(world.base))
@@ -92,8 +89,7 @@ class RolloutTests(ClusterTestCase):
         self.roll_out(world, "more")
         self.await_holdings(world, planned(world.base))
 
-    def test_asked_again(self) -> None:
-        """Who refuses because it is too soon takes it later."""
+    def test_node_that_refuses_a_change_as_too_soon_is_retried(self) -> None:
         world = self.changing(
             exclusive(voters=["n0", "n1", "n2"]),
             one=exclusive(voters=["n0", "n1"]),
@@ -105,16 +101,14 @@ class RolloutTests(ClusterTestCase):
         assert_that(self.log.refusals[0], contains_string("try again in"))
         self.await_holdings(world, planned(world.base), SETTLING)
 
-    def test_obstacle(self) -> None:
-        """What can never follow is refused at once, in the words of `flip reload`."""
+    def test_unsafe_change_is_rejected_before_any_node_gets_it(self) -> None:
         world = self.changing(larger(3, 3), many=larger(5, 3))
         with self.assertRaises(ConfigError) as caught:
             world.roll_out("many")
         assert_that(str(caught.exception), contains_string("could form separate quorums"))
         assert_that(self.log.taken, empty())
 
-    def test_last_one_counts(self) -> None:
-        """A change of data alone does not wait until the one before it is everywhere."""
+    def test_data_change_supersedes_an_unfinished_rollout(self) -> None:
         world = self.changing(
             larger(3, 3), one=larger(3, 4, config_version=1), two=larger(3, 5, config_version=2)
         )

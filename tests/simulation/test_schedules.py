@@ -1,6 +1,6 @@
-"""Random schedules, and those that broke a rule once: the rules of flip hold under all of them.
+"""The invariants hold under random schedules and under saved regression schedules.
 
-More of the random ones, or one again:
+To run more random schedules, or to repeat one:
 
     python -m flip.simulation.schedules --count 100000 --state schedules.state
     python -m flip.simulation.schedules --seed 17
@@ -42,8 +42,8 @@ from tests.simulation.rules_off import RULES, switched_off
 SAMPLE = int(os.environ.get("FLIP_SCHEDULES", "200"))
 FILES = sorted((Path(__file__).parent.parent / "schedules").glob("*.json"))
 
-# Rules that text is too weak for, or that another rule stands behind so that no
-# schedule of a whole cluster breaks without them: a test that does.
+# Rules that no fault schedule can exercise, or that a second rule backs up so that no whole-cluster
+# schedule fails without them. Each maps to a test that does fail.
 DIRECTED = {
     "D10": (
         "tests.cluster.test_evidence.DelayedRefutationTests"
@@ -176,7 +176,10 @@ DIRECTED = {
     "H-stay": (
         "tests.cluster.test_checks.NoHealthyNodeTests.test_resources_stay_on_the_last_node_to_fail"
     ),
-    "AE-late": "tests.simulation.test_address_invariants.ExclusiveTests.test_margin",
+    "AE-late": (
+        "tests.simulation.test_address_invariants.ExclusiveTests"
+        ".test_lease_margin_exceeds_the_kernels_lateness"
+    ),
     "AE-by": (
         "tests.addresses.test_maintainer.ExclusiveTests.test_deadline_is_passed_to_the_kernel_layer"
     ),
@@ -188,7 +191,10 @@ DIRECTED = {
         "tests.programs.test_group_call.AliveTests"
         ".test_failure_undoes_the_failed_member_and_its_predecessors"
     ),
-    "E11-turn": "tests.simulation.test_guard.GuardTests.test_deadline_of_a_slow_guard",
+    "E11-turn": (
+        "tests.simulation.test_guard.GuardTests"
+        ".test_daemon_releases_in_time_when_the_guard_is_starved"
+    ),
     "E11-left": "tests.guard.test_core.LockTests.test_orphaned_hook_delays_only_its_own_data_point",
     "E7": (
         "tests.exclusive.test_lease_server.AnswerTests"
@@ -198,29 +204,28 @@ DIRECTED = {
 
 
 class RegressionTests(SynchronousTestCase):
-    """The files of tests/schedules, and the rules without one: a test for each, see below."""
+    """One generated test per file of tests/schedules, and per rule in `DIRECTED`."""
 
     def replay(self, path: Path) -> None:
-        """With its rule nothing is broken, without it an invariant is: that is what it is for."""
+        """Check that a schedule passes with its rule and violates an invariant without it."""
         schedule = Schedule.load(path)
         assert_that(broken(schedule), equal_to(None))
         if schedule.rule is not None:
             with switched_off(schedule.rule):
                 assert_that(broken(schedule), is_not(equal_to(None)))
-        # To a node a violation was a hook that failed, or what stopped its departure.
+        # Nodes log a violation as a failed hook or a failed shutdown.
         gc.collect()
         self.flushLoggedErrors(Violation)
 
     def direct(self, rule: str) -> None:
-        """A test of another kind fails without the rule, and passes with it."""
+        """Check that a rule's directed test fails without the rule and passes with it."""
         with switched_off(rule):
             assert_that(_passes(DIRECTED[rule]), equal_to(False))
         assert_that(_passes(DIRECTED[rule]), equal_to(True))
         gc.collect()
         self.flushLoggedErrors()
 
-    def test_rules(self) -> None:
-        """Every rule has a schedule or a test that needs it, and there are no others."""
+    def test_every_rule_has_a_schedule_or_a_directed_test(self) -> None:
         rules = {Schedule.load(path).rule for path in FILES} - {None}
         assert_that(rules - RULES.keys(), empty())
         assert_that(RULES.keys() - rules - DIRECTED.keys(), empty())
@@ -228,10 +233,9 @@ class RegressionTests(SynchronousTestCase):
 
 
 class PageTests(SynchronousTestCase):
-    """docs/internals/testing.md says where the schedules of the design live."""
+    """The table in docs/internals/testing.md that locates the design's schedules."""
 
-    def test_places(self) -> None:
-        """Every place is a file or a test that is there, and every rule one that can be off."""
+    def test_table_names_existing_files_tests_and_rules(self) -> None:
         root = Path(__file__).parent.parent.parent
         page = (
             (root / "docs" / "internals" / "testing.md")
@@ -254,22 +258,20 @@ class RandomTests(SynchronousTestCase):
     """Schedules drawn at random."""
 
     def sample(self, seeds: range) -> None:
-        """No rule is broken, and afterwards all is well."""
+        """Check that these schedules violate no invariant and converge afterwards."""
         assert_that([failure.report for failure in rehearse(seeds).failures], empty())
 
-    def test_same_seed(self) -> None:
-        """A seed stands for one schedule, and a schedule for one run."""
+    def test_seed_determines_the_schedule_and_its_run(self) -> None:
         assert_that(generate(7), equal_to(generate(7)))
         assert_that(play(generate(7)), equal_to(play(generate(7))))
 
-    def test_larger(self) -> None:
-        """On request with more servers than push everything to everybody."""
+    def test_schedule_with_more_servers_than_a_small_cluster_passes(self) -> None:
+        """Nodes of such a cluster no longer push every update to every peer."""
         schedule = generate(4, servers=SMALL + 2)
         assert_that(schedule.config["servers"], has_length(SMALL + 2))
         assert_that(broken(schedule), equal_to(None))
 
-    def test_variety(self) -> None:
-        """Every kind of fault, clusters of several sizes, and exclusive systems are drawn."""
+    def test_generator_covers_fault_kinds_cluster_sizes_and_settings(self) -> None:
         schedules = [generate(seed) for seed in range(300)]
         kinds = {fault.split(" ")[0] for schedule in schedules for fault in schedule.faults}
         assert_that(
@@ -295,8 +297,7 @@ class RandomTests(SynchronousTestCase):
 class ChangingTests(SynchronousTestCase):
     """Schedules in which the configuration changes."""
 
-    def test_variety(self) -> None:
-        """Every kind of change is drawn, and each can follow the one before."""
+    def test_generator_covers_every_change_and_each_step_is_allowed(self) -> None:
         schedules = [generate(seed) for seed in range(CHANGING, CHANGING + 60)]
         files = {file.partition("-")[2] for schedule in schedules for file in schedule.files}
         assert_that(files, equal_to(CHANGES.keys()))
@@ -308,8 +309,7 @@ class ChangingTests(SynchronousTestCase):
                 configs.append(configured(schedule.files[file]))
                 assert_that([*obstacles(*configs[-2:])], empty())
 
-    def test_consensus(self):
-        """Every method and the hardest cases are drawn, and the nodes commit revisions."""
+    def test_generator_covers_consensus_commands_and_forced_changes(self):
         schedules = [generate(seed) for seed in range(CONSENSUS, CONSENSUS + 150)]
         kinds = {fault.kind for schedule in schedules for fault in schedule.parsed}
         wanted = {"apply", "reload", "deploy", "rotate", "confirm-down", "restart-empty"}
@@ -323,12 +323,10 @@ class ChangingTests(SynchronousTestCase):
         play(pair, worlds.append)
         assert_that(worlds[0].base.era, equal_to(1))
 
-    def test_others(self) -> None:
-        """What befalls a cluster before that seed stays as it was."""
+    def test_lower_seeds_have_no_configuration_changes(self) -> None:
         assert_that([generate(seed).files for seed in (0, 1, CHANGING - 1)], equal_to([{}] * 3))
 
-    def test_shrunk(self) -> None:
-        """No change is left that could not follow once another one is left out."""
+    def test_shrinking_keeps_a_change_that_a_later_one_depends_on(self) -> None:
         grown = {f"n{number}": {"ip": f"10.0.0.{number + 1}", "port": 2200} for number in range(5)}
         schedule = generate(0)
         servers = {id: one | {"systems": ["s"]} for id, one in grown.items()}
@@ -351,10 +349,9 @@ class ChangingTests(SynchronousTestCase):
 
 
 class ShrinkingTests(SynchronousTestCase):
-    """From a long schedule to a short one."""
+    """Shrinking a failing schedule."""
 
-    def test_faults(self) -> None:
-        """Only what it takes to fail alike is left, and times are round."""
+    def test_shrinking_keeps_only_the_needed_faults_and_rounds_times(self) -> None:
         schedule = replace(
             generate(0),
             faults=("kill n0@1.234-5.678", "loss 10%@2.5-3.5", "freeze n1,n2@2.345-3.9"),
@@ -364,8 +361,7 @@ class ShrinkingTests(SynchronousTestCase):
         assert_that(short.faults, equal_to(("freeze n2@2-4",)))
         assert_that(short.duration, less_than(5.0))
 
-    def test_nothing_to_shrink(self) -> None:
-        """A schedule that breaks nothing is refused."""
+    def test_shrinking_a_passing_schedule_is_rejected(self) -> None:
         with self.assertRaises(ValueError):
             shrink(replace(generate(0), faults=()))
 
@@ -373,15 +369,13 @@ class ShrinkingTests(SynchronousTestCase):
 class FileTests(SynchronousTestCase):
     """Schedules as files."""
 
-    def test_round_trip(self) -> None:
-        """What is saved is loaded."""
+    def test_saved_schedule_loads_unchanged(self) -> None:
         path = Path(self.mktemp())
         schedule = replace(generate(3), description="an example", rule="R2")
         schedule.save(path)
         assert_that(Schedule.load(path), equal_to(schedule))
 
-    def test_garbage(self) -> None:
-        """Anything else is refused."""
+    def test_malformed_schedule_file_is_rejected(self) -> None:
         for text in ("", "[]", "{}", '{"faults": 3}', '{"faults": [], "colour": "red"}'):
             path = Path(self.mktemp())
             path.write_text(text)
@@ -390,10 +384,9 @@ class FileTests(SynchronousTestCase):
 
 
 class CampaignTests(SynchronousTestCase):
-    """Thousands of them."""
+    """Campaigns of many schedules."""
 
-    def test_resume(self) -> None:
-        """Stopped and gone on with, it comes to what it comes to at once."""
+    def test_resumed_campaign_equals_an_uninterrupted_one(self) -> None:
         self.patch(sys.modules[campaign.__module__], "CHUNK", 3)
         whole = Progress(0, 0)
         campaign(whole, 6, 1, lambda progress: None)
@@ -408,41 +401,37 @@ class CampaignTests(SynchronousTestCase):
             replace(Progress.load(path), seconds=0.0), equal_to(replace(whole, seconds=0.0))
         )
 
-    def test_failures(self) -> None:
-        """What breaks a rule is told with its seed, and the others go on."""
+    def test_violation_is_tallied_and_the_campaign_continues(self) -> None:
         with switched_off("R2"):
             tally = rehearse(range(4))
         self.flushLoggedErrors(Violation)
         assert_that(tally.count, equal_to(4))
         assert_that({failure.invariant for failure in tally.failures}, has_items("BreakBeforeMake"))
 
-    def test_exception(self):
-        """An exception in a node fails its seed, and does not abort the campaign."""
+    def test_exception_in_a_node_fails_only_its_seed(self):
         self.patch(Reconciler, "claims", lambda self: {}["missing"])
         tally = rehearse(range(2))
         failures = [(failure.seed, failure.invariant) for failure in tally.failures]
         assert_that(failures, equal_to([(0, "Error"), (1, "Error")]))
 
-    def test_bad_state(self) -> None:
-        """A file that is no state is refused."""
+    def test_malformed_state_file_is_rejected(self) -> None:
         path = Path(self.mktemp())
         path.write_text(json.dumps({"first": 0}))
         with self.assertRaises(BadSchedule):
             Progress.load(path)
 
     def _saved_once(self, path: Path) -> Callable[[Progress], None]:
-        def told(progress: Progress) -> None:
+        def save_and_interrupt(progress: Progress) -> None:
             progress.save(path)
             raise KeyboardInterrupt
 
-        return told
+        return save_and_interrupt
 
 
 class ReportTests(SynchronousTestCase):
-    """What a violation tells."""
+    """The report of a violation."""
 
-    def test_everything(self) -> None:
-        """The seed, the time, the rule, the schedule and the last events."""
+    def test_report_names_seed_faults_invariant_and_recent_events(self) -> None:
         schedule = Schedule.load(FILES[0].with_name("R3-first.json"))
         with switched_off("R3-first"), self.assertRaises(Violation) as caught:
             play(schedule)
@@ -454,7 +443,7 @@ class ReportTests(SynchronousTestCase):
 
 
 def _passes(name: str) -> bool:
-    """Whether one test passes."""
+    """Run one test, and return whether it passed."""
     case, _, method = name.rpartition(".")
     result = TestResult()
     test: unittest.TestCase = namedAny(case)(method)
@@ -463,7 +452,7 @@ def _passes(name: str) -> bool:
 
 
 def _add(case: type[SynchronousTestCase], method: str, argument: Any, name: str) -> None:
-    """A test of its own for each: whoever has a processor left takes the next."""
+    """Add a separate test for one argument, so that parallel workers can share the load."""
 
     def test(self: SynchronousTestCase) -> None:
         getattr(self, method)(argument)

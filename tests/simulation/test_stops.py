@@ -14,7 +14,7 @@ class StopLimitTests(ClusterTestCase):
         self.world = self.story(hook_timeout=15000)
         self.limit = StopLimit(self.world)
 
-    def dawdle(self, id):
+    def delay_stop(self, id):
         """Make a node stop late, for a reason that has nothing to do with its hooks."""
         node = self.world[id].running_node
 
@@ -30,12 +30,12 @@ class StopLimitTests(ClusterTestCase):
         self.limit.wait()
         assert_that(self.world.now - began, greater_than(LEAVING))
 
-    def test_quick_hooks(self):
-        self.dawdle("flip1")
+    def test_late_stop_with_quick_hooks_is_a_violation(self):
+        self.delay_stop("flip1")
         self.assertRaises(Violation, self.limit.wait)
 
-    def test_hook_of_the_previous_run(self):
-        """The next run kills it before it has any parts, and is not stopping."""
+    def test_hook_of_the_previous_run_is_not_waited_for(self):
+        """The next run kills the hook early in its startup, and is not itself stopping."""
         machine = self.world["flip1"]
         machine.slow.add(("down", TWO))
         machine.leave()
@@ -47,28 +47,28 @@ class StopLimitTests(ClusterTestCase):
         self.limit.wait()
         assert_that(self.world.now, equal_to(began))
 
-    def test_slow_hook(self):
+    def test_slow_hook_extends_the_limit(self):
         self.world["flip1"].slow.add(("down", TWO))
         self.world["flip1"].leave()
         self.expect_long_stop()
 
-    def test_failed_hook(self):
+    def test_failed_hook_extends_the_limit(self):
         self.world["flip1"].failing.add(("down", TWO))
-        self.dawdle("flip1")
+        self.delay_stop("flip1")
         self.world.run(0.2)
         self.world["flip1"].failing.clear()
         self.expect_long_stop()
 
-    def test_hook_of_another_node(self):
+    def test_slow_hook_of_a_different_node_does_not_extend_the_limit(self):
         self.world["flip"].slow.add(("down", ONE))
         self.world["flip"].leave()
-        self.dawdle("flip1")
+        self.delay_stop("flip1")
         self.assertRaises(Violation, self.limit.wait)
 
-    def test_hook_before_the_stop(self):
+    def test_hook_that_failed_before_the_stop_does_not_extend_the_limit(self):
         self.world["flip1"].failing.add(("down", TWO))
         self.world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
         self.world.run(0.3)
         self.world["flip1"].failing.clear()
-        self.dawdle("flip1")
+        self.delay_stop("flip1")
         self.assertRaises(Violation, self.limit.wait)

@@ -13,25 +13,24 @@ from flip.simulation.workers import worker_processes
 
 
 class WorkersTests(SynchronousTestCase):
-    """Processes for many simulations."""
+    """Worker processes for parallel simulations."""
 
-    def test_end(self) -> None:
-        """They end with the context, although a reactor once took SIGTERM for itself."""
+    def test_workers_end_with_the_context_despite_a_sigterm_handler(self) -> None:
+        """A reactor that ran earlier may have installed such a handler."""
         before = signal.signal(signal.SIGTERM, lambda *_: None)
         self.addCleanup(signal.signal, signal.SIGTERM, before)
         with worker_processes(2) as pool:
             pids = set(pool.map(_pid, range(20)))
-            next(pool.imap(_pid, range(1_000_000)))  # enough for now: the rest is never done
+            next(pool.imap(_pid, range(1_000_000)))  # leaves work unfinished
         for pid in pids:
             self.assertRaises(ProcessLookupError, os.kill, pid, 0)
 
-    def test_interrupts(self) -> None:
-        """Ctrl-C at the terminal reaches the parent only."""
+    def test_workers_ignore_sigint(self) -> None:
         with worker_processes(1) as pool:
             assert_that(pool.apply(_ignores, (signal.SIGINT,)), equal_to(True))
 
-    def test_silence(self) -> None:
-        """What they log does not go where the parent's log goes, which may be a protocol's pipe."""
+    def test_workers_do_not_write_to_the_parents_log(self) -> None:
+        """That log may be the pipe of a protocol."""
         reading, writing = os.pipe()
         self.addCleanup(os.close, reading)
 
@@ -41,7 +40,7 @@ class WorkersTests(SynchronousTestCase):
         log.addObserver(write)
         try:
             with worker_processes(1) as pool:
-                pool.apply(_speak)
+                pool.apply(_log_message)
         finally:
             log.removeObserver(write)
             os.close(writing)
@@ -56,5 +55,5 @@ def _ignores(number: int) -> bool:
     return signal.getsignal(number) is signal.SIG_IGN
 
 
-def _speak() -> None:
+def _log_message() -> None:
     log.msg("a word")

@@ -1,4 +1,4 @@
-"""A world: what its clock, its conditions and its options do."""
+"""The clock, conditions and options of a simulated world."""
 
 from __future__ import annotations
 
@@ -10,35 +10,31 @@ from tests.matchers import raises
 
 
 class TimeTests(ClusterTestCase):
-    """How time passes."""
+    """Advancing virtual time."""
 
     def setUp(self) -> None:
         self.world = self.cluster()
 
-    def test_run(self) -> None:
-        """Time goes on to the end of a run, whether or not something happens then."""
+    def test_run_advances_to_its_end_even_without_events(self) -> None:
         self.world.run(2.5)
         self.world.schedule(1.0, lambda: None)
         self.world.run(2.5)
         assert_that(self.world.now, equal_to(5.0))
 
-    def test_schedule(self) -> None:
-        """What is scheduled happens once, after its delay."""
+    def test_scheduled_call_runs_once_after_its_delay(self) -> None:
         times: list[float] = []
         self.world.run(1.0)
         self.world.schedule(0.5, lambda: times.append(self.world.now))
         self.world.run(3.0)
         assert_that(times, equal_to([1.5]))
 
-    def test_until(self) -> None:
-        """A condition ends a run at the moment at which it holds."""
+    def test_run_until_stops_as_soon_as_the_condition_holds(self) -> None:
         happened: list[float] = []
         self.world.schedule(1.5, lambda: happened.append(self.world.now))
         took = self.world.run_until(lambda: bool(happened), limit=10)
         assert_that((took, self.world.now), equal_to((1.5, 1.5)))
 
-    def test_never(self) -> None:
-        """What does not come about within the limit is told with what happened last."""
+    def test_run_until_raises_with_recent_events_at_its_limit(self) -> None:
         self.world.start()
         waiting = calling(self.world.run_until).with_args(lambda: False, limit=2)
         assert_that(waiting, raises(Violation, r"condition not met within 2 s[\s\S]+ flip1 starts"))
@@ -46,10 +42,9 @@ class TimeTests(ClusterTestCase):
 
 
 class ConfigurationTests(ClusterTestCase):
-    """What worlds share, and what they do not."""
+    """Isolation between worlds, and invariant checking."""
 
-    def test_same_file(self) -> None:
-        """Two worlds of one configuration share nothing that lives."""
+    def test_worlds_of_one_configuration_share_no_state(self) -> None:
         one, two = self.cluster(), self.cluster()
         assert_that(one.base, equal_to(two.base))
         one.start()
@@ -58,13 +53,11 @@ class ConfigurationTests(ClusterTestCase):
         assert_that(one["flip1"].disk.recorded(), equal_to({("ip", TWO)}))
         assert_that((two["flip1"].disk.recorded(), two.now), equal_to((None, 0.0)))
 
-    def test_other_file(self) -> None:
-        """Another configuration is read anew."""
+    def test_different_configuration_is_loaded_separately(self) -> None:
         delays = [self.cluster(system(delay=delay)).base.systems["ip"].delay for delay in (0, 900)]
         assert_that(delays, equal_to([0.0, 0.9]))
 
-    def test_unchecked(self) -> None:
-        """Where no rules are watched, nobody watches and any step is allowed."""
+    def test_world_without_invariants_allows_several_owners(self) -> None:
         world = World(STORY, 1)
         self.addCleanup(world.close)
         assert_that(world.observers.stepped, empty())
@@ -72,18 +65,16 @@ class ConfigurationTests(ClusterTestCase):
             machine.serve(("ip", TWO))
         world.run(60)
 
-    def test_checked(self) -> None:
-        """Where they are, a broken one ends the run."""
+    def test_world_with_invariants_raises_on_a_second_owner(self) -> None:
         world = self.story()
         world["flip"].serve(("ip", TWO))
         assert_that(calling(world.run).with_args(60), raises(Violation))
 
 
-class AcquaintedTests(ClusterTestCase):
+class WarmStartTests(ClusterTestCase):
     """`start_acquainted`."""
 
-    def test_network(self) -> None:
-        """The network is afterwards as it was before."""
+    def test_warm_start_restores_the_network_settings(self) -> None:
         world = self.cluster()
         world.network.loss = 0.25
         world.start_acquainted()

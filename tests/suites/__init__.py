@@ -40,8 +40,11 @@ REAL_FAILOVERS = (
 )
 # Exceptions: the only tests that fail without certain safety rules.
 RULE_TESTS = (
-    "tests.simulation.test_address_invariants.ExclusiveTests.test_margin",
-    "tests.simulation.test_guard.GuardTests.test_deadline_of_a_slow_guard",
+    (
+        "tests.simulation.test_address_invariants.ExclusiveTests"
+        ".test_lease_margin_exceeds_the_kernels_lateness"
+    ),
+    "tests.simulation.test_guard.GuardTests.test_daemon_releases_in_time_when_the_guard_is_starved",
 )
 # Quick tests that mostly wait for real processes.
 WAITING = (*REAL_FAILOVERS, "tests.guard.test_process", "tests.programs.test_runner.ProcessTests")
