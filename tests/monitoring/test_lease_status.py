@@ -8,6 +8,7 @@ from typing import Any
 from hamcrest import (
     assert_that,
     calling,
+    contains_string,
     empty,
     equal_to,
     greater_than,
@@ -137,7 +138,13 @@ class GrantsTests(ClusterTestCase):
         world.run(1)
         assert_that(
             ask(world, "flip")["active_alarms"],
-            has_item(has_entries(code="release-failed", subject=f"ip/{ONE}")),
+            has_item(
+                has_entries(
+                    code="release-failed",
+                    subject=f"ip/{ONE}",
+                    message=contains_string("no other node"),
+                )
+            ),
         )
 
     def test_failing_down_hook_past_the_lease_raises_lease_expired(self) -> None:
@@ -145,7 +152,9 @@ class GrantsTests(ClusterTestCase):
         world["flip"].failing.add(("down", ONE))
         world.cut(("flip",), ("flip1", "flip2"))
         assert_that(calling(world.run).with_args(9), raises(Violation, "flip and flip1 hold"))
+        # Released clients recognize this alarm by these words.
+        marker = contains_string("may be served TWICE")
         assert_that(
             ask(world, "flip")["active_alarms"],
-            has_item(has_entries(code="lease-expired", subject=f"ip/{ONE}")),
+            has_item(has_entries(code="lease-expired", subject=f"ip/{ONE}", message=marker)),
         )

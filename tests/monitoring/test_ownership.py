@@ -43,7 +43,7 @@ class WhereTests(ClusterTestCase):
         for id in ("flip", "flip2"):
             (moved,) = ask(world, id, TWO)["points"]
             assert_that(moved["servers"], equal_to({"flip": "held"}))
-            assert_that(moved["since"]["from"], equal_to("flip1"))
+            assert_that(moved["since"]["text"], contains_string("flip1 is down"))
             assert_that(moved["since"]["reason"], equal_to("down"))
             (stayed,) = ask(world, id, ONE)["points"]
             assert_that(stayed["since"]["reason"], equal_to("vacant"))

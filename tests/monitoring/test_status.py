@@ -173,7 +173,7 @@ class ProblemTests(ClusterTestCase):
         world.run(5)
         world["flip1"].kill()
         world.run(10)
-        waiting = contains_exactly((TWO, contains_string("same configuration")))
+        waiting = contains_exactly(contains_exactly(TWO, contains_string("same configuration")))
         assert_that(ask(world, "flip")["systems"]["ip"]["waiting"].items(), waiting)
 
     def test_unwritable_database_alarm_clears_without_a_further_write(self) -> None:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from unittest.mock import patch
 
-from hamcrest import assert_that, contains_string, empty, equal_to, greater_than
+from hamcrest import assert_that, empty, equal_to, greater_than
+from hamcrest.core.matcher import Matcher
 
 from flip.addresses.maintainer import AddressMaintainer
 from flip.addresses.repair import Repair
@@ -27,6 +28,7 @@ from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, at_rest, holdings, system
 from tests.simulation.rule import nothing
+from tests.simulation.violations import violation_of
 
 LEASE = 3
 CHECK = {"tcp": "127.0.0.1:80", "interval": 500, "timeout": 200, "rise": 1, "fall": 2}
@@ -59,18 +61,18 @@ class AddressInvariantTests(ClusterTestCase):
         world.run_until(lambda: at_rest(world), 12)
         return world
 
-    def assert_broken(self, seconds: float, text: str) -> None:
+    def assert_broken(self, seconds: float, expected: Matcher) -> None:
         """Assert that an invariant is violated within this many seconds."""
         with self.assertRaises(Violation) as caught:
             self.world.run(seconds)
-        assert_that(str(caught.exception), contains_string(text))
+        assert_that(caught.exception, expected)
 
     def test_address_that_outlives_its_kernel_lease_is_a_violation(self) -> None:
         machine = self.world["flip1"]
         machine.kill()
         machine.stack.change(AddAddress(address(TWO), 2 * LEASE))
         self.world.run(LEASE + LATEST)
-        self.assert_broken(2 * SLACK, f"flip1 still has ['{TWO}'] 4.1")
+        self.assert_broken(2 * SLACK, violation_of("LeaseExpiry", rf"flip1 .*{TWO}.* 4\.1"))
 
     def test_address_of_a_killed_node_expires_without_a_violation(self) -> None:
         self.world["flip1"].kill()
@@ -81,9 +83,7 @@ class AddressInvariantTests(ClusterTestCase):
         self.world["flip1"].kill()
         with self.assertRaises(Violation) as caught:
             self.world["flip"].stack.change(AddAddress(address(TWO)))
-        assert_that(
-            str(caught.exception), contains_string(f"flip acquires {TWO} while flip1 still has it")
-        )
+        assert_that(caught.exception, violation_of("WaitForLease", f"flip .*{TWO}.* flip1"))
 
     def test_no_wait_is_required_for_an_owner_voted_down_before_it_died(self) -> None:
         """The wait began while the owner was still running."""
@@ -99,7 +99,7 @@ class AddressInvariantTests(ClusterTestCase):
         assert_that(machine.served, empty())
         with self.assertRaises(Violation) as caught:
             machine.stack.change(AddAddress(address(TWO)))
-        assert_that(str(caught.exception), contains_string(f"flip1 restores expired {TWO}"))
+        assert_that(caught.exception, violation_of("RegainAfterStall", f"flip1 .*{TWO}"))
 
     def test_removed_address_that_is_not_restored_is_a_violation(self) -> None:
         self.world = (
@@ -107,9 +107,7 @@ class AddressInvariantTests(ClusterTestCase):
         )  # no lease, because a renewal would restore the address
         with patch.object(Repair, "vanished", lambda self, address: None):
             self.world["flip1"].take_away(("ip", TWO))
-            self.assert_broken(
-                PUT_BACK + 0.1, f"flip1 claims to hold {TWO}, but the address is missing"
-            )
+            self.assert_broken(PUT_BACK + 0.1, violation_of("AddressRestored", f"flip1 .*{TWO}"))
 
     def test_giving_up_after_the_kernel_refused_an_address_is_a_violation(self) -> None:
         self.world = self.converged_cluster()
@@ -117,7 +115,7 @@ class AddressInvariantTests(ClusterTestCase):
             self.refuse(3.2)
             self.world["flip1"].take_away(("ip", TWO))
             self.world.run(3.2 + PUT_BACK - 0.1)
-            self.assert_broken(0.2, f"flip1 claims to hold {TWO}, but the address is missing")
+            self.assert_broken(0.2, violation_of("AddressRestored", f"flip1 .*{TWO}"))
 
     def test_address_not_restored_after_a_link_flap_is_a_violation(self) -> None:
         self.world = self.converged_cluster()
@@ -130,9 +128,7 @@ class AddressInvariantTests(ClusterTestCase):
             machine.take_away(("ip", TWO))
             machine.stack.set_link("eth0", up=False)
             machine.stack.set_link("eth0", up=True)
-            self.assert_broken(
-                PUT_BACK + 0.1, f"flip1 claims to hold {TWO}, but the address is missing"
-            )
+            self.assert_broken(PUT_BACK + 0.1, violation_of("AddressRestored", f"flip1 .*{TWO}"))
 
     def test_missing_address_is_excused_while_the_kernel_refuses_it(self) -> None:
         self.world = self.converged_cluster()
@@ -171,7 +167,7 @@ class ExclusiveTests(ClusterTestCase):
         world["flip1"].kill()
         with self.assertRaises(Violation) as caught:
             world["flip"].stack.change(AddAddress(address(TWO)))
-        assert_that(str(caught.exception), contains_string(f"flip and flip1 hold {TWO} of ip"))
+        assert_that(caught.exception, violation_of("Exclusive", f"flip and flip1 .*{TWO}"))
 
     def test_lease_margin_exceeds_the_kernels_lateness(self) -> None:
         world = self.cluster(vip_config(config={"interface": "eth0"}, exclusive=True, lease=4000))
@@ -198,11 +194,11 @@ class EligibilityInvariantTests(ClusterTestCase):
         """Return a hook call on the node "flip"."""
         return HookCall(Hook(event, (event,)), event, "ip", datum, "{}", "flip", 10.0, (datum,))
 
-    def assert_broken(self, seconds: float, text: str) -> None:
+    def assert_broken(self, seconds: float, expected: Matcher) -> None:
         """Assert that an invariant is violated within this many seconds."""
         with self.assertRaises(Violation) as caught:
             self.world.run(seconds)
-        assert_that(str(caught.exception), contains_string(text))
+        assert_that(caught.exception, expected)
 
     def test_reporting_healthy_with_a_link_down_is_a_violation(self) -> None:
         world = self.cluster(vip_config(config={"interface": "eth0"}))
@@ -211,19 +207,23 @@ class EligibilityInvariantTests(ClusterTestCase):
         self.world = world
         self.pretend(world["flip1"], EligibilityState.FIT)
         world["flip1"].stack.set_link("eth0", up=False)
-        self.assert_broken(2.0, "flip1 is unhealthy for ip but reports FIT")
+        self.assert_broken(2.0, violation_of("FailureDetected", "flip1 .* ip .* FIT"))
 
     def test_reporting_healthy_with_a_failing_check_is_a_violation(self) -> None:
         machine = self.world["flip1"]
         self.pretend(machine, EligibilityState.FIT)
         machine.ailing.fails.add("ip")
         self.world.fault("fail-check flip1")
-        self.assert_broken(self.diagnosis + 0.1, "flip1 is unhealthy for ip but reports FIT")
+        self.assert_broken(
+            self.diagnosis + 0.1, violation_of("FailureDetected", "flip1 .* ip .* FIT")
+        )
 
     def test_reporting_unhealthy_with_a_passing_check_is_a_violation(self) -> None:
         self.pretend(self.world["flip1"], EligibilityState.UNFIT)
         self.world.fault("fail-check flip1", False)
-        self.assert_broken(self.diagnosis + 0.1, "flip1 is healthy for ip but reports UNFIT")
+        self.assert_broken(
+            self.diagnosis + 0.1, violation_of("FailureDetected", "flip1 .* ip .* UNFIT")
+        )
 
     def without_check(self) -> Machine:
         """Fail a machine's health check, then reload it with a file that has no check."""
@@ -245,7 +245,7 @@ class EligibilityInvariantTests(ClusterTestCase):
 
     def test_reporting_unhealthy_after_the_check_is_removed_is_a_violation(self) -> None:
         self.pretend(self.without_check(), EligibilityState.UNFIT)
-        self.assert_broken(self.diagnosis, "flip1 is healthy for ip but reports UNFIT")
+        self.assert_broken(self.diagnosis, violation_of("FailureDetected", "flip1 .* ip .* UNFIT"))
 
     def test_failing_check_causes_handover_and_failback_without_violation(self) -> None:
         machine = self.world["flip1"]
@@ -261,7 +261,7 @@ class EligibilityInvariantTests(ClusterTestCase):
     def test_unhealthy_owner_that_does_not_hand_over_is_a_violation(self) -> None:
         self.world.run(self.moving)
         self.pretend(self.world["flip1"], EligibilityState.UNFIT)
-        self.assert_broken(self.moving, f"{TWO} of ip has been on ineligible node flip1")
+        self.assert_broken(self.moving, violation_of("Served", f"{TWO} .* ineligible .*flip1"))
 
     def test_forgetting_a_drain_across_a_restart_is_a_violation(self) -> None:
         drain = Drain.parse("flip1/ip@1")
@@ -271,7 +271,7 @@ class EligibilityInvariantTests(ClusterTestCase):
         self.world["flip1"].kill()
         with patch.object(Failback, "start", nothing):
             self.world["flip1"].start()
-        self.assert_broken(0.3, "flip1 was drained for ip but reports FIT")
+        self.assert_broken(0.3, violation_of("DrainHonoured", "flip1 .* drained .*ip .* FIT"))
 
     def test_releasing_while_no_node_is_healthy_is_a_violation(self) -> None:
         for id in ("flip", "flip1"):
@@ -282,7 +282,7 @@ class EligibilityInvariantTests(ClusterTestCase):
         self.release(machine)
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
-        assert_that(str(caught.exception), contains_string("while no node is healthy"))
+        assert_that(caught.exception, violation_of("NoNeedlessMove", "releases"))
 
     def test_acquiring_while_drained_is_a_violation(self) -> None:
         self.world["flip"].running_node.parts.reconciler.failback.drain(("ip",))
@@ -291,7 +291,7 @@ class EligibilityInvariantTests(ClusterTestCase):
         stays = NoNeedlessMove(self.world, GroundTruth(self.world))
         with self.assertRaises(Violation) as caught:
             stays.hook_started(self.world["flip"], self.call("alive", TWO))
-        assert_that(str(caught.exception), contains_string("while drained or waiting for failback"))
+        assert_that(caught.exception, violation_of("NoNeedlessMove", "acquires"))
 
     def release(self, machine: Machine) -> None:
         """Make a machine appear to be releasing TWO."""
@@ -318,8 +318,8 @@ class EligibilityInvariantTests(ClusterTestCase):
         machine = self.prepare_failback()
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
-        expected = f"flip1 releases {TWO} to flip, which returned only 5.0"
-        assert_that(str(caught.exception), contains_string(expected))
+        expected = violation_of("FailbackRespected", rf"flip1 .*{TWO} to flip\b.* 5\.0")
+        assert_that(caught.exception, expected)
 
     def test_later_partition_does_not_excuse_an_early_failback(self) -> None:
         machine = self.prepare_failback()
@@ -327,7 +327,7 @@ class EligibilityInvariantTests(ClusterTestCase):
         self.world.fault("cut flip2/flip")
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
-        assert_that(str(caught.exception), contains_string(f"releases {TWO} to flip"))
+        assert_that(caught.exception, violation_of("FailbackRespected", rf"{TWO} to flip\b"))
 
     def test_undelivered_undrain_does_not_excuse_an_early_failback(self) -> None:
         machine, next_owner = self.prepare_failback(), self.world["flip"]
@@ -337,4 +337,4 @@ class EligibilityInvariantTests(ClusterTestCase):
         command.relieve(next_owner, "ip")
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
-        assert_that(str(caught.exception), contains_string(f"releases {TWO} to flip"))
+        assert_that(caught.exception, violation_of("FailbackRespected", rf"{TWO} to flip\b"))

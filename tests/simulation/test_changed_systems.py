@@ -22,6 +22,7 @@ from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, system
 from tests.reconfiguration.case import renamed
 from tests.simulation.rule import nothing
 from tests.simulation.test_address_invariants import address, vip_config
+from tests.simulation.violations import violation_of
 
 STATE_HOOKS = {"on_acquire": "acquire", "on_release": "release"}
 
@@ -44,10 +45,10 @@ class PlantedFaultCase(ClusterTestCase):
         for id in ids or world.machines:
             (world.reload if world[id].node else world.offer)(id, base)
 
-    def assert_violated(self, text, action, *arguments):
+    def assert_violated(self, expected, action, *arguments):
         violation = self.assertRaises(Violation, action, *arguments)
         self.flushLoggedErrors(Violation)  # a node may have caught it first
-        assert_that(str(violation).partition("\n")[0], contains_string(text))
+        assert_that(violation, expected)
 
 
 class AddressTests(PlantedFaultCase):
@@ -56,7 +57,7 @@ class AddressTests(PlantedFaultCase):
         world = self.begin(vips(kernel_lease=5000))
         self.change(vips(kernel_lease=5000, wait_for_lease=True))
         world["flip1"].kill()
-        self.assert_violated(f"WaitForLease: flip acquires {TWO}", world.run, 5)
+        self.assert_violated(violation_of("WaitForLease", f"flip .*{TWO}"), world.run, 5)
 
     def test_wait_need_not_cover_a_longer_former_lease(self):
         """Only the address that was last renewed under the longer lease may outlast the wait."""
@@ -74,14 +75,14 @@ class AddressTests(PlantedFaultCase):
             world.run(5)
             world["flip1"].kill()
             world["flip1"].stack.change(AddAddress(address(TWO), 20))
-            self.assert_violated("LeaseExpiry: flip1 still has", world.run, 4)
+            self.assert_violated(violation_of("LeaseExpiry", "flip1 still"), world.run, 4)
 
     def test_own_lease_binds_a_machine_while_a_peer_has_none(self):
         world = self.begin(vips(kernel_lease=2000))
         self.change(vips(), "flip")
         world["flip1"].kill()
         world["flip1"].stack.change(AddAddress(address(TWO), 20))
-        self.assert_violated("LeaseExpiry: flip1 still has", world.run, 4)
+        self.assert_violated(violation_of("LeaseExpiry", "flip1 still"), world.run, 4)
 
     def test_not_renewing_a_newly_configured_lease_is_a_violation(self):
         world = self.begin(vips())
@@ -89,7 +90,7 @@ class AddressTests(PlantedFaultCase):
         self.change(vips(kernel_lease=2000))
         world.run(1)
         world["flip1"].stack.change(AddAddress(address(TWO), 2))
-        self.assert_violated("did not renew it", world.run, 5)
+        self.assert_violated(violation_of("LeaseExpiry", "not renew"), world.run, 5)
 
 
 class FailbackTests(PlantedFaultCase):
@@ -110,7 +111,7 @@ class FailbackTests(PlantedFaultCase):
         self.change(system(failback="manual"))
         self.reboot_and_rejoin()
         self.end_wait()
-        self.assert_violated("FailbackRespected: flip releases", world.run, 2)
+        self.assert_violated(violation_of("FailbackRespected", "flip releases"), world.run, 2)
 
     def test_failback_wait_lengthened_while_it_runs_is_enforced(self):
         """The timer of the earlier setting must not move the resource."""
@@ -119,7 +120,7 @@ class FailbackTests(PlantedFaultCase):
         self.change(system(failback="manual"))
         world.run(3.5)
         self.end_wait()
-        self.assert_violated("FailbackRespected: flip releases", world.run, 2)
+        self.assert_violated(violation_of("FailbackRespected", "flip releases"), world.run, 2)
 
     def test_failback_wait_shortened_while_it_runs_may_end_early(self):
         world = self.begin(system(failback="manual"))
@@ -155,7 +156,9 @@ class DrainTests(PlantedFaultCase):
         self.world.run(2)
         eligibility = self.world["flip1"].running_node.parts.reconciler.eligibility
         eligibility.remove(ExclusionCause.DRAINED, name)
-        self.assert_violated(f"flip1 was drained for {name}", self.world.run, 1)
+        self.assert_violated(
+            violation_of("DrainHonoured", f"flip1 .* drained .*{name}"), self.world.run, 1
+        )
 
     def test_node_drain_is_enforced_for_an_added_system(self):
         self.drained("flip1")
@@ -177,14 +180,14 @@ class ServedTests(PlantedFaultCase):
         self.stop_deciding()
         world["flip1"].reboot()
         self.change(system(data=[TWO]), "flip1")
-        self.assert_violated(f"Served: {TWO} of ip has been unserved", world.run, 15)
+        self.assert_violated(violation_of("Served", f"{TWO} .* unserved"), world.run, 15)
 
     def test_outdated_node_excuses_no_unserved_resource(self):
         """The nodes with the prevailing configuration serve what it adds (R7)."""
         world = self.begin(system())
         self.stop_deciding()
         self.change(system(data=[TWO, ONE, "d3"]), "flip", "flip2")
-        self.assert_violated("Served: d3 of ip has been unserved", world.run, 15)
+        self.assert_violated(violation_of("Served", "d3 .* unserved"), world.run, 15)
 
     def test_unrelated_changes_excuse_no_unserved_resource(self):
         world = self.begin(system())
@@ -196,7 +199,7 @@ class ServedTests(PlantedFaultCase):
                 self.change(system())
                 world.run(1)
 
-        self.assert_violated(f"Served: {TWO} of ip has been unserved", keep_changing)
+        self.assert_violated(violation_of("Served", f"{TWO} .* unserved"), keep_changing)
 
     def test_waiting_for_a_node_that_held_nothing_is_a_violation(self):
         """Only a failed holder excuses a resource that has become exclusive."""
@@ -209,7 +212,7 @@ class ServedTests(PlantedFaultCase):
         world["flip2"].reboot()
         world["flip"].running_node.parts.reconciler.systems["ip"].forsake(ONE)
         world["flip"].cease(("ip", ONE))
-        self.assert_violated(f"Served: {ONE} of ip has been unserved", world.run, 30)
+        self.assert_violated(violation_of("Served", f"{ONE} .* unserved"), world.run, 30)
 
 
 class OwnerTests(PlantedFaultCase):
@@ -232,26 +235,30 @@ class OwnerTests(PlantedFaultCase):
             {TWO}
         )
         world["flip"].running_node.parts.reconciler.systems["ip"].mark([TWO])
-        self.assert_violated(f"BreakBeforeMake: flip acquires {TWO}", world.run, 1)
+        self.assert_violated(violation_of("BreakBeforeMake", f"flip acquires {TWO}"), world.run, 1)
 
     def test_overlap_across_a_system_rename_is_a_violation(self):
         self.patch(Succession, "_obstacle", nothing)
         world = self.begin(system(data=[ONE]))
         world["flip1"].hook_time = Uniform(2, 2)
         self.change(renamed(system(data=[ONE], order=["flip"])))
-        self.assert_violated(f"BreakBeforeMake: flip acquires {ONE} while flip1", world.run, 2)
+        self.assert_violated(
+            violation_of("BreakBeforeMake", f"flip .*{ONE} while flip1"), world.run, 2
+        )
 
     def test_split_brain_is_detected_while_one_node_has_an_old_file(self):
         world = self.alone(system())
         self.change(system(exclusive=True), "flip", "flip1")
         world["flip"].serve(("ip", ONE))
-        self.assert_violated("split brain", world["flip1"].serve, ("ip", ONE))
+        self.assert_violated(violation_of("Exclusive"), world["flip1"].serve, ("ip", ONE))
 
     def test_split_brain_is_detected_under_a_new_data_point_name(self):
         world = self.alone(system(exclusive=True))
         world["flip"].serve(("ip", ONE))
         self.change(system(exclusive=True, data=[{"id": "both", "members": [ONE, TWO]}]))
-        self.assert_violated(f"holds it as {ONE} of ip", world["flip1"].serve, ("ip", "both"))
+        self.assert_violated(
+            violation_of("Exclusive", f"as {ONE}"), world["flip1"].serve, ("ip", "both")
+        )
 
     def test_overlap_from_before_exclusivity_is_excused_only_briefly(self):
         """The exemption ends once a running node has had the time to release."""
@@ -262,7 +269,7 @@ class OwnerTests(PlantedFaultCase):
         self.change(system(exclusive=True))
         world["flip1"].serve(("ip", ONE))
         world.run(1)
-        self.assert_violated("split brain", world.run, 30)
+        self.assert_violated(violation_of("Exclusive"), world.run, 30)
 
     def test_lease_lapse_is_a_violation_while_one_voter_has_an_old_file(self):
         world = self.begin(system(exclusive=True))
@@ -272,7 +279,7 @@ class OwnerTests(PlantedFaultCase):
         permit = world["flip"].running_node.parts.grants.rights["ip"]
         self.patch(permit, "lapsed", lambda datum: True)
         call = HookCall(Hook("down", ("down",)), "down", "ip", ONE, "{}", "flip", 1.0, (ONE,))
-        self.assert_violated("LeaseStability", world["flip"].hook_started, call)
+        self.assert_violated(violation_of("LeaseStability"), world["flip"].hook_started, call)
 
 
 class TimingTests(PlantedFaultCase):
@@ -282,7 +289,7 @@ class TimingTests(PlantedFaultCase):
         world.run(60)
         self.patch(Roster, "accuse", nothing)
         world["flip1"].reboot()
-        self.assert_violated("MissedDown", world.run, 6)
+        self.assert_violated(violation_of("MissedDown"), world.run, 6)
 
 
 class StateHookTests(PlantedFaultCase):

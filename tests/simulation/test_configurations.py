@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from hamcrest import assert_that, contains_string, empty, equal_to
+from hamcrest import assert_that, empty, equal_to
 
 import flip.reconciler.situations
 from flip.reconciler.decision import Step
@@ -13,6 +13,7 @@ from flip.simulation.schedules.play import play
 from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.world import Violation, World
 from tests.cluster.case import ClusterTestCase, holdings, larger
+from tests.simulation.violations import violation_of
 
 
 def of_type(**settings: Any) -> dict[str, Any]:
@@ -77,7 +78,7 @@ class NewConfigurationTests(ClusterTestCase):
         self.patch(flip.reconciler.situations, "decide", lambda now: Step.REST)
         with self.assertRaises(Violation) as caught:
             world.run(20)
-        assert_that(str(caught.exception), contains_string("Served: d3 of ip has been unserved"))
+        assert_that(caught.exception, violation_of("Served", "d3 .* unserved"))
 
     def test_change_reverted_before_any_node_got_it_converges_quickly(self) -> None:
         files = {"new": larger(3, 4), "old": larger(3, 3)}

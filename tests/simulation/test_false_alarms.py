@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from hamcrest import assert_that, contains_string, equal_to, none
+from hamcrest import assert_that, equal_to, matches_regexp, none
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.reconciler.resource_table import Holding
@@ -75,4 +75,4 @@ class FalseAlarmTests(SynchronousTestCase):
 
         self.patch(SystemReconciler, "_consider", forgetful)
         found = self.play(20, Uniform(0.5, 1.5), 60)
-        assert_that(found, contains_string("Served: d7 of ip has been unserved"))
+        assert_that(found, matches_regexp("Served: d7 .* unserved"))

@@ -14,6 +14,7 @@ from tests.cluster.case import ONE, TWO, larger, system
 from tests.simulation.rule import nothing
 from tests.simulation.test_address_invariants import address
 from tests.simulation.test_changed_systems import PlantedFaultCase, vips
+from tests.simulation.violations import violation_of
 
 
 class GraceTests(PlantedFaultCase):
@@ -34,34 +35,34 @@ class GraceTests(PlantedFaultCase):
         world = self.restarted(system())
         self.patch(Roster, "accuse", nothing)
         world["flip1"].reboot()
-        self.assert_violated("MissedDown", world.run, 7)
+        self.assert_violated(violation_of("MissedDown"), world.run, 7)
 
     def test_missed_failure_of_a_different_node_is_a_violation(self):
         world = self.begin(larger(5, 5))
         self.restart("n1", 60)
         self.patch(Roster, "accuse", nothing)
         world["n2"].reboot()
-        self.assert_violated("sees n2 as alive", world.run, 12)
+        self.assert_violated(violation_of("MissedDown", "n2 as alive"), world.run, 12)
 
     def test_grace_period_that_never_ends_is_a_violation(self):
         world = self.begin(system())
         self.patch(RestartGrace, "_end", nothing)
         self.restart("flip1", 60)
         world.run(15)
-        self.assert_violated("sees flip1 as alive", world.run, 2)
+        self.assert_violated(violation_of("MissedDown", "flip1 as alive"), world.run, 2)
 
     def test_false_down_after_the_restart_is_a_violation(self):
         world = self.restarted(system())
         world.run(6)
         roster = world["flip"].running_node.parts.membership.roster
         roster.accuse("flip1", roster["flip1"].incarnation, ("flip", "flip2"))
-        self.assert_violated("FalseDown", world.run, 1)
+        self.assert_violated(violation_of("FalseDown"), world.run, 1)
 
     def test_unnoticed_isolation_after_the_restart_is_a_violation(self):
         world = self.restarted(system())
         self.patch(QuorumTracker, "missed", nothing)
         world.cut(["flip"], ["flip1", "flip2"])
-        self.assert_violated("Isolated: flip reports quorum", world.run, 12)
+        self.assert_violated(violation_of("Isolated", "flip .*quorum"), world.run, 12)
 
     def test_restarting_peer_counts_for_quorum_only_in_the_grace_period(self):
         world = self.begin(system())
@@ -70,21 +71,21 @@ class GraceTests(PlantedFaultCase):
         self.restart("flip1", 60)
         self.patch(QuorumTracker, "missed", nothing)
         world.run(12)
-        self.assert_violated("Isolated: flip reports quorum", world.run, 10)
+        self.assert_violated(violation_of("Isolated", "flip .*quorum"), world.run, 10)
 
     def test_restart_does_not_extend_the_lease_of_a_different_node(self):
         world = self.begin(vips(kernel_lease=2000))
         self.restart("flip1", 8)
         world["flip"].kill()
         world["flip"].stack.change(AddAddress(address(ONE), 8))
-        self.assert_violated("LeaseExpiry: flip still has", world.run, 4)
+        self.assert_violated(violation_of("LeaseExpiry", "flip still"), world.run, 4)
 
     def test_lease_bound_applies_again_after_the_restart(self):
         world = self.restarted(vips(kernel_lease=2000))
         world.run(10)
         world["flip1"].kill()
         world["flip1"].stack.change(AddAddress(address(TWO), 8))
-        self.assert_violated("LeaseExpiry: flip1 still has", world.run, 4)
+        self.assert_violated(violation_of("LeaseExpiry", "flip1 still"), world.run, 4)
 
     def test_stop_limit_applies_again_after_the_restart(self):
         world = self.restarted(system())

@@ -9,11 +9,9 @@ from typing import Any
 from hamcrest import (
     assert_that,
     close_to,
-    contains_string,
     empty,
     equal_to,
     greater_than_or_equal_to,
-    matches_regexp,
 )
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -47,6 +45,7 @@ from tests.cluster.case import (
     system,
 )
 from tests.simulation.rules_off import switched_off
+from tests.simulation.violations import violation_of
 
 
 class InvariantTests(ClusterTestCase):
@@ -66,7 +65,7 @@ class InvariantTests(ClusterTestCase):
         reconciler.holdings[TWO].phase = Phase.RELEASING
         with self.assertRaises(Violation) as caught:
             world["flip"].hook_started(self.call("down", TWO))
-        assert_that(str(caught.exception), contains_string("to flip1, which has been dead"))
+        assert_that(caught.exception, violation_of("LiveNextOwner", "to flip1"))
 
     def test_voting_a_responsive_node_down_is_a_violation(self) -> None:
         """This holds although the node refutes the votes immediately."""
@@ -76,7 +75,7 @@ class InvariantTests(ClusterTestCase):
         with self.assertRaises(Violation) as caught:
             self.world.run(1)
         self.flushLoggedErrors(Violation)  # to the roster, it was a subscriber's error
-        assert_that(str(caught.exception), contains_string("FalseDown: flip declares flip1 down"))
+        assert_that(caught.exception, violation_of("FalseDown", "flip .*flip1"))
 
     def test_overlap_beyond_the_limit_is_a_violation(self) -> None:
         overlaps = self.invariants.overlaps
@@ -86,9 +85,7 @@ class InvariantTests(ClusterTestCase):
         self.world.agenda.now += 0.2
         with self.assertRaises(Violation) as caught:
             overlaps.stepped(self.world.now)
-        assert_that(
-            str(caught.exception), contains_string("have both served 192.168.0.2 for 0.200 s")
-        )
+        assert_that(caught.exception, violation_of("Overlaps", f"{TWO} for 0.200 s"))
 
     def test_overlap_bound_allows_for_the_backlog_of_a_slow_machine(self) -> None:
         world, overlaps, slow = self.world, self.invariants.overlaps, self.world["flip"]
@@ -108,9 +105,7 @@ class InvariantTests(ClusterTestCase):
         world.agenda.now += 2 * SCHEDULING
         with self.assertRaises(Violation) as caught:
             overlaps.stepped(world.now)
-        assert_that(
-            str(caught.exception), matches_regexp("both serve 192.168.0.2 .* after noticing")
-        )
+        assert_that(caught.exception, violation_of("Overlaps", f"{TWO} .* noticing"))
 
     def claim(self, phase: Phase) -> Machine:
         """Make the node "flip" claim and serve the data point of flip1."""
@@ -125,9 +120,7 @@ class InvariantTests(ClusterTestCase):
         self.claim(Phase.RELEASING)
         with self.assertRaises(Violation) as caught:
             self.world.run(1)
-        assert_that(
-            str(caught.exception), matches_regexp("both serve 192.168.0.2 .* after noticing")
-        )
+        assert_that(caught.exception, violation_of("Overlaps", f"{TWO} .* noticing"))
 
     def test_recent_drain_does_not_excuse_acquiring_a_served_resource(self) -> None:
         """Rule R2."""
@@ -137,7 +130,7 @@ class InvariantTests(ClusterTestCase):
         machine = self.claim(Phase.TAKING)
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("alive", TWO))
-        assert_that(str(caught.exception), contains_string(f"acquires {TWO} while flip1 serves it"))
+        assert_that(caught.exception, violation_of("BreakBeforeMake", f"{TWO} .*flip1 serves"))
 
     def test_leftover_known_only_to_a_lost_disk_is_no_violation(self) -> None:
         """The configuration no longer lists the resource, so no node can know of it."""
@@ -153,7 +146,7 @@ class InvariantTests(ClusterTestCase):
         self.world["flip"].serve(("ip", TWO))
         with self.assertRaises(Violation) as caught:
             self.world.run(1)
-        assert_that(str(caught.exception), contains_string("serves 192.168.0.2 without a claim"))
+        assert_that(caught.exception, violation_of("ClaimsPersisted", f"{TWO} .* claim"))
 
     def test_cluster_has_not_converged_while_a_penalty_runs(self) -> None:
         """The end of the penalty will move resources."""
@@ -200,7 +193,7 @@ class InvariantTests(ClusterTestCase):
         began = self.world.now
         with self.assertRaises(Violation) as caught:
             self.world.run(20)
-        assert_that(str(caught.exception), contains_string("Isolated: flip1 reports quorum"))
+        assert_that(caught.exception, violation_of("Isolated", "flip1 .*quorum"))
         found: float = caught.exception.at
         return found - began
 
@@ -210,8 +203,8 @@ class InvariantTests(ClusterTestCase):
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("alive", TWO))
         assert_that(
-            str(caught.exception),
-            contains_string(f"Minority: flip1 acquires {TWO} although it is not ready"),
+            caught.exception,
+            violation_of("Minority", f"flip1 .*{TWO} .* ready"),
         )
 
     def test_running_alive_for_a_leftover_counts_as_acquiring(self) -> None:
@@ -223,14 +216,14 @@ class InvariantTests(ClusterTestCase):
         cluster_view = machine.running_node.parts.reconciler.cluster_view
         world.run_until(lambda: cluster_view.claims("ip", TWO) == {"flip": Phase.HELD}, 1)
         assert_that(machine.served, equal_to({("ip", TWO)}))
-        for settled, text in (
-            (False, f"acquires {TWO} although it is not ready"),
-            (True, f"acquires {TWO}, which flip claims"),
+        for settled, expected in (
+            (False, violation_of("Minority", f"{TWO} .* ready")),
+            (True, violation_of("BreakBeforeMake", f"{TWO}.* flip claims")),
         ):
             machine.running_node.parts.membership.quorum_tracker.settled = settled
             with self.assertRaises(Violation) as caught:
                 machine.hook_started(self.call("alive", TWO))
-            assert_that(str(caught.exception), contains_string(text))
+            assert_that(caught.exception, expected)
 
     def test_reannouncing_a_held_resource_while_not_ready_is_allowed(self) -> None:
         """This holds even if the resource is currently missing."""
@@ -243,7 +236,7 @@ class InvariantTests(ClusterTestCase):
             lapsed(machine, ("ip", TWO))
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("alive", TWO))
-        assert_that(str(caught.exception), contains_string("although it is not ready"))
+        assert_that(caught.exception, violation_of("Minority", "ready"))
 
     def not_ready(self, phase: Phase) -> Machine:
         """Return the owner of TWO, made not ready and no longer serving it."""
@@ -287,8 +280,8 @@ class PersistentOverlapTests(SynchronousTestCase):
         hooks = queueing(world.base.systems["ip"], world.machines.values())
         with self.assertRaises(Violation) as caught:
             world.run(truth.settling + hooks + 4 * PACE)
-        expected = f"Served: {TWO} of ip has been on both flip1 and flip"
-        assert_that(str(caught.exception), contains_string(expected))
+        expected = violation_of("Served", f"{TWO} .* flip1 and flip")
+        assert_that(caught.exception, expected)
 
 
 class UnguardedOverlapTests(SynchronousTestCase):
@@ -314,7 +307,7 @@ class UnguardedOverlapTests(SynchronousTestCase):
         began = world.now
         with self.assertRaises(Violation) as caught:
             world.run(20)
-        assert_that(str(caught.exception), contains_string(f"flip and flip1 hold {TWO}"))
+        assert_that(caught.exception, violation_of("Exclusive", f"flip and flip1 .*{TWO}"))
         timeout = world.base.systems["ip"].hook_timeout
         assert_that(world.now - began, greater_than_or_equal_to(2 * timeout))
 
