@@ -196,7 +196,7 @@ class MovesTests(MovesCase):
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_isolated_node_reports_its_release_immediately(self) -> None:
-        """It may never learn which node acquired the resource."""
+        """The node may never learn which node acquired the resource."""
         self.others.say("flip1")
         self.membership.amend(claims=ip())
         self.summaries()

@@ -1,4 +1,4 @@
-"""How reloads and restarts commit edits of a node's file, on simulated nodes."""
+"""Committing the edits of a file by reload or restart, on simulated nodes."""
 
 import msgspec
 from hamcrest import (

@@ -69,7 +69,7 @@ class FenceTests(ReconfigurationCase):
             assert_that(self.owners.twice, empty(), name)
 
     def test_owner_that_misses_the_revision_does_not_overlap(self):
-        """It reaches the voters, but they renew nothing for a data point that has lost a member."""
+        """The voters are reachable, but renew no lease for a data point that has lost a member."""
         world = self.prepare(with_data(FILE, "d0", "d1", ["x", "d2"]))
         self.patch(self.node("n2")._reload, "follow", lambda revision: Deferred())
         self.apply(with_data(self.file, ["d0", "d2"], "d1", "x"))

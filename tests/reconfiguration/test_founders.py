@@ -94,7 +94,7 @@ class MajorityTests(FoundersCase):
         assert_that(error, contains_string("needs a majority"))
 
     def test_node_with_lost_state_does_not_count_towards_the_majority(self):
-        """It may have forgotten a promise."""
+        """The node may have forgotten a promise."""
         world = self.with_nodes_down()
         self.restart("n1", lose_state=True)
         world.run(5)
@@ -164,7 +164,7 @@ class FileByFileTests(FoundersCase):
         assert_that(self.node("n1").committed, none())
 
     def test_majority_cannot_override_the_reload_of_a_node_without_state(self):
-        """That node knows no founders, so its reload is local."""
+        """Such a node knows no founders, so its reload is local."""
         self.with_nodes_down(larger(5, 3))
         self.restart("n3", lose_state=True)
         report = self.reload("n3", self.file | {"ping_timeout": 1600})

@@ -115,7 +115,7 @@ class ReloadTests(ClusterTestCase):
         assert_that(self.successResultOf(self.reload.reload()), equal_to(["ping_timeout: changed"]))
 
     def test_removing_a_server_is_refused_while_it_runs(self) -> None:
-        """It would keep its resources."""
+        """The removed node would keep its resources."""
         self.begin()
         servers = {id: one for id, one in self.description["servers"].items() if id != "flip2"}
         self.write(servers=servers)

@@ -185,7 +185,7 @@ class RehearsalTests(FileTestCase):
         self.rehearse(bind="0.0.0.0")
         self.refused("could not reach this node", bind="127.0.0.78")
         self.patch(Predecessor, "listens_on", lambda *arguments: True)
-        self.rehearse(bind="127.0.0.78")  # it is not an edit
+        self.rehearse(bind="127.0.0.78")  # the daemon already listens there
 
     def test_new_state_directory_must_not_hold_conflicting_files(self):
         """Unrelated files and a copy of this node's state are allowed."""

@@ -30,7 +30,7 @@ class WorkersTests(SynchronousTestCase):
             assert_that(pool.apply(_ignores, (signal.SIGINT,)), equal_to(True))
 
     def test_workers_do_not_write_to_the_parents_log(self) -> None:
-        """That log may be the pipe of a protocol."""
+        """The parent's log may be the pipe of a protocol."""
         reading, writing = os.pipe()
         self.addCleanup(os.close, reading)
 
