@@ -9,8 +9,8 @@ import random
 import signal
 import sys
 import time
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -25,23 +25,22 @@ import flip
 from flip import log
 from flip.addresses.hooked import HookedAddresses
 from flip.alarms import AlarmCode
+from flip.assembly import NodeEnvironment, ReconfigurableNode
 from flip.checks.probes import Probes
 from flip.config import Config
-from flip.config.identity import is_local
-from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, AcceptorStore
+from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.active_config import ActiveConfig
 from flip.consensus.history import REVISIONS, RevisionHistory
-from flip.control.commands import commands
+from flip.consensus.host import LocalHost
+from flip.control.commands import Command, commands
 from flip.control.server import ControlService
 from flip.control.socket_discovery import directories
 from flip.errors import BAD_CONFIGURATION, FlipError
 from flip.journal.disk import StateDirectory
-from flip.journal.journal import Journal
 from flip.kernel.interface import Kernel
 from flip.membership.witness import Echo
 from flip.monitoring.notify import Notifier
 from flip.monitoring.systemd_reporter import SystemdReporter
-from flip.node import Node
 from flip.process import realtime, reexec
 from flip.process.host_shutdown import HostShutdownWatch, host_is_stopping
 from flip.process.memory import release_free_memory
@@ -55,9 +54,7 @@ from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
 from flip.reconciler.releases import RetryPolicy
 from flip.reconciler.restart_ticket import RestartTicket
-from flip.reconfiguration.config_commands import ConfigCommands
-from flip.reconfiguration.file_watch import FileWatch, summary
-from flip.reconfiguration.reload import Reload
+from flip.reconfiguration.file_watch import summary
 from flip.reconfiguration.restart_command import ProcessRestart, encode_ticket, leave_state
 from flip.web.service import WebService
 from flip.wire.seal import stretch
@@ -111,76 +108,65 @@ class Daemon(MultiService):
         reexec.set_inheritable(ticket.descriptors if ticket else (), False)
         muted = ticket.muted_hooked if ticket else None
         self._hooked = HookedAddresses(
-            reactor, random.Random(), config, lambda: _kernel(reactor), muted
+            reactor, random.Random(), config, partial(_kernel, reactor), muted
         )
         environ = os.environ | {"FLIP_GATE": self._hooked.name}
         self._runner = runner = HookRunner(reactor, environ, running_hooks=running_hooks)
-        self._guard = _guard(config, reactor, runner)
+        loaded, stored = agreed or (
+            ActiveConfig(config, hooks, tuple(map(stretch, config.keys)), {}, {}),
+            None,
+        )
         disk = StateDirectory(config.state_dir)
-        loaded = ActiveConfig(config, hooks, tuple(map(stretch, config.keys)), {}, {})
         history = RevisionHistory(config.state_dir / REVISIONS, self._in_thread)
-        acceptor_store = None
-        if agreed is not None:
-            loaded, page = agreed
-            save = partial(disk.save, name=AGREEMENT)
-            acceptor_store = AcceptorStore(page, save, self._in_thread, time.time, history.keep)
-        self._reload = reload = Reload(
-            loaded, lambda: self.node.parts, self._in_thread, self._switch, prober=self._prober
-        )
-        self.node = Node(
-            config,
-            reactor,
-            random.SystemRandom(),
-            keys=loaded.keys,
+        environment = NodeEnvironment(
+            reactor=reactor,
+            rng=random.SystemRandom(),
             wall=time.time,
-            journal=Journal(disk, now=time.time, elsewhere=self._in_thread),
+            disk=disk,
+            sync=self._in_thread,
+            in_thread=self._in_thread,
+            host=LocalHost(str(config.path)),
             runner=runner,
-            hooks=hooks,
+            kernel=partial(_kernel, reactor),
+            guard=partial(_guard, reactor, runner),
+            prober=lambda active: Probes(active.config, reactor, runner, active.hooks),
+            echo=partial(_echo, reactor),
             failed=self._fail,
-            guard=self._guard,
-            is_local=is_local,
-            kernel=lambda: _kernel(reactor),
-            echo=_echo(config, reactor),
-            prober=self._prober(loaded),
-            agreed=None if acceptor_store is None else (acceptor_store, reload),
-            ticket=ticket,
+            history=history,
+            switching=self._switching,
         )
+        self.node = node = ReconfigurableNode(environment, loaded, stored, ticket)
         restart = ProcessRestart(
-            lambda: self.node.parts,
-            lambda check: self.node.restart.prepare(check),
+            node,
+            lambda check: node.restart.prepare(check),
             self._replace,
             self._in_thread,
             no_restart,
             disk,
-            acceptor_store,
+            node.acceptor_store,
         )
-        config_commands = ConfigCommands(lambda: self.node.parts, reload, history.keys)
-        self._file = FileWatch(lambda: self.node.parts, reload, config_commands)
+        further: dict[str, Command] = {
+            "apply": node.config_commands.apply,
+            "config": node.config_commands.config,
+            "first-revision": node.config_commands.first_revision,
+            "revisions": history.answer,
+            "drop-key": node.config_commands.drop_key,
+            "restart": restart,
+        }
         self.control = ControlService(
             reactor,
             config.control,
-            commands(
-                lambda: self.node.parts,
-                self._file.reload,
-                {
-                    "apply": config_commands.apply,
-                    "config": config_commands.config,
-                    "first-revision": config_commands.first_revision,
-                    "revisions": history.answer,
-                    "drop-key": config_commands.drop_key,
-                    "restart": restart,
-                },
-            ),
+            commands(node, node.file_watch.reload, further),
             next(iter(directories(os.environ, os.geteuid())), None),
         )
-        self.web = WebService(reactor, config.http, lambda: self.node.parts)
+        self.web = WebService(reactor, config.http, node)
         self.notifier = Notifier(
             reactor,
             HookRunner(reactor, os.environ, running_hooks=running_hooks),
             config.id,
             loaded.notified,
-            lambda: self.node.parts.events,
-            lambda code, message, subject="": self.node.parts.alarms.set(code, message, subject),
+            lambda: node.parts.events,
+            lambda code, message, subject="": node.parts.alarms.set(code, message, subject),
         )
 
     def privilegedStartService(self) -> None:
@@ -215,7 +201,6 @@ class Daemon(MultiService):
             raise
         self.node.parts.notifiers.append(self.notifier)
         self.notifier.resume(self.node.journal, ResourceListing.of(self.node.config))
-        self._file.start()
         self.node.parts.hooked.append(self._hooked)
         self._hooked.start(self.node.parts.reconciler)
         self._reporter.start(self.node.parts)
@@ -236,9 +221,6 @@ class Daemon(MultiService):
         """Run blocking work in the reactor's thread pool."""
         return deferToThreadPool(self._reactor, self._reactor.getThreadPool(), work, *args)
 
-    def _prober(self, loaded: ActiveConfig) -> Probes:
-        return Probes(loaded.config, self._reactor, self._runner, loaded.hooks)
-
     def _reload_on_signal(self) -> None:
         def refused(failure: Failure) -> None:
             failure.trap(FlipError)
@@ -247,28 +229,16 @@ class Daemon(MultiService):
                 "reload failed; keeping the old configuration: {error}", error=summary(error)
             )
 
-        self._file.reload().addErrback(refused).addErrback(
+        self.node.file_watch.reload().addErrback(refused).addErrback(
             lambda failure: _log.failure("unexpected error while reloading", failure)
         )
 
-    async def _switch(self, loaded: ActiveConfig) -> None:
-        """Activate a different configuration, completely or not at all."""
-        config, reactor, before = loaded.config, self._reactor, self.node.config
-        longest = _longest_hook(config)
-        if self._guard is None:
-            self._guard = _guard(config, reactor, self._runner)
-        elif longest is not None:
-            self._guard.switch(longest)
+    @contextmanager
+    def _switching(self, loaded: ActiveConfig) -> Iterator[None]:
+        """Bind the new addresses before the node switches, and follow it if it succeeds."""
+        config, before = loaded.config, self.node.config
         with self.control.moving(config.control), self.web.moving(config.http):
-            await self.node.parts.membership.move(config)
-            self.node.switch(
-                config,
-                keys=loaded.keys,
-                hooks=loaded.hooks,
-                prober=self._prober(loaded),
-                guard=self._guard,
-                echo=_echo(config, reactor),
-            )
+            yield
         self.notifier.switch(loaded.notified, ResourceListing.of(config))
         self._hooked.switch(config)
         log.set_level(config.log_level)
@@ -288,13 +258,11 @@ class Daemon(MultiService):
         )
 
     async def _stop(self) -> None:
-        self._file.stop()
         query = partial(self._in_thread, host_is_stopping)
         watch = HostShutdownWatch(self._reactor, query, self._host_stopping)
         watch.start()
         # Stop the node first, so that ``flip status`` and ``flip release`` work while it waits.
         await self.node.stopService()
-        self._reload.stop()
         watch.stop()
         ticket, gate = self.node.next_ticket, self._hooked.gate
         keeps = ticket is not None and ticket.keeps
@@ -312,8 +280,8 @@ class Daemon(MultiService):
     def _host_stopping(self) -> None:
         _log.info("the host is shutting down; a failing down hook is retried only for its timeout")
         self.node.shutdown.policy = RetryPolicy.HOST_STOPPING
-        if self._guard is not None:
-            self._guard.host_stopping()
+        if self.node.guard is not None:
+            self.node.guard.host_stopping()
 
     def _replace(self) -> None:
         """Stop the reactor, and then execute the installed version."""
@@ -347,20 +315,8 @@ class Daemon(MultiService):
             self._reactor.stop()
 
 
-def _longest_hook(config: Config) -> float | None:
-    """Return `flip.guard.daemon.longest_hook`, which is imported only for exclusive systems."""
-    if not any(config.systems[name].exclusive for name in config.me.systems):
-        return None
-    from flip.guard.daemon import longest_hook
-
-    return longest_hook(config)
-
-
-def _guard(config: Config, reactor: Any, runner: HookRunner) -> RemoteGuard | None:
-    """Return the guard for this node's exclusive systems, or None if none of them needs one."""
-    longest = _longest_hook(config)
-    if longest is None:
-        return None
+def _guard(reactor: Any, runner: HookRunner, config: Config, longest: float) -> RemoteGuard:
+    """Return the lease watchdog, imported lazily because only exclusive systems need it."""
     from flip.guard.daemon import RemoteGuard
     from flip.guard.link import ProcessLink
     from flip.guard.lock import GuardLock
@@ -385,10 +341,8 @@ def _kernel(reactor: Any) -> Kernel:
     return LinuxKernel(reactor)
 
 
-def _echo(config: Config, reactor: Any) -> Echo | None:
-    """Return a pinger for the witnesses, or None if none is configured."""
-    if config.witness is None:
-        return None
+def _echo(reactor: Any) -> Echo:
+    """Return a pinger for the witnesses, imported lazily."""
     from flip.membership.ping import Pinger
 
     return Pinger(reactor, random.SystemRandom())

@@ -384,6 +384,8 @@ RENAMED = {
     "flip.reconfiguration.effects.outages": "flip.adapters.effects.outages",
     "flip.reconciler.readiness.INDULGENCE": "flip.reconciler.lifecycle.INDULGENCE",
     "flip.reconciler.restart.RESTARTING": "flip.adapters.eligibility.RESTARTING",
+    "flip.simulation.guard.guard_of": "flip.adapters.assembly.guard_of",
+    "flip.simulation.host.acceptor_store": "flip.adapters.assembly.acceptor_store",
     "flip.wire.eligibility.UnhealthyReason": "ExclusionCause",
     "flip.addresses.addresses.Addresses": "AddressService",
     "flip.addresses.conflicts.Conflicts": "ConflictDetector",
@@ -792,6 +794,18 @@ ARGUMENTS = {
 # Released path of a function or method: an adapter with its released signature, which receives the
 # calls that do not fit the current one.
 SIGNATURES: dict[str, str] = {}
+# Functions whose argument `running`, now a `RunningNode`, was a function that returns its parts.
+TAKE_NODE = {
+    "flip.control.commands.commands",
+    "flip.reconfiguration.config_commands.ConfigCommands.__init__",
+    "flip.reconfiguration.file_watch.FileWatch.__init__",
+    "flip.reconfiguration.reload.Reload.__init__",
+    "flip.reconfiguration.restart_command.ProcessRestart.__init__",
+    "flip.web.metrics.Metrics.__init__",
+    "flip.web.service.WebService.__init__",
+    "flip.web.site.Site.__init__",
+}
+WRAPPED = {*ARGUMENTS, *SIGNATURES, *TAKE_NODE}
 
 
 class Moved:
@@ -799,7 +813,7 @@ class Moved:
 
     def __init__(self) -> None:
         self._paths: dict[str, list[str]] = {}
-        for path in {**RENAMED, **ARGUMENTS, **SIGNATURES}:
+        for path in sorted({*RENAMED, *WRAPPED}):
             self._paths.setdefault(_module_of(path), []).append(path)
 
     def find_spec(
@@ -868,7 +882,7 @@ def _add_aliases(module: ModuleType, paths: Sequence[str]) -> None:
             lazy[old] = new
         elif "." in new:
             setattr(owner, old, _resolve(new) if owner is module else _Adapter(new))
-        elif path in ARGUMENTS or path in SIGNATURES:
+        elif path in WRAPPED:
             member = vars(owner).get(new) or getattr(owner, new)
             if isinstance(member, classmethod | staticmethod):
                 setattr(owner, old, type(member)(_accepting(path, member.__func__)))
@@ -907,6 +921,8 @@ def _accepting(path: str, function: Callable[..., object]) -> Callable[..., obje
     def call(*args: object, **kwargs: object) -> object:
         if kwargs:
             kwargs = {keywords.get(key, key): kwargs[key] for key in kwargs}
+        if path in TAKE_NODE:
+            args, kwargs = _with_node(function, args, kwargs)
         if adapter is None or _fits(function, args, kwargs):
             return function(*args, **kwargs)
         return _resolve(adapter)(*args, **kwargs)  # type: ignore[operator]
@@ -924,6 +940,28 @@ def _fits(
     except TypeError:
         return False
     return True
+
+
+def _with_node(
+    function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
+) -> tuple[tuple[object, ...], dict[str, object]]:
+    from inspect import signature
+
+    given = signature(function).bind(*args, **kwargs)
+    if callable(running := given.arguments["running"]):
+        given.arguments["running"] = _Running(running)
+    return given.args, given.kwargs
+
+
+class _Running:
+    """A `RunningNode` that calls a function for its parts."""
+
+    def __init__(self, parts: Callable[[], object]) -> None:
+        self._parts = parts
+
+    @property
+    def parts(self) -> object:
+        return self._parts()
 
 
 def _forwarding(name: str) -> property:

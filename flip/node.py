@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -16,7 +15,7 @@ from flip.addresses.provider import HookDispatcher
 from flip.alarms import AlarmCode
 from flip.checks.health import HealthChecks
 from flip.checks.prober import Prober
-from flip.config import Config
+from flip.config import Config, ConfigHolder
 from flip.consensus.acceptor_store import AcceptorStore
 from flip.consensus.applier import Configurable
 from flip.consensus.service import ConsensusService
@@ -107,7 +106,7 @@ class Node(OrderedService):
     ) -> None:
         super().__init__()
         self.setName("flip")
-        self.config = config
+        self._config = ConfigHolder(config)
         self.reactor = reactor
         self.journal = journal
         self._rng = rng
@@ -125,6 +124,11 @@ class Node(OrderedService):
         self._ticket, self._muted = ticket, ticket.muted if ticket else None
         self.next_ticket: RestartTicket | None = None
         self._previous = config
+
+    @property
+    def config(self) -> Config:
+        """The active configuration."""
+        return self._config.current
 
     def startService(self) -> None:
         """Open the state database, build the parts from the stored state, and start them.
@@ -163,18 +167,18 @@ class Node(OrderedService):
         membership, consensus, reconciler = parts.membership, parts.consensus, parts.reconciler
         maintenance = repeating(self.reactor, self._maintain, "periodic maintenance")
         local_moves = LocalMoves(config.id, self.reactor, self.journal, reconciler, parts.moves)
-        reporter = ImpairmentReporter(lambda: self.parts)
+        reporter = ImpairmentReporter(parts)
         ticket = self._ticket or RestartTicket(deadline=0.0)
         adopted = parts.adopted and not ticket.unsure
         known = {"adopted": adopted, "complete": adopted and not ticket.state_hooks_pending}
 
         def about_peers() -> Parts:
-            addresses = self.parts.addresses
+            addresses = parts.addresses
             return {**remembering(membership), **(addresses.remembering() if addresses else {})}
 
         def stop_addresses() -> None:
-            if self.parts.addresses is not None:
-                self.parts.addresses.stop()
+            if parts.addresses is not None:
+                parts.addresses.stop()
 
         def start_guard() -> None:
             self._supervisor.start(self._guard)
@@ -278,7 +282,7 @@ class Node(OrderedService):
 
         :param guard: this node's guard, if it has one.
         """
-        self._previous, self.config = self.config, config
+        self._previous, self._config.current = self.config, config
         self._keys, self._hooks, self._prober, self._echo = keys, hooks, prober, echo
         self._guard = guard or self._guard
         for component in self:
@@ -396,7 +400,7 @@ class Node(OrderedService):
             addresses.switched()
         elif addresses is not None:
             addresses.start(config, parts.reconciler, peers.roster, peers.protocol)
-        self.parts = replace(parts, config=self.config, guard=self._guard, addresses=addresses)
+        parts.config, parts.guard, parts.addresses = self.config, self._guard, addresses
         self._supervisor.switch(self.config)
 
     def _publish(self) -> None:

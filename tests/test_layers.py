@@ -80,11 +80,12 @@ LAYERS: dict[str, set[str]] = {
     | OWNERSHIP
     | CONSENSUS
     | {"flip.control", "flip.monitoring"},
+    "flip.assembly": CLUSTER | HOST | OWNERSHIP | CONSENSUS | {"flip.node", "flip.reconfiguration"},
     "flip.daemon": CLUSTER
     | HOST
     | OWNERSHIP
     | CONSENSUS
-    | {"flip.control", "flip.monitoring", "flip.node", "flip.reconfiguration", "flip.web"},
+    | {"flip.assembly", "flip.control", "flip.monitoring", "flip.reconfiguration", "flip.web"},
     "flip.tap": {"flip.daemon", "flip.reconfiguration"} | CLUSTER | HOST | OWNERSHIP | CONSENSUS,
     "flip.startup_check": {"flip.process", "flip.reconfiguration", "flip.tap"},
     "flip.failed_start": CLUSTER | HOST | OWNERSHIP | {"flip.node"},
@@ -92,7 +93,7 @@ LAYERS: dict[str, set[str]] = {
     | HOST
     | OWNERSHIP
     | CONSENSUS
-    | {"flip.control", "flip.monitoring", "flip.node", "flip.reconfiguration"},
+    | {"flip.assembly", "flip.control", "flip.monitoring", "flip.node", "flip.reconfiguration"},
 }
 ABOVE_ALL = {"flip.adapters", "flip.cli", "flip.cutover", "flip.demo"}  # may import anything
 

@@ -12,7 +12,7 @@ from pkgutil import resolve_name
 from hamcrest import assert_that, contains_string, empty, equal_to, instance_of, same_instance
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.moved import ARGUMENTS, MOVED, RENAMED, SIGNATURES
+from flip.moved import ARGUMENTS, MOVED, RENAMED, WRAPPED
 
 ROOT = Path(__file__).parent.parent
 RELEASED = (Path(__file__).parent / "released_modules.txt").read_text().split()
@@ -35,9 +35,7 @@ class MovedTests(SynchronousTestCase):
             if "." in name:
                 # Compared by type, because other tests patch the current name temporarily.
                 assert_that(getattr(owner, old), instance_of(type(resolve_name(name))))
-            elif (
-                not isinstance(getattr(owner, old), property) and path not in ARGUMENTS | SIGNATURES
-            ):
+            elif not isinstance(getattr(owner, old), property) and path not in WRAPPED:
                 assert_that(getattr(owner, old), same_instance(getattr(owner, name)))
 
     def test_released_keywords_map_to_existing_parameters(self) -> None:

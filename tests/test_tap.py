@@ -301,7 +301,6 @@ class DaemonTests(TapTestCase):
         daemon = self.daemon()
         self.patch(daemon.node, "startService", lambda: None)
         self.patch(daemon.control, "startService", lambda: None)
-        self.patch(daemon._file, "start", lambda: None)
         self.patch(daemon._reporter, "start", lambda parts: None)
         self.patch(daemon._hooked, "start", lambda reconciler: None)
         daemon.node.parts = SimpleNamespace(reconciler=None, notifiers=[], hooked=[])

@@ -7,7 +7,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from flip.monitoring.parts import NodeParts
+from flip.monitoring.parts import RunningNode
 from flip.reconfiguration.restart_command import ProcessRestart
 
 
@@ -16,7 +16,7 @@ class RestartCommand(ProcessRestart):
 
     def __init__(
         self,
-        running: Callable[[], NodeParts],
+        running: RunningNode,
         prepare: Callable[[], Awaitable[str | None]],
         replace: Callable[[], None],
         in_thread: Callable[..., Deferred[Any]],

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from flip.control.events_page import read_events
 from flip.errors import BadRequest, CannotConfirm, CannotRelease
 from flip.monitoring.ownership import where
-from flip.monitoring.parts import NodeParts
+from flip.monitoring.parts import RunningNode
 from flip.monitoring.status import status
 from flip.programs.queue import ProgramControl
 
@@ -19,36 +19,35 @@ Command = Callable[[Mapping[str, Any]], Any]
 
 
 def commands(
-    running: Callable[[], NodeParts],
+    running: RunningNode,
     reload: Callable[[], Deferred[list[str]]],
     further: Mapping[str, Command] = MappingProxyType({}),
 ) -> dict[str, Command]:
     """Return the commands by name; each takes a request and returns a JSON-serializable result.
 
-    :param running: returns the parts of the running node.
     :param reload: reloads the node's configuration.
     :param further: additional commands that other components provide.
     """
 
     def programs() -> list[ProgramControl]:
-        return [running().state_hooks, *running().notifiers]
+        return [running.parts.state_hooks, *running.parts.notifiers]
 
     def retry(request: Mapping[str, Any]) -> None:
         system = request.get("system")
         failed = [one.retry(system) for one in programs()]
         if not any(failed):  # programs can outlast their system
             systems(request)
-        running().reconciler.retry(system)
+        running.parts.reconciler.retry(system)
 
     def drain(request: Mapping[str, Any]) -> Deferred[bool]:
-        return running().reconciler.failback.drain(systems(request))
+        return running.parts.reconciler.failback.drain(systems(request))
 
     def undrain(request: Mapping[str, Any]) -> Deferred[bool]:
-        return running().reconciler.failback.undrain(systems(request))
+        return running.parts.reconciler.failback.undrain(systems(request))
 
     def systems(request: Mapping[str, Any]) -> list[str] | None:
         """Return the system named in the request, or None for the whole node."""
-        known = running().reconciler.systems
+        known = running.parts.reconciler.systems
         system = request.get("system")
         if system is None:
             return None
@@ -68,7 +67,7 @@ def commands(
             )
         abandoned = [one.abandon(system, datum) for one in programs()]
         if not any(abandoned):
-            running().reconciler.forsake(system, datum)
+            running.parts.reconciler.forsake(system, datum)
 
     def confirm_down(request: Mapping[str, Any]) -> None:
         ids = request.get("ids")
@@ -82,14 +81,14 @@ def commands(
                 " repeat with --force."
             )
         by = _text(request, "by")
-        running().membership.confirm_down(ids)
+        running.parts.membership.confirm_down(ids)
         text = f"{by} ran confirm-down on this node for {named}"
-        running().membership_log.warn("confirmed-down", text)
+        running.parts.membership_log.warn("confirmed-down", text)
 
     return {
-        "status": lambda request: status(running()),
-        "where": lambda request: where(running(), _text(request, "what")),
-        "events": lambda request: read_events(running().events, running().clock, request),
+        "status": lambda request: status(running.parts),
+        "where": lambda request: where(running.parts, _text(request, "what")),
+        "events": lambda request: read_events(running.parts.events, running.parts.clock, request),
         "retry": retry,
         "drain": drain,
         "undrain": undrain,

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
-from twisted.internet.interfaces import IDelayedCall
-
 from flip.alarms import AlarmCode
 from flip.membership.detector import rotation
 from flip.membership.roster import Change
 from flip.monitoring.parts import NodeParts
+from flip.timers import Timers
 from flip.wire.claims import Phase
 from flip.wire.impairments import Defects, Impairments, Point
 
@@ -63,37 +60,33 @@ def _defects(node: NodeParts) -> Defects:
 
 
 class ImpairmentReporter:
-    """Keeps the impairments in this node's record up to date.
+    """Keeps the impairments in this node's record up to date."""
 
-    :param running: returns the node's current parts.
-    """
-
-    def __init__(self, running: Callable[[], NodeParts]) -> None:
-        self._running = running
-        self._timer: IDelayedCall | None = None
+    def __init__(self, node: NodeParts) -> None:
+        self._node = node
+        self._timers = Timers(node.clock)
 
     def start(self) -> None:
         """Publish the impairments, and keep them up to date."""
-        self._running().membership.roster.subscribe(self._changed)
+        self._node.membership.roster.subscribe(self._changed)
         self.run()
 
     def run(self) -> None:
         """Publish the current impairments, and schedule the next update."""
-        self.stop()
-        node = self._running()
+        self._timers.clear()
+        node = self._node
         encoded = impairments(node).encode(node.config.servers)
         node.membership.own.amend(impairments=encoded)
         phases = (one for some in node.membership.own.claims.values() for one in some.values())
         calm = not encoded and all(phase is Phase.HELD for phase in phases)
-        self._timer = node.clock.callLater(PERIOD if calm else RECHECK, self.run)
+        self._timers.start(PERIOD if calm else RECHECK, self.run)
 
     def stop(self) -> None:
         """Cancel the timer."""
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        self._timers.clear()
 
     def _changed(self, change: Change) -> None:
-        node, timer = self._running(), self._timer
+        node = self._node
         own = change.member == node.config.id and change.claims is not change.claims_before
-        if own and timer and timer.active() and timer.getTime() > node.clock.seconds() + RECHECK:
-            timer.reset(RECHECK)
+        if own and self._timers.pending(self.run):
+            self._timers.by(node.clock.seconds() + RECHECK, self.run)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     from flip.addresses.service import AddressService
 
 
-@dataclass(frozen=True)
+@dataclass
 class NodeParts:
-    """The components of one running node.
+    """The components of one running node. A reload updates this object in place.
 
     :ivar started: the start time, on `clock`.
     :ivar moves: records move events in `events`.
@@ -69,3 +69,11 @@ class NodeParts:
     shutdown: Shutdown | None = None
     notifiers: list[ProgramControl] = field(default_factory=list)
     hooked: list[HookedAddresses] = field(default_factory=list)
+
+
+class RunningNode(Protocol):
+    """A node, for the services that are built before it has opened its state directory."""
+
+    @property
+    def parts(self) -> NodeParts:
+        """The node's components, from its start on."""

@@ -31,7 +31,7 @@ from flip.consensus.service import ConsensusService, complaints
 from flip.consensus.successors import with_file, with_revoked, without, without_old_key
 from flip.errors import BadRequest, CannotAgree, ConfigError
 from flip.log import few
-from flip.monitoring.parts import NodeParts
+from flip.monitoring.parts import RunningNode
 from flip.reconfiguration import effects
 from flip.reconfiguration.prediction import predict
 from flip.reconfiguration.reload import Reload
@@ -64,24 +64,23 @@ class Review(NamedTuple):
 class ConfigCommands:
     """Answers `flip apply`, `flip diff`, `flip config` and `flip key --drop`.
 
-    :param running: returns the node's parts.
     :param former_keys: returns the keys of the revisions in this node's history.
     """
 
     def __init__(
         self,
-        running: Callable[[], NodeParts],
+        running: RunningNode,
         host: Reload,
         former_keys: Callable[[], Deferred[list[str]]] = lambda: succeed([]),
     ) -> None:
-        self._running = running
+        self._node = running
         self._host = host
         self._former_keys = former_keys
 
     @property
     def consensus(self) -> ConsensusService:
         """The node's part in the consensus."""
-        consensus = self._running().consensus
+        consensus = self._node.parts.consensus
         if consensus is None:
             raise CannotAgree("This node does not take part in the consensus.")
         return consensus
@@ -146,7 +145,7 @@ class ConfigCommands:
 
     def _predecessor(self) -> Revision:
         """Return the base of the next change; before the first revision, what that would be."""
-        consensus, config = self.consensus, self._running().config
+        consensus, config = self.consensus, self._node.parts.config
         if not consensus.number:
             return first(consensus.shared, dict.fromkeys(config.servers, ""))
         revision = decode(consensus.predecessor)
@@ -173,7 +172,7 @@ class ConfigCommands:
         :raises ConfigError: it cannot follow the committed configuration, even by force.
         :raises CannotAgree: it has a revoked key.
         """
-        consensus, parts = self.consensus, self._running()
+        consensus, parts = self.consensus, self._node.parts
         now = with_revoked(now or self._predecessor(), await self._former_keys())
         wanted = await self._host.elsewhere(with_file, now, encode(now), file)
         if not {*wanted.keys}.isdisjoint(now.revoked):
@@ -256,7 +255,7 @@ class ConfigCommands:
         return Deferred.fromCoroutine(self._drop_key(dry=dry, force=force))
 
     async def _drop_key(self, *, dry: bool, force: bool) -> Answer:
-        consensus, clock = self.consensus, self._running().clock
+        consensus, clock = self.consensus, self._node.parts.clock
         decision = await consensus.confirm()
         if decision.outcome is not Outcome.DECIDED:
             return self._decision_fields(decision) | {"away": []}
@@ -299,7 +298,7 @@ class ConfigCommands:
 
         Revision 0 means that each node runs its own file.
         """
-        consensus, config = self.consensus, self._running().config
+        consensus, config = self.consensus, self._node.parts.config
         revision = consensus.revision
         file = consensus.shared if revision is None else revision.file
         return {

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IDelayedCall
 
@@ -15,7 +13,7 @@ from flip.consensus.service import ConsensusService
 from flip.errors import ConfigError, EditConflict, FlipError, NoFirstRevision, NoMajority
 from flip.exclusive.lease import majority
 from flip.log import Logger, few
-from flip.monitoring.parts import NodeParts
+from flip.monitoring.parts import RunningNode
 from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.edits import Comparison, FileEdits, compare
 from flip.reconfiguration.reload import Reload
@@ -33,15 +31,11 @@ class FileWatch:
 
     It is idle while the file matches the committed configuration. It never submits an edit on its
     own unless every node was restarted with it.
-
-    :param running: returns the node's parts.
     """
 
-    def __init__(
-        self, running: Callable[[], NodeParts], node: Reload, config_commands: ConfigCommands
-    ) -> None:
-        self._running = running
-        self._node = node
+    def __init__(self, running: RunningNode, node: Reload, config_commands: ConfigCommands) -> None:
+        self._node = running
+        self._reloader = node
         self._config_commands = config_commands
         self._edits = FileEdits(node, config_commands)
         self._lock = DeferredLock()
@@ -62,10 +56,10 @@ class FileWatch:
 
     def start(self) -> None:
         """Compare the file that the node started with against the base, and start watching."""
-        if self._running().consensus is None:
+        if self._node.parts.consensus is None:
             return
-        self._node.start()
-        loaded, consensus = self._node.loaded, self._consensus
+        self._reloader.start()
+        loaded, consensus = self._reloader.loaded, self._consensus
         file, base = shared(loaded.file), consensus.base
         if loaded.invalid is not None:
             self._requested = True
@@ -82,7 +76,7 @@ class FileWatch:
                 consensus.accept(base)
             self._requested = base != file
         if self._requested and loaded.invalid is None and base is not None:
-            self._node.pending = fingerprint(file)
+            self._reloader.pending = fingerprint(file)
         self._schedule(0)
 
     def stop(self) -> None:
@@ -99,31 +93,31 @@ class FileWatch:
         return self._lock.run(lambda: Deferred.fromCoroutine(self._reload()))
 
     async def _reload(self) -> list[str]:
-        if self._running().consensus is None:
-            return await self._node.reload()
-        before = self._node.fingerprint
+        if self._node.parts.consensus is None:
+            return await self._reloader.reload()
+        before = self._reloader.fingerprint
         try:
-            report = await self._edits.reload(await self._node.read())
+            report = await self._edits.reload(await self._reloader.read())
         except FlipError as error:
             self._requested, self._reason = True, summary(error)
             self._schedule(0)
             raise
-        if not self._consensus.number and self._node.fingerprint != before:
-            self._replaced, self._unreloaded = before, [*self._running().membership.roster.others]
+        if not self._consensus.number and self._reloader.fingerprint != before:
+            self._replaced, self._unreloaded = before, [*self._node.parts.membership.roster.others]
         self._settle()
         self._schedule(0)
         if self._consensus.number:
-            self._note((await self._compare(self._node.loaded.file)).behind)
+            self._note((await self._compare(self._reloader.loaded.file)).behind)
         behind = self._consensus.file_note
         if not report:
-            _log.info("reloaded {path}: no changes", path=self._node.host.path)
+            _log.info("reloaded {path}: no changes", path=self._reloader.host.path)
         return [*report, behind] if behind else report
 
     def _schedule(self, delay: float) -> None:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         if not self._stopped:
-            self._timer = self._running().clock.callLater(delay, self._start_check)
+            self._timer = self._node.parts.clock.callLater(delay, self._start_check)
 
     def _start_check(self) -> None:
         checking = self._lock.run(lambda: Deferred.fromCoroutine(self._check_file()))
@@ -148,15 +142,15 @@ class FileWatch:
 
     async def _compare_with_revision(self) -> bool:
         """Advance the base if the file's edits are committed; return whether to check again."""
-        consensus, loaded = self._consensus, self._node.loaded
-        self._running().alarms.set(AlarmCode.CONFIG_MISMATCH, None, "file")
+        consensus, loaded = self._consensus, self._reloader.loaded
+        self._node.parts.alarms.set(AlarmCode.CONFIG_MISMATCH, None, "file")
         if loaded.invalid is None and "cluster" not in loaded.file and not consensus.has_base:
             await consensus.accept(shared(loaded.file))  # the file of an invitation has no edits
-        file = await self._node.read()
+        file = await self._reloader.read()
         found, started_with_it = await self._compare(file), file == loaded.file
         if not found.outstanding and not found.is_base:
             # This node's revision may be outdated until it has heard from a quorum.
-            if not (self._running().membership.settled and consensus.acceptor_set.is_latest()):
+            if not (self._node.parts.membership.settled and consensus.acceptor_set.is_latest()):
                 self._schedule(PAUSE)
                 return True
             unloaded = b"" if started_with_it else encode(shared(loaded.file))
@@ -180,12 +174,12 @@ class FileWatch:
         page = self._consensus.page
         inputs = file, page.base, page.document
         if self._compared is None or self._compared[0] != inputs:
-            self._compared = inputs, await self._node.elsewhere(compare, shared(file), page)
+            self._compared = inputs, await self._reloader.elsewhere(compare, shared(file), page)
         return self._compared[1]
 
     async def _compare_with_peers(self) -> bool:
         """Before the first revision, compare with the peers; return whether to check again."""
-        node = self._node
+        node = self._reloader
         if node.pending:
             await self._resolve_restart()
         elif self._requested and await node.read() != node.loaded.file:
@@ -197,12 +191,12 @@ class FileWatch:
         stale = [id for id, answer in answers.items() if answer.running == self._replaced]
         self._unreloaded = [id for id in self._unreloaded if id in stale or id not in answers]
         message = f"{few(stale)} still runs the previous file" if stale else None
-        self._running().alarms.set(AlarmCode.CONFIG_MISMATCH, message, "file")
+        self._node.parts.alarms.set(AlarmCode.CONFIG_MISMATCH, message, "file")
         return self._requested or bool(self._unreloaded)
 
     async def _resolve_restart(self) -> None:
         """Apply the startup file, unless a peer that lacks it still runs the previous one."""
-        node, roster = self._node, self._running().membership.roster
+        node, roster = self._reloader, self._node.parts.membership.roster
         peers = roster.others
         answers = await self._consensus.poll(filter(self._consensus.acceptor_set.present, peers))
         if self._consensus.number:
@@ -226,12 +220,12 @@ class FileWatch:
             await self._attempt(shared(node.loaded.file), locally=not together)
 
     def _is_due(self) -> bool:
-        now = self._running().clock.seconds()
-        return bool(self._node.pending) and now >= self._retry_at
+        now = self._node.parts.clock.seconds()
+        return bool(self._reloader.pending) and now >= self._retry_at
 
     async def _all_restarted(self, file: Values) -> bool:
         """Return whether all members that the file keeps were restarted with this file."""
-        consensus, parts = self._consensus, self._running()
+        consensus, parts = self._consensus, self._node.parts
         revision = consensus.revision
         if revision is None or not parts.membership.settled:
             return False
@@ -241,14 +235,14 @@ class FileWatch:
         # Ask one at a time, starting with the last that disagreed: one request is usually enough.
         for id in sorted(members, key=lambda id: id != self._laggard):
             answers = await consensus.poll([id] if consensus.acceptor_set.present(id) else [])
-            if id not in answers or answers[id].pending != self._node.pending:
+            if id not in answers or answers[id].pending != self._reloader.pending:
                 self._laggard = id
                 return False
         return True
 
     async def _attempt(self, file: Values, *, locally: bool = False) -> None:
         """Commit the startup file, or apply it locally if no first revision is possible."""
-        node, consensus = self._node, self._consensus
+        node, consensus = self._reloader, self._consensus
         try:
             if not locally:
                 try:
@@ -258,7 +252,7 @@ class FileWatch:
                         raise
                     locally = True
             if locally:
-                parts = self._running()
+                parts = self._node.parts
                 if parts.membership.in_touch or parts.reconciler.ownership.held:
                     await self._edits.review_local(file)
                 await node.take(node.loaded.file, restarting=True)
@@ -266,24 +260,24 @@ class FileWatch:
                     return
                 await consensus.accept(file)
         except FlipError as error:
-            self._reason, self._retry_at = summary(error), self._running().clock.seconds() + RETRY
+            self._reason, self._retry_at = summary(error), self._node.parts.clock.seconds() + RETRY
         else:
             self._settle()
 
     def _settle(self) -> None:
-        self._requested, self._reason, self._node.pending = False, "", ""
-        self._running().alarms.set(AlarmCode.CONFIG_UNCOMMITTED, None)
+        self._requested, self._reason, self._reloader.pending = False, "", ""
+        self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, None)
 
     def _alarm(self, condition: str) -> None:
         reason = f". Last attempt: {self._reason}" if self._reason else ""
-        message = f"{self._node.host.path} {condition}{reason}"
-        self._running().alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message)
+        message = f"{self._reloader.host.path} {condition}{reason}"
+        self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message)
 
     def _note(self, behind: list[str]) -> None:
         self._consensus.file_note = None
         if behind:
             self._consensus.file_note = (
-                f"{self._node.host.path} is behind the cluster ({few(behind, LISTED)});"
+                f"{self._reloader.host.path} is behind the cluster ({few(behind, LISTED)});"
                 " 'flip config' prints the committed settings"
             )
 

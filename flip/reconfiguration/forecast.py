@@ -59,7 +59,7 @@ class Findings(NamedTuple):
 
 
 async def foresee(
-    running: Callable[[], NodeParts],
+    parts: NodeParts,
     host: HostAccess,
     elsewhere: Callable[..., Deferred[Any]],
     loaded: ActiveConfig,
@@ -70,16 +70,16 @@ async def foresee(
     :param elsewhere: runs a function in a thread.
     :param prober: makes the health checks of the new configuration.
     """
-    before, after = running().config, loaded.config
+    before, after = parts.config, loaded.config
     found: Findings = await elsewhere(_inspect, host, before, after)
-    failed = await _failing_checks(running(), after, found, prober)
+    failed = await _failing_checks(parts, after, found, prober)
     unservable = [Unservable(*one[:3]) for one in found.faults]
     for name in decisive_checks(before, after):
         decisive = [
             one for one in untried_checks(before, after.systems[name]) if (name, one) in failed
         ]
         unservable += [Unservable(name, "", f"the new {one.title} fails") for one in decisive[:1]]
-    return tuple(unservable), _Forecaster(running(), loaded, found, failed).forecast()
+    return tuple(unservable), _Forecaster(parts, loaded, found, failed).forecast()
 
 
 def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:

@@ -39,7 +39,7 @@ from flip.consensus.voters import blockers, follows
 from flip.errors import ConfigError
 from flip.exclusive.lease import kept
 from flip.log import Logger
-from flip.monitoring.parts import NodeParts
+from flip.monitoring.parts import RunningNode
 from flip.observers import call_each
 from flip.reconfiguration.forecast import foresee
 from flip.reconfiguration.inspection import connectivity, unreachable_bind, unusable_routes
@@ -56,7 +56,6 @@ class Reload:
 
     Only `read` looks at the file, so a revision never activates node-local settings on its own.
 
-    :param running: returns the node's parts.
     :ivar elsewhere: runs a function in a thread.
     :param switch: activates a configuration, or raises and changes nothing.
     :param prober: makes the health checks of a configuration.
@@ -66,7 +65,7 @@ class Reload:
     def __init__(
         self,
         loaded: ActiveConfig,
-        running: Callable[[], NodeParts],
+        running: RunningNode,
         elsewhere: Callable[..., Deferred[Any]],
         switch: Callable[[ActiveConfig], Awaitable[None]],
         host: HostAccess | None = None,
@@ -76,7 +75,7 @@ class Reload:
         self.elsewhere = elsewhere
         self.host = host or LocalHost(str(loaded.config.path))
         self.pending = ""
-        self._running = running
+        self._node = running
         self._switch = switch
         self._prober = prober
         self._valid: Document | None = None  # the last one that `read` has validated
@@ -88,9 +87,9 @@ class Reload:
 
     def start(self) -> None:
         """Report the programs that the started node lacks, and look for them from now on."""
-        self._missing = MissingPrograms(self._running(), self._search)
+        self._missing = MissingPrograms(self._node.parts, self._search)
         self._missing.update(self.loaded.missing)
-        reconciler, consensus = self._running().reconciler, self._running().consensus
+        reconciler, consensus = self._node.parts.reconciler, self._node.parts.consensus
         if consensus is not None and reconciler.holds_outdated:
             # This run has not seen the configuration under which those resources were acquired.
             former = consensus.page.former
@@ -133,7 +132,7 @@ class Reload:
         return replace(answer, running=self.fingerprint, pending=self.pending, released=released)
 
     def _has_released(self) -> bool:
-        parts, revision = self._running(), self._revision
+        parts, revision = self._node.parts, self._revision
         lease = max((fence.lease for fence in revision.fences), default=0.0) if revision else 0.0
         # Without its journal a node does not know what it held before the start.
         aware = parts.journal.clean or parts.clock.seconds() - parts.started > kept(lease)
@@ -170,7 +169,7 @@ class Reload:
             return (), None
         loaded = await self.load(revision)
         prober = None if self._prober is None else self._prober(loaded)
-        return await foresee(self._running, self.host, self.elsewhere, loaded, prober)
+        return await foresee(self._node.parts, self.host, self.elsewhere, loaded, prober)
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters of exclusive systems must not change yet."""
@@ -183,7 +182,7 @@ class Reload:
 
     def retire(self, *, retired: bool) -> None:
         """Release all resources and acquire no more, or resume normal operation."""
-        reconciler = self._running().reconciler
+        reconciler = self._node.parts.reconciler
         if retired:
             reconciler.release_all()
         else:
@@ -191,7 +190,7 @@ class Reload:
 
     def reannounce(self) -> None:
         """Re-announce all resources that the node holds."""
-        self._running().reconciler.reannounce()
+        self._node.parts.reconciler.reannounce()
 
     def read(self) -> Deferred[Values]:
         """Read and validate the file; the programs that it names need not exist.
@@ -259,7 +258,7 @@ class Reload:
 
     @property
     def _revision(self) -> Revision | None:
-        consensus = self._running().consensus
+        consensus = self._node.parts.consensus
         return None if consensus is None else consensus.revision
 
     def precedence_for(self, file: Values) -> int:
@@ -268,7 +267,7 @@ class Reload:
         Otherwise a node that keeps the previous file could win the tie. It is 0 if the file has
         raised its own.
         """
-        roster = self._running().membership.roster
+        roster = self._node.parts.membership.roster
         before = self.loaded.config.config_version
         if file.get("config_version", 0) > before:
             return 0
@@ -295,7 +294,7 @@ class Reload:
 
     async def _take(self, file: Values, restarting: bool, precedence: int) -> list[str]:
         loaded = await self.elsewhere(self._build_strictly, file, self._revision)
-        if (consensus := self._running().consensus) is not None and not loaded.config.revision:
+        if (consensus := self._node.parts.consensus) is not None and not loaded.config.revision:
             loaded = with_precedence(loaded, max(precedence, consensus.page.precedence))
         return await self.admit(loaded, restarting=restarting)
 
@@ -307,11 +306,11 @@ class Reload:
             problems = [*obstacles(before, after), *self._blockers(after)]
             problems += moved_exclusive(before, after)
         if not after.revision and not after.joining:
-            roster = self._running().membership.roster
+            roster = self._node.parts.membership.roster
             problems += older_nodes.refusals(roster, self.shared, loaded.shared)
         witness = after.witness.addresses if after.witness else ()
         if after.servers.keys() == before.servers.keys() and (
-            reason := witness_obstacle(self._running(), witness, after.quorum)
+            reason := witness_obstacle(self._node.parts, witness, after.quorum)
         ):
             problems.append(ValidationIssue(("witness",), reason))
         if after.bind != before.bind and (
@@ -343,14 +342,14 @@ class Reload:
         if not changed:
             text = f"revision {loaded.config.revision} is active; no settings changed"
         _log.info("{text}", text=text)
-        self._running().journal.note_event("reloaded", text)
+        self._node.parts.journal.note_event("reloaded", text)
         for doubt in set(loaded.config.warnings) - set(before.config.warnings):
             _log.warn("configuration warning: {doubt}", doubt=doubt)
         return changed
 
     def _blockers(self, after: Config) -> Iterator[ValidationIssue]:
         """Yield the reasons why a local reload has to wait for other nodes."""
-        parts = self._running()
+        parts = self._node.parts
         before, membership = self.loaded.config, parts.membership
         for id in before.servers.keys() - after.servers.keys():
             if membership.roster.present(id) and membership.quorum_tracker.reachable.get(id):
@@ -369,7 +368,7 @@ class Reload:
             yield from self._voters(after)  # unless a peer has already applied the change
 
     def _voters(self, after: Config) -> Iterator[ValidationIssue]:
-        parts = self._running()
+        parts = self._node.parts
         return blockers(
             self.loaded.config,
             after,
@@ -383,7 +382,7 @@ class Reload:
 
         :returns: None if the member is absent or its record is unknown.
         """
-        roster = self._running().membership.roster
+        roster = self._node.parts.membership.roster
         record = roster[id].record
         if record is None or not roster.present(id):
             return None

@@ -22,7 +22,7 @@ from flip.errors import CannotRestart, ConfigError, StateDirectoryInUse
 from flip.journal.disk import StateDirectory
 from flip.journal.relocation import move, must_move
 from flip.log import Logger
-from flip.monitoring.parts import NodeParts
+from flip.monitoring.parts import RunningNode
 from flip.process.output import print_error
 from flip.process.predecessor import DESCRIPTION, Predecessor
 from flip.reconciler.restart import StartupCheck
@@ -67,7 +67,7 @@ class ProcessRestart:
 
     def __init__(
         self,
-        running: Callable[[], NodeParts],
+        running: RunningNode,
         prepare: Callable[[StartupCheck], Awaitable[str | None]],
         replace: Callable[[], None],
         in_thread: Callable[..., Deferred[Any]],
@@ -75,7 +75,7 @@ class ProcessRestart:
         disk: StateDirectory | None = None,
         acceptor_store: AcceptorStore | None = None,
     ) -> None:
-        self._running = running
+        self._node = running
         self._prepare = prepare
         self._replace = replace
         self._in_thread = in_thread
@@ -94,14 +94,14 @@ class ProcessRestart:
         async def check() -> Callable[[], bool]:
             nonlocal version, control
             await self._restore_state()
-            config = self._running().config
+            config = self._node.parts.config
             checked = _stamps(config)
-            serves = served_systems(self._running().reconciler.claims())
+            serves = served_systems(self._node.parts.reconciler.claims())
             me = Predecessor(os.getpid(), str(config.state_dir), tuple(sys.orig_argv), True, serves)
             version = await self._in_thread(check_installed, str(config.path), config.id, me)
             _, control = await self._in_thread(_next_paths, config)
             witness = await self._in_thread(_next_witness, config)
-            if witness is not None and (reason := witness_obstacle(self._running(), *witness)):
+            if witness is not None and (reason := witness_obstacle(self._node.parts, *witness)):
                 raise CannotRestart(f"Its file changes the witness, but {reason}.")
             return lambda: _stamps(config) != checked or self._has_lost_state()
 
@@ -109,7 +109,7 @@ class ProcessRestart:
         how = f"keeping its resources for up to {RESTART_GRACE:.0f} s"
         if handover is not None:
             how = f"handing over its resources, because {handover}"
-        parts = self._running()
+        parts = self._node.parts
         parts.membership_log.note("restarting", f"this node restarts as flip {version}, {how}")
         self._replace()
         boot = f"{parts.membership.own.record.boot:016x}"
@@ -124,7 +124,7 @@ class ProcessRestart:
         """Write the state again if it was deleted, because the next run starts from it."""
         if self._disk is None or not self._disk.deleted:
             return
-        parts = self._running()
+        parts = self._node.parts
         try:
             self._disk.lock()
             if self._acceptor_store is not None:

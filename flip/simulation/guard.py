@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IDelayedCall
 
 from flip.guard.core import GuardCore
-from flip.guard.daemon import RemoteGuard, longest_hook
+from flip.guard.daemon import RemoteGuard
 from flip.guard.interface import Point
 from flip.guard.messages import Order, Report
 from flip.guard.running import SLACK, grace
@@ -21,17 +21,15 @@ from flip.simulation.machine import DAEMON, Machine
 from flip.simulation.reactor import VirtualReactor
 
 
-def guard_of(
-    machine: Machine, reactor: VirtualReactor, runner: SimulatedHooks
-) -> RemoteGuard | None:
-    """Return a guard for the machine's daemon, or None if the node has no exclusive system.
+def simulated_guard(
+    machine: Machine, reactor: VirtualReactor, runner: SimulatedHooks, longest: float
+) -> RemoteGuard:
+    """Return a guard for the machine's daemon.
 
     :param reactor: the daemon's reactor.
     :param runner: runs the hooks of non-exclusive systems.
+    :param longest: the longest hook timeout, in seconds.
     """
-    longest = longest_hook(machine.config)
-    if longest is None:
-        return None
     return RemoteGuard(
         reactor,
         lambda received, lost: GuardProcess(machine, reactor, received, lost),

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import replace
-from functools import lru_cache, partial
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -15,11 +15,8 @@ from flip.config.loading import OWNERS_ONLY, assemble
 from flip.config.parsing.document import Document
 from flip.config.sections.keepalived_notify import programs_of
 from flip.config.values import Program
-from flip.consensus.acceptor_store import AGREEMENT, AcceptorStore, read
 from flip.consensus.host import Programs
 from flip.errors import ConfigError
-from flip.journal.disk import Disk
-from flip.journal.grant_store import Elsewhere
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets
 from flip.programs.call import Hook
@@ -139,14 +136,3 @@ def _hook(program: Program) -> Hook:
     if isinstance(program, str):
         return Hook(program, (program,))
     return Hook(program[0], program[:1], program[1:])
-
-
-def acceptor_store(
-    disk: Disk, name: str, elsewhere: Elsewhere, now: Callable[[], float]
-) -> AcceptorStore:
-    """Return the consensus state stored on a machine's disk.
-
-    :param name: the storage ID to assign if the disk is new.
-    """
-    page = read(disk.load(AGREEMENT), lambda: name)
-    return AcceptorStore(page, partial(disk.save, name=AGREEMENT), elsewhere, now)

@@ -26,7 +26,7 @@ from flip.journal.journal import Event
 from flip.membership.roster import State
 from flip.monitoring.events import EventSubscriber
 from flip.monitoring.move_messages import is_takeover
-from flip.monitoring.parts import NodeParts
+from flip.monitoring.parts import RunningNode
 from flip.monitoring.status_types import MemberStatus, NodeStatus
 from flip.web.response import Response
 
@@ -90,8 +90,8 @@ class Metrics:
     :param status: returns the node's status document.
     """
 
-    def __init__(self, running: Callable[[], NodeParts], status: Callable[[], NodeStatus]) -> None:
-        self._running = running
+    def __init__(self, running: RunningNode, status: Callable[[], NodeStatus]) -> None:
+        self._node = running
         self._status = status
         self._moves = MoveCounter()
         self._follower: EventSubscriber | None = None
@@ -106,7 +106,7 @@ class Metrics:
 
     def begin(self) -> None:
         """Start counting moves."""
-        self._follower = self._running().events.follow(self._moves.heed)
+        self._follower = self._node.parts.events.follow(self._moves.heed)
 
     def stop(self) -> None:
         """Stop counting moves."""
@@ -119,7 +119,7 @@ class Metrics:
 
     def collect(self) -> Iterator[Any]:
         """Yield all metric families; prometheus_client calls this on each scrape."""
-        status, node = self._status(), self._running()
+        status, node = self._status(), self._node.parts
         yield InfoMetricFamily(
             "flip", "Version of the running node.", {"version": status["version"]}
         )

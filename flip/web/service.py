@@ -6,7 +6,7 @@ The site and `twisted.web` are imported only if the configuration enables HTTP.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from socket import SHUT_RD
 from typing import Any
@@ -22,7 +22,7 @@ from flip.alarms import AlarmCode
 from flip.config.values import Http
 from flip.errors import CannotListen, TlsFileUnusable
 from flip.log import Logger
-from flip.monitoring.parts import NodeParts
+from flip.monitoring.parts import RunningNode
 
 RETRY = 10.0  # seconds between attempts to listen, and between checks of the TLS files
 
@@ -39,15 +39,14 @@ _log = Logger()
 class WebService(Service):
     """A service that serves the HTTP API at the configured address."""
 
-    def __init__(self, reactor: Any, http: Http | None, running: Callable[[], NodeParts]) -> None:
+    def __init__(self, reactor: Any, http: Http | None, running: RunningNode) -> None:
         """Create the service.
 
         :param reactor: an `IReactorTCP` and `IReactorTime`.
-        :param running: returns the parts of the running node.
         """
         self._reactor = reactor
         self._http = http
-        self._running = running
+        self._node = running
         self._listener: RateLimitedFactory | None = None
         self._retry: IDelayedCall | None = None
 
@@ -72,7 +71,7 @@ class WebService(Service):
                 self._listener.site.begin()
         if http is not None and http.tls is not None and self._listener is not None:
             unusable = self._listener.entrance.credentials.problem()
-        alarms = self._running().alarms
+        alarms = self._node.parts.alarms
         alarms.set(AlarmCode.HTTP_UNAVAILABLE, unavailable)
         alarms.set(AlarmCode.TLS_UNUSABLE, unusable)
         if http is not None and (self._listener is None or http.tls is not None):
@@ -100,7 +99,7 @@ class WebService(Service):
         """Return the site and the factory for its connections; they differ only with TLS."""
         from flip.web.site import Site
 
-        site = Site(self._reactor, http, self._running)
+        site = Site(self._reactor, http, self._node)
         if http.tls is None:
             return site, site
         try:

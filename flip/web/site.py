@@ -15,7 +15,7 @@ from twisted.web.http import Request
 from flip.config.values import Http
 from flip.errors import BadRequest
 from flip.monitoring.ownership import where
-from flip.monitoring.parts import NodeParts
+from flip.monitoring.parts import RunningNode
 from flip.monitoring.status import status
 from flip.monitoring.status_types import NodeStatus
 from flip.web.connection import (
@@ -52,7 +52,7 @@ def _same(make: Callable[[], Response]) -> Page:
     return lambda request: make()
 
 
-def _metrics(running: Callable[[], NodeParts], status: Callable[[], NodeStatus]) -> Metrics | None:
+def _metrics(running: RunningNode, status: Callable[[], NodeStatus]) -> Metrics | None:
     """Return the collector, or None if prometheus_client is missing, as after an upgrade."""
     try:
         from flip.web.metrics import Metrics
@@ -78,20 +78,20 @@ class Site:
     :ivar clock: the clock for connection deadlines.
     """
 
-    def __init__(self, clock: IReactorTime, http: Http, running: Callable[[], NodeParts]) -> None:
+    def __init__(self, clock: IReactorTime, http: Http, running: RunningNode) -> None:
         self.clock = clock
         self.connections = Connections(MOST_CONNECTIONS)
         self.streams = Connections(MOST_STREAMS)
         self._http = http
-        self._running = running
-        self._status = TimedCache(clock, lambda: status(running()))
+        self._node = running
+        self._status = TimedCache(clock, lambda: status(running.parts))
         self._queue = AnswerQueue(clock)
         self._metrics = _metrics(running, self._status)
         self._pages: Mapping[bytes, Page] = {
             **_files(),
             b"/v1/status": _same(TimedCache(clock, lambda: in_json(self._status()))),
             b"/v1/where": self._where,
-            b"/v1/events": lambda request: events(request, running(), clock),
+            b"/v1/events": lambda request: events(request, running.parts, clock),
             b"/v1/health": _same(TimedCache(clock, self._health)),
             b"/v1/ready": _same(self._ready),
             b"/v1/openapi.json": _same(TimedCache(clock, lambda: in_json(document()))),
@@ -156,7 +156,7 @@ class Site:
         name = hosts[0].decode("latin-1").lower()
         if not name.endswith("]"):
             name = name.rpartition(":")[0] or name
-        if name in {"localhost", self._running().config.id.lower(), *self._http.names}:
+        if name in {"localhost", self._node.parts.config.id.lower(), *self._http.names}:
             return True
         try:
             return bool(ip_address(name.strip("[]")))
@@ -184,10 +184,10 @@ class Site:
         except (ValueError, KeyError):
             text = "Expected one parameter, what: a data point, system or node, in UTF-8."
             raise BadRequest(text) from None
-        return self._queue.answer(request, lambda: in_json(where(self._running(), asked)))
+        return self._queue.answer(request, lambda: in_json(where(self._node.parts, asked)))
 
     def _ready(self) -> Response:
         """Return whether this node is ready, with status 503 if it is not."""
-        membership = self._running().membership
+        membership = self._node.parts.membership
         ready = membership.in_touch and membership.settled
         return in_json({"ready": ready}, HTTPStatus.OK if ready else HTTPStatus.SERVICE_UNAVAILABLE)

@@ -1,0 +1,156 @@
+"""The assembly that the daemon and the simulator both run, each in its own environment."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from twisted.internet.defer import Deferred, succeed
+
+from flip.checks.prober import Prober
+from flip.config import Config
+from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, AcceptorStore
+from flip.consensus.active_config import ActiveConfig
+from flip.consensus.history import RevisionHistory
+from flip.consensus.host import HostAccess
+from flip.journal.disk import Disk
+from flip.journal.journal import Journal
+from flip.kernel.interface import Kernel
+from flip.membership.witness import Echo
+from flip.node import Node
+from flip.programs.runner import HookProcesses
+from flip.reconciler.restart_ticket import RestartTicket
+from flip.reconfiguration.config_commands import ConfigCommands
+from flip.reconfiguration.file_watch import FileWatch
+from flip.reconfiguration.reload import Reload
+from flip.wire.seal import Cipher, Ciphers
+
+if TYPE_CHECKING:
+    from flip.guard.daemon import RemoteGuard
+
+
+@dataclass(frozen=True, kw_only=True)
+class NodeEnvironment:
+    """Everything that differs between a real host and a simulated one; see also `Node`.
+
+    :ivar sync: runs a disk write in a thread.
+    :ivar in_thread: runs other blocking work in a thread.
+    :ivar host: reads the configuration file, and finds programs and interfaces.
+    :ivar guard: makes the lease watchdog, given the configuration and its longest hook timeout.
+    :ivar history: keeps the committed revisions, if they are kept.
+    :ivar switching: surrounds each change of configuration. An error on entry prevents the change.
+    """
+
+    reactor: Any
+    rng: random.Random
+    wall: Callable[[], float]
+    disk: Disk
+    sync: Callable[..., Deferred[Any]]
+    in_thread: Callable[..., Deferred[Any]]
+    host: HostAccess
+    runner: HookProcesses
+    kernel: Callable[[], Kernel]
+    guard: Callable[[Config, float], RemoteGuard]
+    prober: Callable[[ActiveConfig], Prober]
+    echo: Callable[[], Echo]
+    failed: Callable[[], None]
+    ciphers: Ciphers = Cipher
+    history: RevisionHistory | None = None
+    switching: Callable[[ActiveConfig], AbstractContextManager[object]] = nullcontext
+
+
+class ReconfigurableNode(Node):
+    """A node together with the parts that change its configuration.
+
+    :param stored: the consensus state on the disk. Without it, the node takes no part in consensus.
+    :param ticket: from the previous run, if it ended in a graceful restart.
+    :ivar guard: the lease watchdog, once a configuration has needed one.
+    :ivar acceptor_store: holds the consensus state, if there is any.
+    """
+
+    def __init__(
+        self,
+        env: NodeEnvironment,
+        loaded: ActiveConfig,
+        stored: AcceptorState | None,
+        ticket: RestartTicket | None,
+    ) -> None:
+        self._env, history = env, env.history
+        self.guard: RemoteGuard | None = None
+        self._provide_guard(loaded.config)
+        self.acceptor_store = store = None if stored is None else _acceptor_store(env, stored)
+        self._reload = reload = Reload(
+            loaded, self, env.in_thread, self._switch, env.host, env.prober
+        )
+        former_keys = history.keys if history else lambda: succeed([])
+        self.config_commands = ConfigCommands(self, reload, former_keys)
+        self.file_watch = FileWatch(self, reload, self.config_commands)
+        super().__init__(
+            loaded.config,
+            env.reactor,
+            env.rng,
+            keys=loaded.keys,
+            wall=env.wall,
+            journal=Journal(env.disk, now=env.wall, elsewhere=env.sync),
+            runner=env.runner,
+            hooks=loaded.hooks,
+            failed=env.failed,
+            guard=self.guard,
+            kernel=env.kernel,
+            prober=env.prober(loaded),
+            echo=env.echo() if loaded.config.witness else None,
+            ciphers=env.ciphers,
+            agreed=None if store is None else (store, reload),
+            ticket=ticket,
+            is_local=env.host.has_address,
+        )
+
+    def startService(self) -> None:
+        """Start the node, and then watch its file."""
+        super().startService()
+        self.file_watch.start()
+
+    def stopService(self) -> Deferred[None]:
+        """Leave the cluster."""
+        self.file_watch.stop()
+        return super().stopService().addCallback(lambda _: self._reload.stop())
+
+    def activate(self, loaded: ActiveConfig) -> None:
+        """Switch to a configuration whose addresses are already bound."""
+        self._provide_guard(loaded.config)
+        self.switch(
+            loaded.config,
+            keys=loaded.keys,
+            hooks=loaded.hooks,
+            prober=self._env.prober(loaded),
+            guard=self.guard,
+            echo=self._env.echo() if loaded.config.witness else None,
+        )
+
+    async def _switch(self, loaded: ActiveConfig) -> None:
+        """Switch to a different configuration, completely or not at all."""
+        with self._env.switching(loaded):
+            await self.parts.membership.move(loaded.config)
+            self.activate(loaded)
+
+    def _provide_guard(self, config: Config) -> None:
+        """Create the lease watchdog, or raise its timeout, if an exclusive system has hooks."""
+        if not any(config.systems[name].exclusive for name in config.me.systems):
+            return
+        from flip.guard.daemon import longest_hook  # slow to import
+
+        if (longest := longest_hook(config)) is None:
+            return
+        if self.guard is None:
+            self.guard = self._env.guard(config, longest)
+        else:
+            self.guard.switch(longest)
+
+
+def _acceptor_store(env: NodeEnvironment, stored: AcceptorState) -> AcceptorStore:
+    keep = env.history.keep if env.history else lambda number, document: None
+    return AcceptorStore(stored, partial(env.disk.save, name=AGREEMENT), env.sync, env.wall, keep)
