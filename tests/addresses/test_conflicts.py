@@ -43,7 +43,7 @@ class RosterCase(SynchronousTestCase):
 
     def claim(self, member: str, *data: str) -> None:
         """Make a member claim the data points."""
-        self.others.say(member, {"ip": dict.fromkeys(data, Phase.HELD)})
+        self.others.publish(member, {"ip": dict.fromkeys(data, Phase.HELD)})
 
 
 class ConflictsCase(RosterCase):
@@ -135,7 +135,7 @@ class TakeTests(ConflictsCase):
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:01"
         self.suspect()
         self.clock.advance(0.2)
-        self.others.say("flip1", {"ip": {"10.0.0.1": Phase.HELD}}, incarnation=2)
+        self.others.publish("flip1", {"ip": {"10.0.0.1": Phase.HELD}}, incarnation=2)
         self.clock.advance(10)
         assert_that([self.notes, self.conflicts.answered], equal_to([[], {}]))
 
@@ -276,7 +276,7 @@ class WaitTests(ConflictsCase):
         self.patch(self, "inherited", lambda name, member: ("10.0.0.1",))
         self.suspect()
         self.clock.advance(0.2)
-        self.others.say("flip2", {})
+        self.others.publish("flip2", {})
         self.others.accuse("flip2", "me")
         self.clock.advance(0.2)
         self.kernel.probed.clear()

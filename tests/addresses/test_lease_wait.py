@@ -60,14 +60,14 @@ class LeaseWaitTests(RosterCase):
 
     def test_graceful_leave_blocks_nothing(self) -> None:
         self.claim("flip1", "10.0.0.1")
-        self.others.say("flip1", {}, status=Status.LEFT)
+        self.others.publish("flip1", {}, status=Status.LEFT)
         assert_that(self.obstacle(), empty())
 
     def test_wait_starts_again_when_a_returned_node_fails_again(self) -> None:
         self.claim("flip1", "10.0.0.1")
         self.others.accuse("flip1", "me", "flip2")
         self.clock.advance(2)
-        self.others.say("flip1", {"ip": {"10.0.0.1": Phase.HELD}}, incarnation=2)
+        self.others.publish("flip1", {"ip": {"10.0.0.1": Phase.HELD}}, incarnation=2)
         assert_that(self.obstacle(), empty())
         self.others.accuse("flip1", "me", "flip2", incarnation=2)
         self.clock.advance(4)

@@ -113,7 +113,7 @@ class AddressesCase(SynchronousTestCase):
         self.addresses.start(self.config, self.reconciler, self.membership.roster)
         self.addCleanup(self.stop)
         for other in ("flip1", "flip2"):
-            self.others.say(other)
+            self.others.publish(other)
         self.membership.become(in_touch=True, settled=True)
         self.settle()
 
@@ -145,7 +145,7 @@ class LifecycleTests(AddressesCase):
 
     def test_failover_adds_all_addresses_in_one_batch(self) -> None:
         self.build()
-        self.others.say("flip1", {"ip": dict.fromkeys((ONE, TWO, THREE), Phase.HELD)})
+        self.others.publish("flip1", {"ip": dict.fromkeys((ONE, TWO, THREE), Phase.HELD)})
         self.kernel.batches.clear()
         self.others.accuse("flip1", "me", "flip2")
         self.others.accuse("flip2", "me", "flip1")
@@ -177,7 +177,7 @@ class LifecycleTests(AddressesCase):
         self.kernel.link("eth0", None)
         self.build()
         for other in ("flip1", "flip2"):  # no node is healthy, so all of them try
-            self.others.say(other, ineligible=("ip",))
+            self.others.publish(other, ineligible=("ip",))
         self.settle(10)
         self.kernel.link("eth0", ETH0)
         self.settle()
@@ -225,7 +225,7 @@ class LifecycleTests(AddressesCase):
         self.settle(2)
         assert_that(len(self.kernel.announced), equal_to(2))
         self.membership.become(in_touch=True, settled=False)
-        self.others.say("flip1", {"ip": {mine: Phase.HELD}})
+        self.others.publish("flip1", {"ip": {mine: Phase.HELD}})
         before = len(self.kernel.announced)
         self.settle(8)
         late = [time for time, _ in self.kernel.announced[before:] if time > 1004]
@@ -252,7 +252,7 @@ class StallTests(AddressesCase):
     def test_address_now_held_by_a_peer_is_released(self) -> None:
         """Restoring it would violate R2."""
         holder = {"ip": {self.mine: Phase.HELD}}
-        self.others.say("flip1", holder)
+        self.others.publish("flip1", holder)
         self.clock.advance(8)
         self.settle()
         assert_that(self.kernel.ips(), empty())
@@ -280,7 +280,7 @@ class WaitTests(AddressesCase):
         self.build(kernel_lease=3, wait_for_lease=True)
         (mine,) = self.claims()
         rest = [ip for ip in (ONE, TWO, THREE) if ip != mine]
-        self.others.say("flip1", {"ip": dict.fromkeys(rest, Phase.HELD)})
+        self.others.publish("flip1", {"ip": dict.fromkeys(rest, Phase.HELD)})
         self.settle()
         self.others.accuse("flip1", "me", "flip2")
         self.others.accuse("flip2", "me", "flip1")
@@ -300,7 +300,7 @@ class ChangeTests(AddressesCase):
     def test_address_added_by_a_hook_is_released_by_that_hook(self) -> None:
         old = Held("ip", ONE, Phase.HELD, ("/hooks/old",), '{"path": "/srv"}', (ONE,))
         self.build(left=(old,))
-        assert_that(self.hooks.news(), equal_to([f"down {ONE}"]))
+        assert_that(self.hooks.take_started(), equal_to([f"down {ONE}"]))
         self.assertNotIn(ONE, self.kernel.ips())
         self.hooks.succeed(ONE)
         self.settle()
@@ -311,7 +311,7 @@ class ChangeTests(AddressesCase):
         old = Held("ip", ONE, Phase.HELD, ("address",), CONFIG, (ONE,))
         self.build(system(data=(ONE, TWO, THREE), config={}, remove_on_start=False), left=(old,))
         assert_that(self.kernel.ips(), empty())
-        self.assertNotIn(f"down {ONE}", self.hooks.news())
+        self.assertNotIn(f"down {ONE}", self.hooks.take_started())
 
     def test_leftover_is_removed_from_its_former_interface(self) -> None:
         self.kernel.link("eth1", ETH0._replace(name="eth1", number=3))

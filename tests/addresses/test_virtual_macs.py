@@ -64,10 +64,10 @@ class VirtualMacTests(AddressesCase):
 
     def test_mac_is_not_refreshed_while_a_peer_claims_the_addresses(self) -> None:
         """A frame would draw their traffic away from the peer."""
-        self.others.say("flip1", {"ip": dict.fromkeys((ONE, TWO), Phase.HELD)})
+        self.others.publish("flip1", {"ip": dict.fromkeys((ONE, TWO), Phase.HELD)})
         self.settle(3 * INTERVAL)
         assert_that((self.kernel.ips(), self.kernel.refreshed), equal_to(([ONE, TWO], [])))
-        self.others.say("flip1", {"ip": {}})
+        self.others.publish("flip1", {"ip": {}})
         self.settle(INTERVAL)
         assert_that(self.kernel.refreshed, has_item(MACVLAN))
 
@@ -101,7 +101,7 @@ class VirtualMacTests(AddressesCase):
         assert_that(self.kernel.refreshed, empty())
 
     def test_parent_going_down_releases_the_addresses_and_ends_refreshes(self) -> None:
-        self.others.say("flip1", incarnation=9)
+        self.others.publish("flip1", incarnation=9)
         self.kernel.link("eth0", ETH0._replace(up=False))
         self.kernel.link(NAME, self.kernel.links()[NAME]._replace(up=False))
         self.settle(3 * INTERVAL)

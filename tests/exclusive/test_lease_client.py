@@ -128,14 +128,14 @@ class LeaseClientTestCase(SynchronousTestCase):
     def sent(self, kind: type[Kind]) -> list[tuple[str, Kind]]:
         """Run pending calls and return the sent messages of one type, discarding the others."""
         self.clock.advance(0)
-        return [(to, message) for to, message in self.wire.news() if isinstance(message, kind)]
+        return [(to, message) for to, message in self.wire.take_sent() if isinstance(message, kind)]
 
     def grant(self, *voters: str) -> None:
         """Have these voters grant all pending requests."""
         for to, request in self.sent(GrantRequest):
             if to in voters:
                 answer = GrantAnswer(0, 0, request.nonce, "ip", request.points)
-                self.wire.hear(to, answer)
+                self.wire.deliver(to, answer)
 
     def hold(self, *data: str) -> None:
         """Obtain a quorum of grants for the data points and begin their `alive` hooks."""
@@ -176,7 +176,7 @@ class RequestTests(LeaseClientTestCase):
     def test_silent_voter_is_retried_six_times_per_ping_timeout(self) -> None:
         self.permit.pursue("a")
         self.grant("flip1", "flip2")
-        self.wire.news()
+        self.wire.take_sent()
         self.clock.pump([0.01] * 74)
         asked = [to for to, _ in self.sent(GrantRequest)]
         assert_that(asked.count("flip3"), equal_to(2))
@@ -210,13 +210,13 @@ class RequestTests(LeaseClientTestCase):
         before = self.permit.claimant.deadline("a")
         assert before is not None
         for to, renewal in renewals:
-            self.wire.hear(to, AllGranted(0, 0, renewal.nonce, "ip", True))
+            self.wire.deliver(to, AllGranted(0, 0, renewal.nonce, "ip", True))
         after = self.permit.claimant.deadline("b")
         assert_that(after, close_to(before + self.terms.permit / 4, 0.01))
 
     def test_hash_mismatch_falls_back_to_listing_the_claims(self) -> None:
         to, renewal = self.renewals()[0]
-        self.wire.hear(to, AllGranted(0, 0, renewal.nonce, "ip", False))
+        self.wire.deliver(to, AllGranted(0, 0, renewal.nonce, "ip", False))
         ((asked, request),) = self.sent(GrantRequest)
         assert_that(asked, equal_to(to))
         assert_that(request.points, equal_to((("a", FIRST), ("b", SECOND))))
@@ -226,9 +226,9 @@ class RequestTests(LeaseClientTestCase):
         voter, renewal = self.renewals()[0]
         named = []
         for _ in range(2):
-            self.wire.hear(voter, AllGranted(0, 0, renewal.nonce, "ip", False))
+            self.wire.deliver(voter, AllGranted(0, 0, renewal.nonce, "ip", False))
             ((_, request),) = self.sent(GrantRequest)
-            self.wire.hear(voter, GrantAnswer(0, 0, request.nonce, "ip", request.points))
+            self.wire.deliver(voter, GrantAnswer(0, 0, request.nonce, "ip", request.points))
             named.append(request.points)
         assert_that(named, equal_to([(("a", FIRST),), (("b", SECOND),)]))
 
@@ -239,7 +239,7 @@ class RequestTests(LeaseClientTestCase):
                 self.permit.relinquish(datum)
                 self.permit.pursue(datum)
             self.client.act()
-            first = [one for _, one in self.wire.news() if isinstance(one, GrantRequest)]
+            first = [one for _, one in self.wire.take_sent() if isinstance(one, GrantRequest)]
             assert_that({datum for one in first for datum, _ in one.points}, equal_to({"a"}))
             if ends:
                 self.permit.relinquish("b")
@@ -249,9 +249,9 @@ class RequestTests(LeaseClientTestCase):
     def test_batch_renewal_moves_watchdog_deadlines_only_with_a_quorum(self) -> None:
         first, second, _ = self.renewals()
         before = dict(self.guard.deadlines)
-        self.wire.hear(first[0], AllGranted(0, 0, first[1].nonce, "ip", True))
+        self.wire.deliver(first[0], AllGranted(0, 0, first[1].nonce, "ip", True))
         assert_that(self.guard.deadlines, equal_to(before))
-        self.wire.hear(second[0], AllGranted(0, 0, second[1].nonce, "ip", True))
+        self.wire.deliver(second[0], AllGranted(0, 0, second[1].nonce, "ip", True))
         for point in (("ip", "a"), ("ip", "b")):
             later = before[point] + self.terms.permit / 4
             assert_that(self.guard.deadlines[point], close_to(later, 0.01))
@@ -261,15 +261,15 @@ class RequestTests(LeaseClientTestCase):
         before = dict(self.guard.deadlines)
         self.clock.advance(self.terms.renewal)
         for to, request in self.sent(GrantRequest):
-            self.wire.hear(to, GrantAnswer(0, 0, request.nonce, "ip", (("a", FIRST),)))
+            self.wire.deliver(to, GrantAnswer(0, 0, request.nonce, "ip", (("a", FIRST),)))
         later = [point for point, at in self.guard.deadlines.items() if at > before[point]]
         assert_that(later, equal_to([("ip", "a")]))
 
     def test_partial_grant_renews_only_the_listed_claims_of_a_batch(self) -> None:
         for to, renewal in self.renewals():
-            self.wire.hear(to, AllGranted(0, 0, renewal.nonce, "ip", False))
+            self.wire.deliver(to, AllGranted(0, 0, renewal.nonce, "ip", False))
         for to, request in self.sent(GrantRequest):
-            self.wire.hear(to, GrantAnswer(0, 0, request.nonce, "ip", (("a", FIRST),)))
+            self.wire.deliver(to, GrantAnswer(0, 0, request.nonce, "ip", (("a", FIRST),)))
         self.clock.advance(0.8 * self.terms.permit)
         assert_that([self.permit.permitted(one) for one in "ab"], equal_to([True, False]))
 
@@ -278,19 +278,19 @@ class RequestTests(LeaseClientTestCase):
         self.permit.relinquish("b")
         self.permit.pursue("b")
         for to, renewal in renewals:
-            self.wire.hear(to, AllGranted(0, 0, renewal.nonce, "ip", True))
+            self.wire.deliver(to, AllGranted(0, 0, renewal.nonce, "ip", True))
         self.clock.advance(0.8 * self.terms.permit)
         assert_that([self.permit.permitted(one) for one in "ab"], equal_to([True, False]))
 
     def test_client_without_claims_sends_nothing_and_has_no_timer(self) -> None:
         self.clock.advance(10)
-        assert_that([self.wire.news(), self.clock.getDelayedCalls()], equal_to([[], []]))
+        assert_that([self.wire.take_sent(), self.clock.getDelayedCalls()], equal_to([[], []]))
 
     def test_nothing_is_requested_after_stop(self) -> None:
         self.hold("a")
         self.client.stop()
         self.clock.advance(10)
-        assert_that([self.wire.news(), self.clock.getDelayedCalls()], equal_to([[], []]))
+        assert_that([self.wire.take_sent(), self.clock.getDelayedCalls()], equal_to([[], []]))
 
 
 class ReleaseTests(LeaseClientTestCase):
@@ -314,7 +314,7 @@ class ReleaseTests(LeaseClientTestCase):
         self.permit.relinquish("a")
         self.permit.pursue("a")
         self.clock.advance(0)
-        kinds = [type(message) for to, message in self.wire.news() if to == "flip1"]
+        kinds = [type(message) for to, message in self.wire.take_sent() if to == "flip1"]
         assert_that(kinds, equal_to([GrantRelease, GrantRequest]))
 
     def test_first_relinquish_releases_all_claims_of_earlier_runs(self) -> None:
@@ -342,7 +342,7 @@ class ReleaseTests(LeaseClientTestCase):
         ((_, request), *_) = self.sent(GrantRequest)
         self.permit.relinquish("a")
         self.sent(GrantRelease)
-        self.wire.hear("flip1", GrantAnswer(0, 0, request.nonce, "ip", request.points))
+        self.wire.deliver("flip1", GrantAnswer(0, 0, request.nonce, "ip", request.points))
         ((to, release),) = self.sent(GrantRelease)
         assert_that([to, release.points], equal_to(["flip1", (("a", FIRST),)]))
 
@@ -351,7 +351,7 @@ class ReleaseTests(LeaseClientTestCase):
         self.permit.relinquish("a")
         self.permit.pursue("a")
         self.sent(GrantRelease)
-        self.wire.hear("flip2", GrantQuery(0, 0, "ip", (("a", FIRST), ("a", SECOND))))
+        self.wire.deliver("flip2", GrantQuery(0, 0, "ip", (("a", FIRST), ("a", SECOND))))
         ((to, release),) = self.sent(GrantRelease)
         assert_that([to, release.points], equal_to(["flip2", (("a", FIRST),)]))
 
@@ -359,18 +359,18 @@ class ReleaseTests(LeaseClientTestCase):
         self.permit.pursue("a")
         self.sent(GrantRequest)
         seen = ClaimNumber(500, 1)
-        self.wire.hear("flip1", GrantAnswer(0, 0, 1, "ip", (), (("a", seen),)))
+        self.wire.deliver("flip1", GrantAnswer(0, 0, 1, "ip", (), (("a", seen),)))
         self.clock.advance(0)
-        messages = [message for to, message in self.wire.news() if to == "flip1"]
+        messages = [message for to, message in self.wire.take_sent() if to == "flip1"]
         assert isinstance(messages[0], GrantRelease)
         assert isinstance(messages[1], GrantRequest)
         assert_that(messages[0].points, equal_to((("a", FIRST),)))
         assert_that(messages[1].points[0][1] > seen, equal_to(True))
 
     def test_messages_about_an_unknown_system_are_ignored(self) -> None:
-        self.wire.hear("flip1", GrantAnswer(0, 0, 1, "job", (("a", FIRST),)))
-        self.wire.hear("flip1", GrantQuery(0, 0, "job", (("a", FIRST),)))
-        assert_that(self.wire.news(), empty())
+        self.wire.deliver("flip1", GrantAnswer(0, 0, 1, "job", (("a", FIRST),)))
+        self.wire.deliver("flip1", GrantQuery(0, 0, "job", (("a", FIRST),)))
+        assert_that(self.wire.take_sent(), empty())
 
 
 class WatchdogTests(LeaseClientTestCase):
@@ -417,11 +417,11 @@ class WatchdogTests(LeaseClientTestCase):
     def test_older_claim_lapses_independently(self) -> None:
         self.hold("a")
         self.clock.advance(1)
-        self.wire.news()
+        self.wire.take_sent()
         self.permit.pursue("b")
         for to, request in self.sent(GrantRequest):
             points = tuple(point for point in request.points if point[0] == "b")
-            self.wire.hear(to, GrantAnswer(0, 0, request.nonce, "ip", points))
+            self.wire.deliver(to, GrantAnswer(0, 0, request.nonce, "ip", points))
         self.permit.begin("b", DOWN)
         self.changed.clear()
         self.clock.pump([0.01] * round((self.terms.permit - 1) / 0.01))
@@ -456,7 +456,7 @@ class WatchdogTests(LeaseClientTestCase):
         assert_that(self.events, has_item("clock"))
         assert_that(self.notes[self.events.index("clock")], contains_string("+0.6 s"))
         for to, request in late:
-            self.wire.hear(to, GrantAnswer(0, 0, request.nonce, "ip", request.points))
+            self.wire.deliver(to, GrantAnswer(0, 0, request.nonce, "ip", request.points))
         assert_that(self.permit.permitted("a"), equal_to(False))
 
     def test_clock_jump_without_claims_is_not_reported(self) -> None:
@@ -508,4 +508,4 @@ class LocalTests(LeaseClientTestCase):
             [type(message) for message in self.local_messages],
             equal_to([GrantRequest, GrantRelease]),
         )
-        assert_that({to for to, _ in self.wire.news()}, equal_to({"flip1", "flip2"}))
+        assert_that({to for to, _ in self.wire.take_sent()}, equal_to({"flip1", "flip2"}))

@@ -65,11 +65,11 @@ class LeaseServerTestCase(SynchronousTestCase):
     ) -> None:
         points = tuple((datum, number) for datum in data)
         digest = voters_hash(VOTERS)
-        self.wire.hear(sender, GrantRequest(0, 0, nonce, "ip", digest, 5000, points))
+        self.wire.deliver(sender, GrantRequest(0, 0, nonce, "ip", digest, 5000, points))
 
     def sent(self, kind: type[Kind]) -> list[tuple[str, Kind]]:
         """Return the messages of one type sent since the last call, discarding the others."""
-        return [(to, message) for to, message in self.wire.news() if isinstance(message, kind)]
+        return [(to, message) for to, message in self.wire.take_sent() if isinstance(message, kind)]
 
 
 class AnswerTests(LeaseServerTestCase):
@@ -84,7 +84,7 @@ class AnswerTests(LeaseServerTestCase):
     def renewed(self, claims: dict[str, ClaimNumber], lease: int = 5000) -> bool:
         """Send a batch renewal from flip1, and return whether it is granted."""
         digest, points = voters_hash(VOTERS), claims_hash(claims)
-        self.wire.hear("flip1", GrantRenewal(0, 0, 3, "ip", digest, lease, points))
+        self.wire.deliver("flip1", GrantRenewal(0, 0, 3, "ip", digest, lease, points))
         ((to, answer),) = self.sent(AllGranted)
         assert_that([to, answer.nonce], equal_to(["flip1", 3]))
         return answer.same
@@ -95,7 +95,7 @@ class AnswerTests(LeaseServerTestCase):
         self.clock.advance(LEASE)
         assert_that(self.renewed({"a": FIRST, "b": FIRST}), equal_to(True))
         self.clock.advance(LEASE)
-        self.wire.news()
+        self.wire.take_sent()
         self.request("flip2", 10)
         assert_that(self.sent(GrantAnswer)[0][1].refused, equal_to((("a", FIRST),)))
 
@@ -118,7 +118,7 @@ class AnswerTests(LeaseServerTestCase):
     def test_grant_is_sent_only_once_it_is_durable(self) -> None:
         self.disk = Deferred()
         self.request("flip1", 9)
-        assert_that(self.wire.news(), empty())
+        assert_that(self.wire.take_sent(), empty())
         self.disk.callback(True)
         assert_that([to for to, _ in self.sent(GrantAnswer)], equal_to(["flip1"]))
 
@@ -126,13 +126,13 @@ class AnswerTests(LeaseServerTestCase):
         self.disk = Deferred()
         self.request("flip1", 9)
         self.disk.callback(False)
-        assert_that(self.wire.news(), empty())
+        assert_that(self.wire.take_sent(), empty())
 
     def test_conflicting_request_is_refused_and_the_owner_queried(self) -> None:
         self.request("flip1", 9)
-        self.wire.news()
+        self.wire.take_sent()
         self.request("flip2", 8)
-        ((to, answer), (owner, query)) = self.wire.news()
+        ((to, answer), (owner, query)) = self.wire.take_sent()
         assert isinstance(answer, GrantAnswer)
         assert isinstance(query, GrantQuery)
         assert_that([to, answer.nonce, answer.refused], equal_to(["flip2", 8, (("a", FIRST),)]))
@@ -141,8 +141,8 @@ class AnswerTests(LeaseServerTestCase):
     def test_waiting_claimant_is_granted_on_release(self) -> None:
         self.request("flip1", 9)
         self.request("flip2", 8)
-        self.wire.news()
-        self.wire.hear("flip1", GrantRelease(0, 0, "ip", (("a", FIRST),)))
+        self.wire.take_sent()
+        self.wire.deliver("flip1", GrantRelease(0, 0, "ip", (("a", FIRST),)))
         ((to, answer),) = self.sent(GrantAnswer)
         assert_that([to, answer.nonce, answer.granted], equal_to(["flip2", 8, (("a", FIRST),)]))
 
@@ -151,7 +151,7 @@ class AnswerTests(LeaseServerTestCase):
         for nonce in range(100):
             if nonce * 0.25 < kept(LEASE):
                 self.request("flip2", nonce)
-                self.wire.news()
+                self.wire.take_sent()
                 if kept(LEASE) - nonce * 0.25 < 0.25:
                     break
                 self.clock.advance(0.25)
@@ -163,9 +163,9 @@ class AnswerTests(LeaseServerTestCase):
     def test_claims_waiting_from_one_request_share_one_response(self) -> None:
         self.request("flip1", 9, FIRST, "abc")
         self.request("flip2", 8, SECOND, "abc")
-        self.wire.news()
+        self.wire.take_sent()
         points = tuple((datum, FIRST) for datum in "abc")
-        self.wire.hear("flip1", GrantRelease(0, 0, "ip", points))
+        self.wire.deliver("flip1", GrantRelease(0, 0, "ip", points))
         ((_, answer),) = self.sent(GrantAnswer)
         assert_that([datum for datum, _ in answer.granted], equal_to(["a", "b", "c"]))
 
@@ -173,29 +173,29 @@ class AnswerTests(LeaseServerTestCase):
         with capturedLogs() as logs:
             for _ in range(3):
                 request = GrantRequest(0, 0, 1, "ip", voters_hash(["me"]), 5000, (("a", FIRST),))
-                self.wire.hear("flip1", request)
+                self.wire.deliver("flip1", request)
             assert_that(logs, has_length(1))
             self.clock.advance(COMPLAINT_PAUSE)
-            self.wire.hear("flip1", request)
+            self.wire.deliver("flip1", request)
         assert_that(logs, has_length(2))
         assert_that(logs[0]["objection"], contains_string("voter list"))
-        assert_that([self.wire.news(), self.journal.grants()], equal_to([[], {}]))
+        assert_that([self.wire.take_sent(), self.journal.grants()], equal_to([[], {}]))
 
     def test_lease_longer_than_configured_is_ignored_with_a_warning(self) -> None:
         with capturedLogs() as logs:
             digest = voters_hash(VOTERS)
             request = GrantRequest(0, 0, 1, "ip", digest, 5001, (("a", FIRST),))
-            self.wire.hear("flip1", request)
+            self.wire.deliver("flip1", request)
         assert_that(logs[0]["objection"], contains_string("5001 ms"))
-        assert_that([self.wire.news(), self.journal.grants()], equal_to([[], {}]))
+        assert_that([self.wire.take_sent(), self.journal.grants()], equal_to([[], {}]))
 
     def test_no_timer_grants_after_stop(self) -> None:
         self.request("flip1", 9)
         self.request("flip2", 8)
         self.lease_server.stop()
-        self.wire.news()
+        self.wire.take_sent()
         self.clock.advance(10)
-        assert_that([self.wire.news(), self.clock.getDelayedCalls()], equal_to([[], []]))
+        assert_that([self.wire.take_sent(), self.clock.getDelayedCalls()], equal_to([[], []]))
 
 
 class HoldDownTests(LeaseServerTestCase):

@@ -33,7 +33,7 @@ class MembershipLoggerTests(SynchronousTestCase):
             self.config, self.membership.as_membership(), self.journal
         )
         for other in ("flip1", "flip2"):
-            self.others.say(other)
+            self.others.publish(other)
         self.seen = len(self.journal.events(100))
 
     def new_events(self) -> list[tuple[str, str]]:
@@ -48,24 +48,24 @@ class MembershipLoggerTests(SynchronousTestCase):
         assert_that(self.journal.events(100)[0].text, equal_to(text))
 
     def test_undetected_restart_of_a_peer_is_logged(self) -> None:
-        self.others.say("flip1", incarnation=2, boot=2)
+        self.others.publish("flip1", incarnation=2, boot=2)
         expected = [("restarted", "flip1 restarted (incarnation 2)")]
         assert_that(self.new_events(), equal_to(expected))
 
     def test_events_carry_the_member_and_system_as_fields(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
-        self.others.say("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.others.publish("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
         about = {event.kind: event.about for event in self.journal.events(9)}
         assert_that(about["down"], equal_to(EventDetails(source="flip1")))
         assert_that(about["standing"], equal_to(EventDetails("ip", source="flip2")))
 
     def test_each_eligibility_change_is_logged_once(self) -> None:
-        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
-        self.others.say(
+        self.others.publish("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.others.publish(
             "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
         )
-        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.RETURNED)
-        self.others.say("flip1")
+        self.others.publish("flip1", ineligible=("ip",), standing=EligibilityState.RETURNED)
+        self.others.publish("flip1")
         texts = [
             "ip: eligibility of flip1 changed from healthy to unhealthy",
             "ip: eligibility of flip1 changed from unhealthy to returned",
@@ -74,11 +74,11 @@ class MembershipLoggerTests(SynchronousTestCase):
         assert_that(self.new_events(), equal_to([("standing", text) for text in texts]))
 
     def test_first_health_check_is_logged_only_if_it_fails(self) -> None:
-        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNKNOWN)
-        self.others.say("flip1")
+        self.others.publish("flip1", ineligible=("ip",), standing=EligibilityState.UNKNOWN)
+        self.others.publish("flip1")
         assert_that(self.new_events(), empty())
-        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNKNOWN)
-        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.others.publish("flip1", ineligible=("ip",), standing=EligibilityState.UNKNOWN)
+        self.others.publish("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
         text = "ip: eligibility of flip1 changed from unknown to unhealthy"
         assert_that(self.new_events(), equal_to([("standing", text)]))
 
@@ -111,7 +111,7 @@ class MembershipLoggerTests(SynchronousTestCase):
         membership = FakeMembership(large)
         others = FakePeers(large, membership.roster)
         MembershipLogger(large, membership.as_membership(), self.journal)
-        others.say("flip1")
+        others.publish("flip1")
         self.new_events()
         for voter in voters:
             others.accuse("flip1", voter)
@@ -149,12 +149,12 @@ class MembershipLoggerTests(SynchronousTestCase):
     def test_refutation_is_logged_with_the_new_incarnation(self) -> None:
         self.others.accuse("flip1", "flip2", "me")
         self.new_events()
-        self.others.say("flip1", incarnation=2)
+        self.others.publish("flip1", incarnation=2)
         assert_that(self.new_events(), equal_to([("alive", "flip1 is alive (incarnation 2)")]))
 
     def test_start_and_end_of_a_graceful_shutdown_are_logged(self) -> None:
-        self.others.say("flip1", status=Status.LEAVING)
-        self.others.say("flip1", status=Status.LEFT)
+        self.others.publish("flip1", status=Status.LEAVING)
+        self.others.publish("flip1", status=Status.LEFT)
         expected = [
             ("leaving", "flip1 is leaving: graceful shutdown started"),
             ("left", "flip1 left: graceful shutdown complete"),
@@ -163,7 +163,7 @@ class MembershipLoggerTests(SynchronousTestCase):
 
     def test_claims_are_not_logged(self) -> None:
         """The reconciler logs them."""
-        self.others.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.others.publish("flip1", {"ip": {"a": Phase.HELD}})
         assert_that(self.new_events(), empty())
 
     def test_votes_against_this_node_are_not_logged(self) -> None:

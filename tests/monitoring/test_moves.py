@@ -39,8 +39,8 @@ class MovesCase(SynchronousTestCase):
         self.addCleanup(self.journal.close)
         self.reasons: dict[str, str] = {}
         self.begin(config(system(data=self.data), system("all", "ab", type="replicate")))
-        self.others.say("flip1", ip())
-        self.others.say("flip2")
+        self.others.publish("flip1", ip())
+        self.others.publish("flip2")
         self.summaries()
 
     def begin(self, config: Config) -> None:
@@ -85,9 +85,9 @@ class MovesTests(MovesCase):
         self.others.accuse("flip1", "me")
         self.clock.advance(1)
         self.others.accuse("flip1", "flip2")
-        self.others.say("flip2", ip(TAKING))
+        self.others.publish("flip2", ip(TAKING))
         assert_that(self.summaries(), empty())
-        self.others.say("flip2", ip())
+        self.others.publish("flip2", ip())
         (event,) = self.events()
         assert_that(event.about.unserved, equal_to(3.0))
         text = (
@@ -97,7 +97,7 @@ class MovesTests(MovesCase):
         assert_that(event.text, equal_to(text))
 
     def test_failover_is_reported_when_the_claim_precedes_the_votes(self) -> None:
-        self.others.say("flip2", ip())
+        self.others.publish("flip2", ip())
         assert_that(self.summaries(), empty())
         self.others.accuse("flip1", "me", "flip2")
         assert_that(self.summaries(), equal_to([("taken", "a", "flip1", "flip2", "down")]))
@@ -110,46 +110,46 @@ class MovesTests(MovesCase):
             ("stopped", {"status": Status.LEAVING}),
         )
         for reason, fields in causes:
-            self.others.say("flip1", ip(RELEASING), **fields)
-            self.others.say("flip1", **fields)
-            self.others.say("flip2", ip())
+            self.others.publish("flip1", ip(RELEASING), **fields)
+            self.others.publish("flip1", **fields)
+            self.others.publish("flip2", ip())
             expected = [("taken", "a", "flip1", "flip2", reason)]
             assert_that(self.summaries(), equal_to(expected), reason)
-            self.others.say("flip2")
-            self.others.say("flip1", ip())
+            self.others.publish("flip2")
+            self.others.publish("flip1", ip())
             self.summaries()
 
     def test_own_handover_includes_the_local_reason(self) -> None:
-        self.others.say("flip1")
+        self.others.publish("flip1")
         self.membership.amend(claims=ip(), status=Status.ACTIVE)
         self.summaries()
         self.reasons["ip"] = "link down: eth0"
         self.membership.amend(ineligible=("ip",), standings=bytes([EligibilityState.UNFIT]))
         self.membership.amend(claims={})
-        self.others.say("flip1", ip())
+        self.others.publish("flip1", ip())
         assert_that(self.events()[0].text, contains_string("moved from me to flip1: me: link down"))
 
     def test_healthy_owners_release_is_attributed_to_the_latest_change(self) -> None:
-        self.others.say("flip2", incarnation=2, boot=2, status=Status.JOINING)
-        self.others.say("flip2", incarnation=2, boot=2)
-        self.others.say("flip1", ip(RELEASING))
-        self.others.say("flip1")
-        self.others.say("flip2", ip(), incarnation=2, boot=2)
+        self.others.publish("flip2", incarnation=2, boot=2, status=Status.JOINING)
+        self.others.publish("flip2", incarnation=2, boot=2)
+        self.others.publish("flip1", ip(RELEASING))
+        self.others.publish("flip1")
+        self.others.publish("flip2", ip(), incarnation=2, boot=2)
         assert_that(self.summaries(), equal_to([("taken", "a", "flip1", "flip2", "back")]))
-        self.others.say("flip2", ip(RELEASING), incarnation=2, boot=2, digest=b"another")
-        self.others.say("flip2", incarnation=2, boot=2, digest=b"another")
-        self.others.say("flip1", ip())
+        self.others.publish("flip2", ip(RELEASING), incarnation=2, boot=2, digest=b"another")
+        self.others.publish("flip2", incarnation=2, boot=2, digest=b"another")
+        self.others.publish("flip1", ip())
         assert_that(self.summaries(), equal_to([("taken", "a", "flip2", "flip1", "configuration")]))
         self.clock.advance(3600)
-        self.others.say("flip1")
-        self.others.say("flip2", ip(), incarnation=2, boot=2, digest=b"another")
+        self.others.publish("flip1")
+        self.others.publish("flip2", ip(), incarnation=2, boot=2, digest=b"another")
         assert_that(self.summaries(), equal_to([("taken", "a", "flip1", "flip2", "division")]))
 
     def test_return_after_the_next_owner_failed_reports_that_failure(self) -> None:
-        self.others.say("flip1")
-        self.others.say("flip2", ip(TAKING))
-        self.others.say("flip2", ineligible=("ip",))
-        self.others.say("flip1", ip())
+        self.others.publish("flip1")
+        self.others.publish("flip2", ip(TAKING))
+        self.others.publish("flip2", ineligible=("ip",))
+        self.others.publish("flip1", ip())
         (event,) = self.events()
         assert_that(event.about.reason, equal_to("failing"))
         text = "; then flip2 failed to hold its resources"
@@ -157,29 +157,29 @@ class MovesTests(MovesCase):
 
     def test_end_of_split_brain_is_reported_as_a_release(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
-        self.others.say("flip2", ip())
+        self.others.publish("flip2", ip())
         self.summaries()
-        self.others.say("flip1", ip(), incarnation=2)
-        self.others.say("flip1", ip(RELEASING), incarnation=2)
-        self.others.say("flip1", incarnation=2)
+        self.others.publish("flip1", ip(), incarnation=2)
+        self.others.publish("flip1", ip(RELEASING), incarnation=2)
+        self.others.publish("flip1", incarnation=2)
         assert_that(self.summaries(), equal_to([("released", "a", "flip1", "flip2", "double")]))
 
     def test_cancelled_release_is_not_a_move(self) -> None:
-        self.others.say("flip1", ip(RELEASING))
-        self.others.say("flip1", ip())
-        self.others.say("flip2", ip(data="b"))
+        self.others.publish("flip1", ip(RELEASING))
+        self.others.publish("flip1", ip())
+        self.others.publish("flip2", ip(data="b"))
         assert_that(self.summaries(), equal_to([("taken", "b", None, "flip2", "vacant")]))
 
     def test_reacquiring_after_an_undetected_restart_is_reported(self) -> None:
-        self.others.say("flip1", ip(Phase.UNSURE), incarnation=2, boot=2)
-        self.others.say("flip1", ip(), incarnation=2, boot=2)
+        self.others.publish("flip1", ip(Phase.UNSURE), incarnation=2, boot=2)
+        self.others.publish("flip1", ip(), incarnation=2, boot=2)
         (event,) = self.events()
         assert_that(event.text, equal_to("ip: flip1 reacquired a: flip1 restarted"))
 
     def test_resource_held_before_a_restart_is_reported_as_moved(self) -> None:
         self.journal.hold(Held("ip", "b", HELD, (), "{}", ("b",)))
         self.begin(self.config)
-        self.others.say("flip1", ip(data="ab"))
+        self.others.publish("flip1", ip(data="ab"))
         assert_that(self.summaries(), equal_to([("taken", "b", "me", "flip1", "restarted")]))
 
     def test_unserved_resource_is_reported_once_and_only_with_quorum(self) -> None:
@@ -190,14 +190,14 @@ class MovesTests(MovesCase):
         self.membership.in_touch = True
         self.clock.pump([LATE] * 3)
         assert_that(self.summaries(), equal_to([("unserved", "a", "flip1", None, "down")]))
-        self.others.say("flip2", ip())
+        self.others.publish("flip2", ip())
         assert_that(self.summaries(), equal_to([("taken", "a", "flip1", "flip2", "down")]))
         self.clock.advance(LATE)
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_isolated_node_reports_its_release_immediately(self) -> None:
         """The node may never learn which node acquired the resource."""
-        self.others.say("flip1")
+        self.others.publish("flip1")
         self.membership.amend(claims=ip())
         self.summaries()
         self.membership.in_touch = False
@@ -209,13 +209,13 @@ class MovesTests(MovesCase):
 
     def test_removed_data_point_is_reported_as_released_not_unserved(self) -> None:
         self.moves.switch(config(system(data="bc")))
-        self.others.say("flip1", digest=b"another")
+        self.others.publish("flip1", digest=b"another")
         assert_that(self.summaries(), equal_to([("released", "a", "flip1", None, "configuration")]))
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_replicas_are_acquired_and_released_but_never_moved(self) -> None:
-        self.others.say("flip1", ip() | {"all": {"a": HELD}})
-        self.others.say("flip2", {"all": {"a": HELD}})
+        self.others.publish("flip1", ip() | {"all": {"a": HELD}})
+        self.others.publish("flip2", {"all": {"a": HELD}})
         self.others.accuse("flip2", "me", "flip1")
         expected = [
             ("taken", "a", None, "flip1", "vacant"),
@@ -231,23 +231,23 @@ class BatchingTests(MovesCase):
     data = "abcdefghij"
 
     def test_gradual_failover_is_reported_in_one_event(self) -> None:
-        self.others.say("flip1", ip(data=self.data))
+        self.others.publish("flip1", ip(data=self.data))
         self.summaries()
         self.others.accuse("flip1", "me", "flip2")
-        self.others.say("flip2", ip(data="abc"))
-        self.others.say("flip2", ip(data="abcdefg"))
+        self.others.publish("flip2", ip(data="abc"))
+        self.others.publish("flip2", ip(data="abcdefg"))
         assert_that(self.summaries(), empty())
-        self.others.say("flip2", ip(data=self.data))
+        self.others.publish("flip2", ip(data=self.data))
         self.clock.advance(PAUSE)
         (event,) = self.events()
         assert_that("".join(event.about.data), equal_to(self.data))
         assert_that(event.text, contains_string("10 data points (a, b, c, d, e and 5 more) moved"))
 
     def test_incomplete_failover_is_reported_after_a_bounded_wait(self) -> None:
-        self.others.say("flip1", ip(data="ab"))
+        self.others.publish("flip1", ip(data="ab"))
         self.summaries()
         self.others.accuse("flip1", "me", "flip2")
-        self.others.say("flip2", ip(data="a"))
+        self.others.publish("flip2", ip(data="a"))
         self.clock.pump([PAUSE] * 9)
         assert_that(self.summaries(), empty())
         self.clock.pump([PAUSE] * 2)

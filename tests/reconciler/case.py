@@ -72,7 +72,7 @@ class ReconcilerTestCase(SynchronousTestCase):
         self.reconciler.start()
         for other in self.config.servers:
             if other != "me" and peer_status is not None:
-                self.peers.say(other, digest=self.config.digest, status=peer_status)
+                self.peers.publish(other, digest=self.config.digest, status=peer_status)
 
     def hooks_of(self, name: str) -> dict[str, Hook]:
         """Return a system's resolved hooks."""
@@ -101,7 +101,7 @@ class ReconcilerTestCase(SynchronousTestCase):
         """Activate this node and acquire its own data point."""
         self.act()
         self.succeed_all()
-        self.hooks.news()
+        self.hooks.take_started()
         assert_that(self.claims(), equal_to({"a": "HELD"}))
 
     def succeed_all(self) -> None:
@@ -115,7 +115,7 @@ class ReconcilerTestCase(SynchronousTestCase):
         """Advance the clock and return the hooks started since the last call."""
         for step in (0, seconds, 0):
             self.clock.advance(step)
-        return self.hooks.news()
+        return self.hooks.take_started()
 
     def claims(self, name: str = "ip") -> dict[str, str]:
         """Return this node's published claims."""

@@ -50,7 +50,7 @@ class FakePeers:
         self._roster = roster
         self._versions: dict[str, int] = {}
 
-    def say(
+    def publish(
         self,
         member: str,
         claims: Claims | None = None,
@@ -119,7 +119,7 @@ class Hooks:
         self.running[point] = Deferred(killed)
         return self.running[point]
 
-    def news(self) -> list[str]:
+    def take_started(self) -> list[str]:
         """Return the hooks started since the last call."""
         started, self.started = self.started, []
         return started
@@ -145,12 +145,12 @@ class Wire:
     def grant(self, peer: str, message: GrantMessage) -> None:
         self.sent.append((peer, message))
 
-    def news(self) -> list[tuple[str, GrantMessage]]:
+    def take_sent(self) -> list[tuple[str, GrantMessage]]:
         """Return the messages sent since the last call."""
         sent, self.sent = self.sent, []
         return sent
 
-    def hear(self, sender: str, message: GrantMessage) -> None:
+    def deliver(self, sender: str, message: GrantMessage) -> None:
         """Deliver a message."""
         self.answers[type(message)](sender, message)
 

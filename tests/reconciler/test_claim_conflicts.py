@@ -34,8 +34,8 @@ class ConflictCheckTestCase(SynchronousTestCase):
         self.roster.subscribe(self.cluster_view.learn)
         self.placement: Any = SimpleNamespace(candidates=None, owners={})
         self.conflict_check = self.new_check()
-        self.peers.say("flip1")
-        self.peers.say("flip2")
+        self.peers.publish("flip1")
+        self.peers.publish("flip2")
         self.candidates("me", "flip1", "flip2")
         self.clock.advance(RECENT + 1)
 
@@ -128,10 +128,10 @@ class ConsultationTests(ConflictCheckTestCase):
 
     def test_down_leaving_and_unreachable_peers_are_not_asked(self) -> None:
         self.peers.accuse("flip1", "me", "flip2")
-        self.peers.say("flip2", status=Status.LEAVING)
+        self.peers.publish("flip2", status=Status.LEAVING)
         self.open("a")
         assert_that((self.asked, self.cleared), equal_to(({}, ["a"])))
-        self.peers.say("flip2")
+        self.peers.publish("flip2")
         self.reachable["flip2"] = False
         self.open("b")
         assert_that(self.asked, empty())

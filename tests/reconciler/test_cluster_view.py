@@ -51,12 +51,12 @@ class ClusterViewTestCase(SynchronousTestCase):
 class ClaimTests(ClusterViewTestCase):
     def test_peer_without_a_record_may_claim_anything(self) -> None:
         assert_that(self.claims(), equal_to({"flip1": None, "flip2": None}))
-        self.peers.say("flip1")
+        self.peers.publish("flip1")
         assert_that(self.claims(), equal_to({"flip2": None}))
 
     def test_peer_with_undelivered_claims_may_claim_anything(self) -> None:
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}}, hidden=True)
-        self.peers.say("flip2")
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}}, hidden=True)
+        self.peers.publish("flip2")
         assert_that(self.claims(), equal_to({"flip1": None}))
 
     def test_arbiter_claims_nothing_even_without_a_record(self) -> None:
@@ -64,33 +64,33 @@ class ClaimTests(ClusterViewTestCase):
         assert_that(self.claims(), equal_to({"flip1": None}))
 
     def test_claims_of_present_peers_count_in_every_phase(self) -> None:
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
-        self.peers.say("flip2", {"ip": {"a": Phase.TAKING, "b": Phase.UNSURE}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip2", {"ip": {"a": Phase.TAKING, "b": Phase.UNSURE}})
         expected = {"flip1": Phase.HELD, "flip2": Phase.TAKING}
         assert_that(self.claims(), equal_to(expected))
         assert_that(self.claims("b"), equal_to({"flip2": Phase.UNSURE}))
         assert_that(self.claims("c"), empty())
 
     def test_claims_do_not_count_while_a_peer_is_down_or_has_left(self) -> None:
-        self.peers.say("flip2")
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip2")
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
         self.peers.accuse("flip1", "me", "flip2")
         assert_that(self.claims(), empty())
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}}, incarnation=2)
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}}, incarnation=2)
         assert_that(self.claims(), equal_to({"flip1": Phase.HELD}))
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}}, incarnation=2, status=Status.LEFT)
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}}, incarnation=2, status=Status.LEFT)
         assert_that(self.claims(), empty())
 
     def test_change_reports_only_data_points_whose_claims_changed(self) -> None:
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         assert_that(self.touched, equal_to([("ip", "a"), ("ip", "b")]))
         self.touched.clear()
-        self.peers.say("flip1", {"ip": {"b": Phase.RELEASING, "a": Phase.HELD}})
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.RELEASING, "a": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
         assert_that(self.touched, equal_to([("ip", "b"), ("ip", "b")]))
 
     def test_own_claims_are_excluded(self) -> None:
-        self.peers.say("me", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("me", {"ip": {"a": Phase.HELD}})
         assert_that([self.touched, "me" in self.claims()], equal_to([[], False]))
 
     @settings(max_examples=50)
@@ -108,7 +108,7 @@ class ClaimTests(ClusterViewTestCase):
     ) -> None:
         self.build()
         for member, phases in records:
-            self.peers.say(member, {"ip": phases})
+            self.peers.publish(member, {"ip": phases})
         for datum in "abc":
             expected: dict[str, Phase | None] = {}
             for member in ("flip1", "flip2"):
@@ -125,13 +125,13 @@ class UnsureTests(ClusterViewTestCase):
 
     def test_unsure_claim_of_an_ineligible_peer_can_be_outranked(self) -> None:
         """An eligible peer is still awaited, and so is a peer whose claims are unknown."""
-        self.peers.say("flip2")
-        self.peers.say("flip1", {"ip": {"a": Phase.UNSURE}})
+        self.peers.publish("flip2")
+        self.peers.publish("flip1", {"ip": {"a": Phase.UNSURE}})
         assert_that(self.cluster_view.rivals("ip", "a").vacant, equal_to(False))
-        self.peers.say("flip1", {"ip": {"a": Phase.UNSURE}}, ineligible=("ip",))
+        self.peers.publish("flip1", {"ip": {"a": Phase.UNSURE}}, ineligible=("ip",))
         rivals = self.cluster_view.rivals("ip", "a")
         assert_that((rivals.vacant, rivals.outranking, rivals.blocked), equal_to((True,) * 3))
-        self.peers.say("flip2", {"ip": {"a": Phase.HELD}}, hidden=True)
+        self.peers.publish("flip2", {"ip": {"a": Phase.HELD}}, hidden=True)
         assert_that(self.cluster_view.rivals("ip", "a").vacant, equal_to(False))
 
 
@@ -143,20 +143,20 @@ class EligibilityTests(ClusterViewTestCase):
     def test_down_and_leaving_peers_are_not_candidates(self) -> None:
         self.peers.accuse("flip1", "me", "flip2", incarnation=0)
         assert_that(self.cluster_view.candidates("ip").servers, equal_to(ALL - {"flip1"}))
-        self.peers.say("flip1", status=Status.LEAVING)
+        self.peers.publish("flip1", status=Status.LEAVING)
         assert_that(self.cluster_view.candidates("ip").servers, equal_to(ALL - {"flip1"}))
 
     def test_ineligible_peer_is_a_candidate_only_if_all_are_ineligible(self) -> None:
-        self.peers.say("flip1", ineligible=("ip",))
+        self.peers.publish("flip1", ineligible=("ip",))
         assert_that(self.cluster_view.candidates("ip").servers, equal_to(ALL - {"flip1"}))
-        self.peers.say("flip2", ineligible=("ip",))
-        self.peers.say("me", ineligible=("ip",))
+        self.peers.publish("flip2", ineligible=("ip",))
+        self.peers.publish("me", ineligible=("ip",))
         assert_that(self.cluster_view.candidates("ip").servers, equal_to(ALL))
 
     def test_node_is_alone_when_no_peer_could_take_over(self) -> None:
         assert_that(self.cluster_view.alone("ip"), equal_to(False))
-        self.peers.say("flip1", ineligible=("ip",))
-        self.peers.say("flip2", status=Status.LEAVING)
+        self.peers.publish("flip1", ineligible=("ip",))
+        self.peers.publish("flip2", status=Status.LEAVING)
         assert_that(self.cluster_view.alone("ip"), equal_to(True))
 
     def test_next_owner_is_ready_when_active_or_already_holding(self) -> None:
@@ -166,14 +166,14 @@ class EligibilityTests(ClusterViewTestCase):
             (Status.JOINING, Phase.HELD),
             (Status.ACTIVE, Phase.TAKING),
         ):
-            self.peers.say("flip1", {"ip": {"a": phase}}, status=status)
+            self.peers.publish("flip1", {"ip": {"a": phase}}, status=status)
             ready.append(self.cluster_view.ready("flip1", "ip", "a"))
         assert_that(ready, equal_to([False, False, True, True]))
 
     def test_outdated_peer_is_ready_only_for_what_it_holds(self) -> None:
         """R7: a node with an earlier configuration acquires nothing."""
         self.build(config_version=1)
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
         assert_that(
             [self.cluster_view.ready("flip1", "ip", datum) for datum in "ab"],
             equal_to([True, False]),
@@ -183,36 +183,38 @@ class EligibilityTests(ClusterViewTestCase):
         ready = []
         for phase in (Phase.TAKING, Phase.HELD):
             claims = {"ip": {"a": phase}}
-            self.peers.say("flip1", claims, ineligible=("ip",), standing=EligibilityState.UNKNOWN)
+            self.peers.publish(
+                "flip1", claims, ineligible=("ip",), standing=EligibilityState.UNKNOWN
+            )
             ready.append(self.cluster_view.ready("flip1", "ip", "a"))
         assert_that(ready, equal_to([False, True]))
 
     def test_only_eligible_peers_that_acquire_or_hold_are_serving(self) -> None:
-        self.peers.say("flip1", {"ip": {"a": Phase.TAKING}})
-        self.peers.say("flip2", {"ip": {"b": Phase.HELD}}, ineligible=("ip",))
+        self.peers.publish("flip1", {"ip": {"a": Phase.TAKING}})
+        self.peers.publish("flip2", {"ip": {"b": Phase.HELD}}, ineligible=("ip",))
         assert_that(self.cluster_view.serving("ip"), equal_to({"flip1"}))
-        self.peers.say("flip1", {"ip": {"a": Phase.RELEASING}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.RELEASING}})
         assert_that(self.cluster_view.serving("ip"), empty())
 
     def test_eligibility_states_follow_the_records_of_present_nodes(self) -> None:
         seen = []
         for state in (EligibilityState.UNFIT, EligibilityState.DRAINED):
-            self.peers.say("flip1", ineligible=("ip",), standing=state)
+            self.peers.publish("flip1", ineligible=("ip",), standing=state)
             seen.append(self.cluster_view.standings("ip")["flip1"])
-        self.peers.say("flip1")
+        self.peers.publish("flip1")
         seen.append(self.cluster_view.standings("ip")["flip1"])
         assert_that(
             seen, equal_to([EligibilityState.UNFIT, EligibilityState.DRAINED, EligibilityState.FIT])
         )
-        self.peers.say("flip2")
-        self.peers.say("flip1", status=Status.LEAVING)
+        self.peers.publish("flip2")
+        self.peers.publish("flip1", status=Status.LEAVING)
         assert_that(sorted(self.cluster_view.standings("ip")), equal_to(["flip2", "me"]))
         self.peers.accuse("flip2", "me", "flip1", incarnation=1)
         assert_that(sorted(self.cluster_view.standings("ip")), equal_to(["me"]))
 
     def test_unreachable_next_owner_is_not_ready(self) -> None:
         """M6: a late datagram does not make it ready."""
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
         self.reachable["flip1"] = False
         assert_that(self.cluster_view.ready("flip1", "ip", "a"), equal_to(False))
 
@@ -221,40 +223,40 @@ class ConfigurationTests(ClusterViewTestCase):
     """R7: the configuration that decides the placement."""
 
     def test_node_plans_if_all_configurations_match(self) -> None:
-        self.peers.say("flip1")
+        self.peers.publish("flip1")
         assert_that(
             [self.cluster_view.differing(), self.cluster_view.planning()], equal_to([[], True])
         )
 
     def test_higher_version_plans_regardless_of_digest(self) -> None:
         self.build(config_version=1)
-        self.peers.say("flip1", digest=OTHER, config_version=0)
+        self.peers.publish("flip1", digest=OTHER, config_version=0)
         assert_that(self.cluster_view.differing(), equal_to(["flip1"]))
         assert_that(self.cluster_view.planning(), equal_to(True))
-        self.peers.say("flip2", digest=OTHER, config_version=2)
+        self.peers.publish("flip2", digest=OTHER, config_version=2)
         assert_that(self.cluster_view.differing(), contains_inanyorder("flip1", "flip2"))
         assert_that(self.cluster_view.planning(), equal_to(False))
 
     def test_greater_digest_plans_among_equal_versions(self) -> None:
         planning = []
         for digest in (b"00000000", b"99999999"):
-            self.peers.say("flip1", digest=digest)
+            self.peers.publish("flip1", digest=digest)
             planning.append(self.cluster_view.planning())
         assert_that(planning, equal_to([True, False]))
 
     def test_configuration_of_a_down_peer_is_ignored_until_it_returns(self) -> None:
-        self.peers.say("flip1", digest=OTHER, config_version=2)
+        self.peers.publish("flip1", digest=OTHER, config_version=2)
         assert_that(self.cluster_view.planning(), equal_to(False))
         self.peers.accuse("flip1", "me", "flip2")
         assert_that(
             [self.cluster_view.differing(), self.cluster_view.planning()], equal_to([[], True])
         )
-        self.peers.say("flip1", digest=OTHER, config_version=2, incarnation=2)
+        self.peers.publish("flip1", digest=OTHER, config_version=2, incarnation=2)
         assert_that(self.cluster_view.planning(), equal_to(False))
 
     def test_peer_has_no_rank_until_its_record_arrives(self) -> None:
         assert_that(self.cluster_view.rank_of("flip1"), none())
-        self.peers.say("flip1", config_version=3)
+        self.peers.publish("flip1", config_version=3)
         assert_that(self.cluster_view.rank_of("flip1"), equal_to((3, self.config.digest)))
 
 
@@ -264,26 +266,26 @@ class GroupTests(ClusterViewTestCase):
     def build(self, **settings: Any) -> None:
         self.group = Point("a", ("a", "x", "y"), None, {})
         super().build(**settings)
-        self.peers.say("flip1")
-        self.peers.say("flip2")
+        self.peers.publish("flip1")
+        self.peers.publish("flip2")
         self.touched.clear()
 
     def system(self) -> System:
         return system(data="abc", special={"a": self.group})
 
     def test_claim_on_a_member_counts_for_its_group(self) -> None:
-        self.peers.say("flip1", {"ip": {"x": Phase.TAKING}})
+        self.peers.publish("flip1", {"ip": {"x": Phase.TAKING}})
         assert_that(self.claims(), equal_to({"flip1": Phase.TAKING}))
         assert_that(self.touched, equal_to([("ip", "a")]))
 
     def test_most_obstructive_member_claim_counts(self) -> None:
         claims = {"a": Phase.TAKING, "x": Phase.HELD, "y": Phase.UNSURE}
-        self.peers.say("flip1", {"ip": claims})
-        self.peers.say("flip2", {"ip": {"y": Phase.UNSURE, "x": Phase.TAKING}})
+        self.peers.publish("flip1", {"ip": claims})
+        self.peers.publish("flip2", {"ip": {"y": Phase.UNSURE, "x": Phase.TAKING}})
         assert_that(self.claims(), equal_to({"flip1": Phase.HELD, "flip2": Phase.UNSURE}))
 
     def test_member_claim_does_not_affect_other_data_points(self) -> None:
-        self.peers.say("flip1", {"ip": {"x": Phase.HELD, "z": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"x": Phase.HELD, "z": Phase.HELD}})
         assert_that([self.claims("b"), self.claims("z")], equal_to([{}, {"flip1": Phase.HELD}]))
 
 
@@ -294,7 +296,7 @@ class ObstacleTests(ClusterViewTestCase):
         self.kind = type
         self.build()
         for other in ("flip1", "flip2"):
-            self.peers.say(other)
+            self.peers.publish(other)
         self.cluster_view.hinder(lambda system, datum: None, lambda system: False, always=True)
         self.cluster_view.hinder(
             lambda system, datum: f"{system} {datum} is not free",

@@ -38,7 +38,7 @@ class FailbackCase(ReconcilerTestCase):
     def fail_check(self) -> None:
         """Fail the health check and let a peer take over."""
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
         self.wait()
         self.succeed_all()
 
@@ -73,7 +73,9 @@ class ManualTests(FailbackCase):
         standings = encode_standings(
             [EligibilityState.DRAINED], [ExclusionCause.SETTING], {"ip": SETTING_PENALTY}
         )
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standings=standings)
+        self.peers.publish(
+            "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standings=standings
+        )
         self.recover()
         record = self.membership.own.record
         assert_that(unhindered(record, "ip"), equal_to(EligibilityState.RETURNED))
@@ -97,13 +99,13 @@ class ManualTests(FailbackCase):
         self.hold_own()
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         for other in ("flip1", "flip2"):
-            self.peers.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
+            self.peers.publish(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.recover()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_node_that_was_voted_down_waits(self) -> None:
         self.hold_own()
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.find_down()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
@@ -111,13 +113,13 @@ class ManualTests(FailbackCase):
         self.hold_own()
         self.fail_check()
         self.recover()
-        self.peers.say("flip2", {"ip": {"c": Phase.HELD}})
+        self.peers.publish("flip2", {"ip": {"c": Phase.HELD}})
         self.peers.accuse("flip1", "me", "flip2", incarnation=1)
         self.wait()
         assert_that(
             [self.state(), self.events()[-1]], equal_to([EligibilityState.FIT, "undrained"])
         )
-        self.peers.say("flip1", incarnation=2)
+        self.peers.publish("flip1", incarnation=2)
         self.wait()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
@@ -134,10 +136,10 @@ class ManualTests(FailbackCase):
         self.hold_own()
         self.fail_check()
         self.recover()
-        self.peers.say("flip2", status=Status.LEAVING)
+        self.peers.publish("flip2", status=Status.LEAVING)
         self.clock.advance(1)
         assert_that(self.reconciler.systems["ip"].wanted, empty())
-        self.peers.say("flip2")
+        self.peers.publish("flip2")
         self.clock.advance(1)
         assert_that(self.reconciler.systems["ip"].wanted, empty())
 
@@ -154,28 +156,28 @@ class StartTests(FailbackCase):
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_node_waits_if_peers_already_serve(self) -> None:
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         self.act()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
         assert_that(self.reconciler.systems["ip"].wanted, empty())
 
     def test_node_does_not_wait_for_a_peer_that_started_with_it(self) -> None:
         self.build(failback=math.inf, peer_status=Status.JOINING)
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_node_waits_for_a_serving_peer_that_had_lost_quorum(self) -> None:
         self.build(failback=math.inf, peer_status=None)
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}}, status=Status.JOINING)
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}}, status=Status.JOINING)
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
     def test_peer_with_only_unsure_claims_counts_as_starting(self) -> None:
         self.build(failback=math.inf, peer_status=None)
-        self.peers.say("flip1", {"ip": {"b": Phase.UNSURE}}, status=Status.JOINING)
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.UNSURE}}, status=Status.JOINING)
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
@@ -187,13 +189,13 @@ class StartTests(FailbackCase):
         ):
             self.build(failback=math.inf, peer_status=None)
             self.act()
-            self.peers.say("flip1", {"ip": {"b": phase}}, status=status)
+            self.peers.publish("flip1", {"ip": {"b": phase}}, status=status)
             self.wait()
             assert_that(self.state(), equal_to(state))
 
     def test_regaining_quorum_is_not_a_start(self) -> None:
         self.act()
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.become(in_touch=False, settled=False)
         self.act()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
@@ -202,7 +204,7 @@ class StartTests(FailbackCase):
         self.build(failback=math.inf, peer_status=Status.JOINING)
         self.reconciler.eligibility.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
         self.reconciler.eligibility.admit("unknown")
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
@@ -210,7 +212,7 @@ class StartTests(FailbackCase):
         self.build(failback=math.inf, peer_status=Status.JOINING)
         self.reconciler.eligibility.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
         self.act()
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.reconciler.eligibility.admit("unknown")
         self.wait()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
@@ -219,7 +221,7 @@ class StartTests(FailbackCase):
         self.build(failback=math.inf, peer_status=Status.JOINING)
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.act()
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
         self.recover()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
@@ -297,7 +299,7 @@ class StallTests(FailbackCase):
     def test_node_waits_for_the_delay_if_a_peer_took_over(self) -> None:
         self.stall()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
         self.finish_sync()
         assert_that(
             [self.state(), self.events()[-1]], equal_to([EligibilityState.RETURNED, "returned"])
@@ -308,31 +310,31 @@ class StallTests(FailbackCase):
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_node_waits_if_a_different_peer_serves_after_the_stall(self) -> None:
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.stall()
-        self.peers.say("flip1", ineligible=("ip",), standing=EligibilityState.RETURNED)
+        self.peers.publish("flip1", ineligible=("ip",), standing=EligibilityState.RETURNED)
         self.clock.advance(0)
-        self.peers.say("flip2", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
+        self.peers.publish("flip2", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         self.finish_sync()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
     def test_wait_does_not_end_on_stale_records(self) -> None:
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.find_down()
         self.membership.become(in_touch=False, settled=False)
-        self.peers.say("flip1", status=Status.LEAVING)
+        self.peers.publish("flip1", status=Status.LEAVING)
         self.clock.advance(0)
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
         self.finish_sync()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_node_does_not_wait_if_no_peer_took_over(self) -> None:
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.stall()
-        self.peers.say("flip1")
+        self.peers.publish("flip1")
         self.finish_sync()
         assert_that([self.state(), self.reasons()], equal_to([EligibilityState.FIT, ""]))
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.become(in_touch=False, settled=False)
         self.finish_sync()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
@@ -342,14 +344,14 @@ class StallTests(FailbackCase):
         self.wait()
         self.membership.become(in_touch=False, settled=False)
         self.recover()
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
         self.finish_sync()
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
 
     def test_undrain_during_the_sync_ends_the_wait(self) -> None:
         self.stall()
         self.reconciler.failback.undrain(("ip",))
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
         self.finish_sync()
         assert_that(
             [self.state(), self.events()[-1]], equal_to([EligibilityState.FIT, "undrained"])
@@ -385,7 +387,7 @@ class DrainTests(FailbackCase):
         self.hold_own()
         self.reconciler.failback.drain(("ip",))
         for other in ("flip1", "flip2"):
-            self.peers.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
+            self.peers.publish(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.clock.advance(1)
         assert_that(self.reconciler.systems["ip"].wanted, equal_to(frozenset("abc")))
         assert_that(self.state(), equal_to(EligibilityState.DRAINED))
@@ -421,10 +423,10 @@ class AllUnhealthyTests(FailbackCase):
         """Make all three nodes unhealthy."""
         self.hold_own()
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
-        self.peers.say(
+        self.peers.publish(
             "flip1", {"ip": {"b": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
         )
-        self.peers.say("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.peers.publish("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.clock.advance(0)
 
     def test_resources_stay_and_alarm_lasts_until_a_node_recovers(self) -> None:
@@ -438,17 +440,17 @@ class AllUnhealthyTests(FailbackCase):
             contains_string("stay"),
         )
         assert_that(self.events()[-1], equal_to("nobody-fit"))
-        self.peers.say("flip2")
+        self.peers.publish("flip2")
         self.clock.advance(0)
         assert_that(self.reconciler.no_healthy_node.alarms, empty())
         assert_that(self.events()[-1], equal_to("fit"))
         assert_that(self.wait(0.1), equal_to(["down a"]))
 
     def test_resource_stays_with_its_current_not_its_default_owner(self) -> None:
-        self.peers.say(
+        self.peers.publish(
             "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
         )
-        self.peers.say("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.peers.publish("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.act()
         assert_that(self.reconciler.systems["ip"].owners["a"], equal_to("flip1"))
@@ -484,14 +486,14 @@ class ReplicateTests(FailbackCase):
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         assert_that(self.wait(), equal_to(["down a"]))
         self.succeed_all()
-        self.hooks.news()
+        self.hooks.take_started()
         self.reconciler.eligibility.admit(UNFIT)
         assert_that(self.wait(), equal_to(["alive a"]))
 
     def test_node_keeps_its_resources_if_all_are_unhealthy(self) -> None:
         self.hold_own()
         for other in ("flip1", "flip2"):
-            self.peers.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
+            self.peers.publish(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         assert_that(self.wait(5), empty())
 

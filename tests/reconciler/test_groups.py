@@ -71,7 +71,7 @@ class ChangedTests(GroupTestCase):
     def test_changed_group_is_released_as_recorded_then_acquired(self) -> None:
         self.build(left=(held("a", "a", "y", config=ETH1),))
         self.act()
-        assert_that(self.hooks.news(), equal_to(["down a"]))
+        assert_that(self.hooks.take_started(), equal_to(["down a"]))
         call = self.call()
         assert_that([call.members, call.hook.argv], equal_to([("a", "y"), OLD]))
         (recorded,) = self.journal.held()
@@ -83,7 +83,7 @@ class ChangedTests(GroupTestCase):
     def test_unchanged_group_is_not_released(self) -> None:
         self.build(left=(held("a", "a", "x", config=ETH1),))
         self.act()
-        assert_that(self.hooks.news(), equal_to(["alive a"]))
+        assert_that(self.hooks.take_started(), equal_to(["alive a"]))
 
 
 class OverlapTests(GroupTestCase):
@@ -92,7 +92,7 @@ class OverlapTests(GroupTestCase):
     def test_group_waits_for_the_release_of_a_joined_member(self) -> None:
         self.build(left=(held("x"),))
         self.act()
-        assert_that(self.hooks.news(), equal_to(["down x"]))
+        assert_that(self.hooks.take_started(), equal_to(["down x"]))
         assert_that(self.wait(60), empty())
         self.hooks.fail("x")
         assert_that(self.wait(0.4), empty())
@@ -103,7 +103,7 @@ class OverlapTests(GroupTestCase):
     def test_former_member_waits_for_the_release_of_its_group(self) -> None:
         self.build(special={}, left=(held("b", "b", "a"),), remove_on_start=False)
         self.act()
-        assert_that(self.hooks.news(), equal_to(["down b"]))
+        assert_that(self.hooks.take_started(), equal_to(["down b"]))
         assert_that(self.call("b").members, equal_to(("b", "a")))
         assert_that(self.claims()["b"], equal_to("RELEASING"))
         self.hooks.succeed("b")
@@ -112,7 +112,7 @@ class OverlapTests(GroupTestCase):
     def test_renamed_group_waits_for_the_release_of_its_old_name(self) -> None:
         self.build(left=(held("web", "a", "x", config=ETH1),))
         self.act()
-        assert_that(self.hooks.news(), equal_to(["down web"]))
+        assert_that(self.hooks.take_started(), equal_to(["down web"]))
         self.hooks.succeed("web")
         assert_that(self.wait(), equal_to(["alive a"]))
         self.hooks.succeed("a")
@@ -122,7 +122,7 @@ class OverlapTests(GroupTestCase):
         left = Held("old", "b", Phase.HELD, HOOKS["down"].recorded, LO0, ("b",))
         self.build(config(system(data="b"), servers={"me": ["ip"]}, quorum=1), left=(left,))
         self.act()
-        assert_that(self.hooks.news(), equal_to(["down b"]))
+        assert_that(self.hooks.take_started(), equal_to(["down b"]))
         self.hooks.succeed("b", "old")
         assert_that(self.wait(), equal_to(["alive b"]))
 
@@ -131,7 +131,7 @@ class OverlapTests(GroupTestCase):
         left = Held("old", "b", Phase.HELD, OLD, LO0, ("b",))
         self.build(config(system(data="b"), servers={"me": ["ip"]}, quorum=1), left=(left,))
         self.act()
-        assert_that(self.hooks.news(), equal_to(["down b"]))
+        assert_that(self.hooks.take_started(), equal_to(["down b"]))
         self.hooks.succeed("b", "old")
         assert_that(self.wait(), equal_to(["alive b"]))
 
@@ -146,13 +146,13 @@ class OverlapTests(GroupTestCase):
     def test_group_without_a_shared_member_does_not_wait(self) -> None:
         self.build(left=(held("y"),))
         self.act()
-        assert_that(self.hooks.news(), contains_inanyorder("down y", "alive a"))
+        assert_that(self.hooks.take_started(), contains_inanyorder("down y", "alive a"))
 
     def test_replicated_group_also_waits_for_a_joined_member(self) -> None:
         """The overlap is between hooks on one node."""
         self.build(left=(held("x"),), type="replicate")
         self.act()
-        assert_that(self.hooks.news(), contains_inanyorder("down x", "alive b", "alive c"))
+        assert_that(self.hooks.take_started(), contains_inanyorder("down x", "alive b", "alive c"))
         self.hooks.succeed("x")
         assert_that(self.wait(), equal_to(["alive a"]))
 
@@ -162,8 +162,8 @@ class OtherConfigurationTests(GroupTestCase):
 
     def test_peer_claim_on_a_member_blocks_the_whole_group(self) -> None:
         older = b"00000000"
-        self.peers.say("flip1", {"ip": {"x": Phase.HELD, "b": Phase.HELD}}, digest=older)
+        self.peers.publish("flip1", {"ip": {"x": Phase.HELD, "b": Phase.HELD}}, digest=older)
         self.act()
-        assert_that(self.hooks.news(), empty())
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}}, digest=older)
+        assert_that(self.hooks.take_started(), empty())
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}}, digest=older)
         assert_that(self.wait(), equal_to(["alive a"]))

@@ -178,4 +178,4 @@ class CorrectedTests(SystemTestCase):
         assert_that(self.want("a"), equal_to(["alive a"]))
         assert_that(phases(self.journal), equal_to({"a": "UNSURE"}))
         assert_that(self.claims(), equal_to({"a": "TAKING"}))
-        assert_that(self.hooks.news(), empty())
+        assert_that(self.hooks.take_started(), empty())

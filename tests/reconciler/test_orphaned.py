@@ -44,7 +44,7 @@ class OrphanedResourcesTests(SynchronousTestCase):
 
     def wait(self, seconds: float = 0) -> list[str]:
         self.clock.advance(seconds)
-        return self.hooks.news()
+        return self.hooks.take_started()
 
     def end(self, datum: str, *, success: bool = True) -> None:
         (self.hooks.succeed if success else self.hooks.fail)(datum, "old")

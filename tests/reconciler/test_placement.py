@@ -51,8 +51,8 @@ class PlacementTestCase(SynchronousTestCase):
             self.run_pass()
 
         roster.subscribe(learn)
-        self.peers.say("flip1")
-        self.peers.say("flip2")
+        self.peers.publish("flip1")
+        self.peers.publish("flip2")
         self.placements.clear()
 
     def run_pass(self) -> None:
@@ -84,26 +84,26 @@ class TimingTests(PlacementTestCase):
         assert_that(self.placement.wanted, equal_to(frozenset("ab")))
 
     def test_unhealthy_peer_loses_its_data_points_at_once(self) -> None:
-        self.peers.say("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.peers.publish("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
         assert_that(self.latest(), has_entries(b="me"))
 
     def test_drained_peer_loses_its_data_points_after_the_delay(self) -> None:
-        self.peers.say("flip1", ineligible=("ip",), standing=EligibilityState.DRAINED)
+        self.peers.publish("flip1", ineligible=("ip",), standing=EligibilityState.DRAINED)
         assert_that(self.placements, empty())
         self.clock.advance(DELAY)
         assert_that(self.latest(), has_entries(b="me"))
 
     def test_leaving_peer_loses_its_data_points_at_once(self) -> None:
-        self.peers.say("flip1", status=Status.LEAVING)
+        self.peers.publish("flip1", status=Status.LEAVING)
         assert_that(self.latest(), has_entries(b="me"))
 
     def test_returns_within_the_delay_cause_one_placement(self) -> None:
         self.peers.accuse("flip1", "me", "flip2")
         self.peers.accuse("flip2", "me", "flip1")
         self.placements.clear()
-        self.peers.say("flip1", incarnation=2)
+        self.peers.publish("flip1", incarnation=2)
         self.clock.advance(DELAY - 0.01)
-        self.peers.say("flip2", incarnation=2)
+        self.peers.publish("flip2", incarnation=2)
         assert_that(self.placements, empty())
         self.clock.advance(0.01)
         assert_that(self.latest(), equal_to({"a": "me", "b": "flip1", "c": "flip2"}))
@@ -112,14 +112,14 @@ class TimingTests(PlacementTestCase):
     def test_return_and_failure_within_the_delay_change_nothing(self) -> None:
         self.peers.accuse("flip1", "me", "flip2")
         self.placements.clear()
-        self.peers.say("flip1", incarnation=2)
+        self.peers.publish("flip1", incarnation=2)
         self.peers.accuse("flip1", "me", "flip2", incarnation=2)
         self.clock.advance(1)
         assert_that([self.placements, self.clock.getDelayedCalls()], equal_to([[], []]))
 
     def test_failover_neither_waits_for_nor_uses_a_returning_peer(self) -> None:
         self.peers.accuse("flip1", "me", "flip2")
-        self.peers.say("flip1", incarnation=2)
+        self.peers.publish("flip1", incarnation=2)
         self.peers.accuse("flip2", "me", "flip1")
         assert_that(self.latest(), equal_to({"a": "me", "b": "me", "c": "me"}))
         self.clock.advance(DELAY)
@@ -128,7 +128,7 @@ class TimingTests(PlacementTestCase):
 
     def test_stop_cancels_a_pending_placement(self) -> None:
         self.peers.accuse("flip1", "me", "flip2")
-        self.peers.say("flip1", incarnation=2)
+        self.peers.publish("flip1", incarnation=2)
         self.placement.stop()
         assert_that(self.clock.getDelayedCalls(), empty())
 
@@ -147,7 +147,7 @@ class StayTests(PlacementTestCase):
         self.placement.update()
         for id, claims in (("flip1", {"a": Phase.HELD}), ("flip2", {}), ("me", {})):
             unfit = {"ineligible": ("ip",), "standing": EligibilityState.UNFIT}
-            self.peers.say(id, {"ip": claims}, **unfit)  # type: ignore[arg-type]
+            self.peers.publish(id, {"ip": claims}, **unfit)  # type: ignore[arg-type]
 
     def test_held_resources_stay_and_the_rest_get_default_owners(self) -> None:
         self.all_unfit()
@@ -164,7 +164,7 @@ class StayTests(PlacementTestCase):
         self.all_unfit()
         stalled = self.patch(self, "run_pass", lambda: None)  # simulates a stall
         for id in ("flip1", "flip2", "me"):
-            self.peers.say(id, hidden=True)
+            self.peers.publish(id, hidden=True)
         stalled.restore()
         self.run_pass()
         self.clock.advance(DELAY)

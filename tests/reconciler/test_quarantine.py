@@ -44,8 +44,8 @@ class QuarantineTests(ReconcilerTestCase):
 
     def serve(self) -> None:
         """Let the peers hold everything."""
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
-        self.peers.say("flip2", {"ip": {"c": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
+        self.peers.publish("flip2", {"ip": {"c": Phase.HELD}})
 
     def eligible(self) -> bool:
         """Return whether this node is published as eligible."""
@@ -68,7 +68,7 @@ class QuarantineTests(ReconcilerTestCase):
 
     def test_quarantine_ends_if_no_peer_serves_the_resource(self) -> None:
         self.give_up()
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.pass_time(RETRY + 1)
         assert_that(self.eligible(), equal_to(True))
 
@@ -89,7 +89,7 @@ class QuarantineTests(ReconcilerTestCase):
 
     def test_unhealthy_holder_does_not_count_as_serving(self) -> None:
         self.give_up()
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=4)
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=4)
         self.pass_time(RETRY + 1)
         assert_that(self.eligible(), equal_to(True))
 
@@ -98,12 +98,12 @@ class QuarantineTests(ReconcilerTestCase):
         self.give_up()
         pauses = []
         for _ in range(4):
-            self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+            self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
             began = self.clock.seconds()
             while not self.eligible():
                 self.clock.advance(RETRY)
             pauses.append(round((self.clock.seconds() - began) / RETRY))
-            self.peers.say("flip1")
+            self.peers.publish("flip1")
             self.clock.advance(DELAY)
             self.clock.advance(0)
             self.give_up()
@@ -117,7 +117,7 @@ class QuarantineTests(ReconcilerTestCase):
         self.give_up()
         self.pass_time(RETRY + 1)
         assert_that(self.eligible(), equal_to(True))
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         assert_that(self.wait(DELAY), equal_to(["alive a"]))
         self.hooks.fail("a")
         self.wait()
@@ -142,7 +142,7 @@ class QuarantineTests(ReconcilerTestCase):
             self.reconciler.eligibility.admit("link down")
             self.wait()
             found.append(self.eligible())
-            self.peers.say("flip1")
+            self.peers.publish("flip1")
             self.clock.advance(DELAY)
             self.give_up()
         assert_that(found, equal_to([True, False, False]))
@@ -241,7 +241,7 @@ class LossTests(ReconcilerTestCase):
     def test_only_eligible_node_is_not_quarantined(self) -> None:
         self.hold_own()
         for other in ("flip1", "flip2"):
-            self.peers.say(other, ineligible=("ip",))
+            self.peers.publish(other, ineligible=("ip",))
         self.lose(10, 3)
         assert_that(self.membership.own.record.ineligible, empty())
 
@@ -249,7 +249,7 @@ class LossTests(ReconcilerTestCase):
         self.hold_own()
         self.lose(LOSSES, 3)
         for other in ("flip1", "flip2"):
-            self.peers.say(other, ineligible=("ip",))
+            self.peers.publish(other, ineligible=("ip",))
         self.wait(DELAY)
         self.succeed_all()
         self.wait(DELAY)

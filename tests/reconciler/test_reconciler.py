@@ -40,7 +40,7 @@ class StartTests(ReconcilerTestCase):
         self.build(left=(Held("ip", "b", Phase.HELD, ("x",), LO0, ("b",)),))
         assert_that([self.claims(), self.wait(60)], equal_to([{"b": "UNSURE"}, []]))
         self.act()
-        assert_that(self.hooks.news(), contains_inanyorder("alive a", "down b"))
+        assert_that(self.hooks.take_started(), contains_inanyorder("alive a", "down b"))
 
     def test_claim_is_published_before_the_hook(self) -> None:
         seen: list[dict[str, str]] = []
@@ -97,7 +97,7 @@ class FailoverTests(ReconcilerTestCase):
 
     def test_resources_of_a_down_peer_are_acquired_at_once(self) -> None:
         self.hold_own()
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.peers.accuse("flip1", "me", "flip2")
         assert_that(self.wait(), equal_to(["alive b"]))
 
@@ -106,9 +106,9 @@ class FailoverTests(ReconcilerTestCase):
         self.peers.accuse("flip1", "me", "flip2")
         self.wait()
         self.succeed_all()
-        self.peers.say("flip1", incarnation=2, status=Status.JOINING)
+        self.peers.publish("flip1", incarnation=2, status=Status.JOINING)
         assert_that(self.wait(1), empty())
-        self.peers.say("flip1", incarnation=2)
+        self.peers.publish("flip1", incarnation=2)
         assert_that(self.wait(DELAY), equal_to(["down b"]))
         self.membership.concerned.clear()
         self.succeed_all()
@@ -131,7 +131,7 @@ class FailoverTests(ReconcilerTestCase):
         self.succeed_all()
         assert_that(self.claims(), empty())
         self.act()
-        assert_that(self.hooks.news(), equal_to(["alive a"]))
+        assert_that(self.hooks.take_started(), equal_to(["alive a"]))
 
     def test_resource_is_reacquired_if_quorum_returns_during_down(self) -> None:
         self.build(on_isolation="release")
@@ -155,12 +155,12 @@ class FailingTests(ReconcilerTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.act()
-        self.hooks.news()
+        self.hooks.take_started()
 
     def test_three_failures_make_the_node_ineligible_and_release(self) -> None:
         self.fail_alive("a", 3)
         assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
-        assert_that(self.hooks.news()[-1], equal_to("down a"))
+        assert_that(self.hooks.take_started()[-1], equal_to("down a"))
         assert_that(self.claims(), equal_to({"a": "RELEASING"}))
         self.succeed_all()
         assert_that([self.claims(), self.wait(50)], equal_to([{}, []]))
@@ -172,7 +172,7 @@ class FailingTests(ReconcilerTestCase):
     def test_node_tries_again_after_retry_after(self) -> None:
         self.fail_alive("a", 3)
         self.succeed_all()
-        self.hooks.news()
+        self.hooks.take_started()
         assert_that(self.wait(60) + self.wait(DELAY), equal_to(["alive a"]))
         assert_that(self.membership.own.record.ineligible, empty())
         self.succeed_all()
@@ -181,24 +181,24 @@ class FailingTests(ReconcilerTestCase):
     def test_retry_command_tries_again_at_once(self) -> None:
         self.fail_alive("a", 3)
         self.succeed_all()
-        self.hooks.news()
+        self.hooks.take_started()
         self.reconciler.retry("ip")
         assert_that(self.wait(DELAY), equal_to(["alive a"]))
 
     def test_only_eligible_node_keeps_trying(self) -> None:
         for other in ("flip1", "flip2"):
-            self.peers.say(other, ineligible=("ip",))
+            self.peers.publish(other, ineligible=("ip",))
         self.clock.advance(0)
         self.fail_alive("a", 4)
         assert_that(self.membership.own.record.ineligible, empty())
-        assert_that(self.hooks.news().count("alive a"), equal_to(4))
+        assert_that(self.hooks.take_started().count("alive a"), equal_to(4))
 
     def test_node_gives_up_once_a_peer_is_eligible(self) -> None:
         for other in ("flip1", "flip2"):
-            self.peers.say(other, ineligible=("ip",))
+            self.peers.publish(other, ineligible=("ip",))
         self.clock.advance(0)
         self.fail_alive("a", 4)
-        self.peers.say("flip1")
+        self.peers.publish("flip1")
         self.clock.advance(DELAY)
         self.fail_alive("a", 1)
         assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
@@ -206,9 +206,9 @@ class FailingTests(ReconcilerTestCase):
     def test_node_tries_again_if_all_peers_become_ineligible(self) -> None:
         self.fail_alive("a", 3)
         self.succeed_all()
-        self.hooks.news()
+        self.hooks.take_started()
         for other in ("flip1", "flip2"):
-            self.peers.say(other, ineligible=("ip",))
+            self.peers.publish(other, ineligible=("ip",))
         assert_that(self.wait(DELAY), equal_to(["alive a"]))
 
     def test_giving_up_is_logged_once_for_many_data_points(self) -> None:
@@ -236,9 +236,9 @@ class ConfigurationTests(ReconcilerTestCase):
     def test_mismatch_raises_one_alarm_and_its_end_is_logged(self) -> None:
         self.hold_own()
         with capturedLogs() as logs:
-            self.peers.say("flip1", digest=OTHER)
+            self.peers.publish("flip1", digest=OTHER)
             self.wait()
-            self.peers.say("flip1", digest=OTHER)
+            self.peers.publish("flip1", digest=OTHER)
             self.wait()
         (line,) = [formatEvent(event) for event in logs]
         alarm = (
@@ -248,55 +248,55 @@ class ConfigurationTests(ReconcilerTestCase):
         assert_that(line, contains_string(alarm))
         assert_that(self.reconciler.difference.alarm, equal_to(line))
         with capturedLogs() as logs:
-            self.peers.say("flip1")
+            self.peers.publish("flip1")
             self.wait()
         assert_that(formatEvent(logs[0]), contains_string("same configuration again"))
         assert_that(self.reconciler.difference.alarm, equal_to(""))
 
     def test_outranked_node_keeps_its_resources_and_acquires_none(self) -> None:
         self.hold_own()
-        self.peers.say("flip2", config_version=1, digest=OTHER)
+        self.peers.publish("flip2", config_version=1, digest=OTHER)
         self.peers.accuse("flip1", "me", "flip2")
         assert_that([self.wait(1), self.claims()], equal_to([[], {"a": "HELD"}]))
 
     def test_outranked_node_yields_to_a_claim(self) -> None:
         self.hold_own()
-        self.peers.say("flip2", {"ip": {"a": Phase.TAKING}}, config_version=1, digest=OTHER)
+        self.peers.publish("flip2", {"ip": {"a": Phase.TAKING}}, config_version=1, digest=OTHER)
         assert_that(self.wait(), equal_to(["down a"]))
 
     def test_planning_node_claims_first_and_acquires_after_the_release(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
-        self.peers.say("flip2", {"ip": {"a": Phase.HELD}}, digest=OTHER)
+        self.peers.publish("flip2", {"ip": {"a": Phase.HELD}}, digest=OTHER)
         self.act()
         assert_that(self.claims()["a"], equal_to("TAKING"))
-        assert_that(self.hooks.news(), not_(has_item("alive a")))
-        self.peers.say("flip2", digest=OTHER)
+        assert_that(self.hooks.take_started(), not_(has_item("alive a")))
+        self.peers.publish("flip2", digest=OTHER)
         assert_that(self.wait(), equal_to(["alive a"]))
 
     def test_release_by_an_outdated_peer_is_relayed_to_the_next_owner(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
-        self.peers.say("flip2", {"ip": {"b": Phase.HELD}}, digest=OTHER)
+        self.peers.publish("flip2", {"ip": {"b": Phase.HELD}}, digest=OTHER)
         self.act()
         self.membership.concerned.clear()
-        self.peers.say("flip2", digest=OTHER)
+        self.peers.publish("flip2", digest=OTHER)
         assert_that(self.membership.concerned, equal_to(["flip1"]))
 
     def test_node_serves_for_an_outdated_peer_until_it_catches_up(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
-        self.peers.say("flip2", digest=OTHER)
+        self.peers.publish("flip2", digest=OTHER)
         self.act()
-        assert_that(self.hooks.news(), contains_inanyorder("alive a", "alive c"))
+        assert_that(self.hooks.take_started(), contains_inanyorder("alive a", "alive c"))
         self.succeed_all()
-        self.peers.say("flip2", status=Status.JOINING, incarnation=2, config_version=1)
+        self.peers.publish("flip2", status=Status.JOINING, incarnation=2, config_version=1)
         assert_that(self.wait(1), empty())
-        self.peers.say("flip2", incarnation=2, config_version=1)
+        self.peers.publish("flip2", incarnation=2, config_version=1)
         assert_that(self.wait(1), equal_to(["down c"]))
 
     def test_outdated_peer_keeps_its_assigned_resource(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
-        self.peers.say("flip2", {"ip": {"c": Phase.HELD}}, digest=OTHER)
+        self.peers.publish("flip2", {"ip": {"c": Phase.HELD}}, digest=OTHER)
         self.act()
-        assert_that(self.hooks.news(), equal_to(["alive a"]))
+        assert_that(self.hooks.take_started(), equal_to(["alive a"]))
 
 
 class FlappingTests(ReconcilerTestCase):
@@ -415,7 +415,7 @@ class SizeTests(ReconcilerTestCase):
         self.act()
         phases = dict.fromkeys(self.config.systems["ip"].data[1::3], Phase.HELD)
         began = time.process_time()
-        self.peers.say("flip1", {"ip": phases})
+        self.peers.publish("flip1", {"ip": phases})
         self.clock.advance(0)
         self.peers.accuse("flip1", "me", "flip2")
         self.clock.advance(0)
@@ -429,7 +429,7 @@ class StopTests(ReconcilerTestCase):
         self.peers.accuse("flip1", "me", "flip2")
         self.wait()
         self.hooks.fail("b")
-        self.peers.say("flip1", incarnation=2)
+        self.peers.publish("flip1", incarnation=2)
         self.membership.find_down()
         self.membership.find_down()
         self.membership.become(in_touch=False, settled=False)

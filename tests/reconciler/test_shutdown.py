@@ -47,13 +47,13 @@ class DepartureTests(ReconcilerTestCase):
         self.hold_own()
         left = self.leave()
         self.clock.advance(0)
-        assert_that(self.hooks.news(), equal_to(["down a"]))
+        assert_that(self.hooks.take_started(), equal_to(["down a"]))
         self.clock.advance(1)
         assert_that([self.status(), self.claims()], equal_to([Status.LEAVING, {"a": "RELEASING"}]))
         self.hooks.succeed("a")
         self.clock.advance(0.05)
         assert_that([self.status(), self.claims()], equal_to([Status.LEAVING, {}]))
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         assert_that(self.seconds_until(left), less_than(0.2))
         assert_that(self.successResultOf(left), equal_to(True))
         assert_that(self.status(), equal_to(Status.LEFT))
@@ -69,7 +69,7 @@ class DepartureTests(ReconcilerTestCase):
     def test_last_node_does_not_wait(self) -> None:
         self.hold_own()
         for other in ("flip1", "flip2"):
-            self.peers.say(other, status=Status.LEFT)
+            self.peers.publish(other, status=Status.LEFT)
         left = self.leave()
         self.clock.advance(0)
         self.hooks.succeed("a")
@@ -119,12 +119,12 @@ class DepartureTests(ReconcilerTestCase):
 
     def test_running_alive_is_awaited_and_undone(self) -> None:
         self.act()
-        assert_that(self.hooks.news(), equal_to(["alive a"]))
+        assert_that(self.hooks.take_started(), equal_to(["alive a"]))
         left = self.leave()
         self.clock.advance(0)
         self.hooks.succeed("a")
         self.clock.advance(0)
-        assert_that(self.hooks.news(), equal_to(["down a"]))
+        assert_that(self.hooks.take_started(), equal_to(["down a"]))
         self.hooks.succeed("a")
         self.seconds_until(left)
         assert_that(self.successResultOf(left), equal_to(True))
@@ -134,7 +134,7 @@ class DepartureTests(ReconcilerTestCase):
         self.membership.become(in_touch=False, settled=False)
         left = self.leave()
         self.clock.advance(0)
-        assert_that(self.hooks.news(), equal_to(["down a"]))
+        assert_that(self.hooks.take_started(), equal_to(["down a"]))
         self.hooks.succeed("a")
         self.seconds_until(left)
         assert_that(self.successResultOf(left), equal_to(True))
@@ -145,7 +145,7 @@ class DepartureTests(ReconcilerTestCase):
         self.clock.advance(0)
         self.peers.accuse("flip1", "me", "flip2")
         self.clock.advance(0.1)
-        assert_that(self.hooks.news(), equal_to(["down a"]))
+        assert_that(self.hooks.take_started(), equal_to(["down a"]))
 
     def test_concurrent_shutdown_requests_both_succeed(self) -> None:
         self.hold_own()

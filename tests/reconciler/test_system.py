@@ -125,7 +125,7 @@ class SystemTestCase(SynchronousTestCase):
             self.hooks,
         )
         for other in ("flip1", "flip2"):
-            self.peers.say(other)
+            self.peers.publish(other)
 
     def learn(self, change: Any) -> None:
         self.reconciler.heed([datum for _, datum in self.cluster_view.learn(change)])
@@ -173,7 +173,7 @@ class SystemTestCase(SynchronousTestCase):
     def wait(self, seconds: float) -> list[str]:
         self.passes = 0
         self.clock.advance(seconds)
-        return self.hooks.news()
+        return self.hooks.take_started()
 
     def stop(self) -> None:
         self.scheduler.stop()
@@ -209,13 +209,13 @@ class AcquisitionTests(SystemTestCase):
         assert_that(call.timeout, equal_to(10.0))
 
     def test_acquisition_waits_until_a_peer_drops_its_claim(self) -> None:
-        self.peers.say("flip1", {"ip": {"a": Phase.RELEASING}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.RELEASING}})
         assert_that([self.want("a"), self.claims()], equal_to([[], {}]))
-        self.peers.say("flip1")
+        self.peers.publish("flip1")
         assert_that(self.settle(), equal_to(["alive a"]))
 
     def test_peer_with_unknown_claims_blocks_until_it_is_down(self) -> None:
-        self.peers.say("flip2", {"ip": {"b": Phase.HELD}}, hidden=True)
+        self.peers.publish("flip2", {"ip": {"b": Phase.HELD}}, hidden=True)
         assert_that(self.want("a"), empty())
         self.peers.accuse("flip2", "me", "flip1")
         self.reconciler.mark_all()
@@ -287,7 +287,7 @@ class ManyAddressesTests(SystemTestCase):
         for datum in first:
             self.hooks.succeed(datum)
         assert_that(self.settle(), empty())
-        self.peers.say("flip1", {"ip": dict.fromkeys(first[:9], Phase.HELD)})
+        self.peers.publish("flip1", {"ip": dict.fromkeys(first[:9], Phase.HELD)})
         assert_that(self.settle(), has_length(9))
         assert_that(self.wait(PATIENCE), has_length(FEWEST - 9), "the next owner never acquires")
 
@@ -325,9 +325,9 @@ class SimultaneousClaimTests(SystemTestCase):
 
     def test_first_server_keeps_its_claim_until_the_rival_withdraws(self) -> None:
         self.want("a")
-        self.peers.say("flip1", {"ip": {"a": Phase.TAKING}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.TAKING}})
         assert_that((self.complete_check(), self.claims()), equal_to(([], {"a": "TAKING"})))
-        self.peers.say("flip1")
+        self.peers.publish("flip1")
         assert_that(self.settle(), equal_to(["alive a"]))
 
     def test_later_server_withdraws_until_the_rival_does(self) -> None:
@@ -335,16 +335,16 @@ class SimultaneousClaimTests(SystemTestCase):
         self.build(config(system(), servers=servers))
         self.patch(self.conflict_check, "over", lambda system, datum: self.checked)
         self.want("a")
-        self.peers.say("flip1", {"ip": {"a": Phase.TAKING}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.TAKING}})
         assert_that((self.complete_check(), self.claims()), equal_to(([], {})))
-        self.peers.say("flip1")
+        self.peers.publish("flip1")
         assert_that(self.settle(), equal_to(["alive a"]))
 
     def test_started_alive_continues_despite_a_rival_claim(self) -> None:
         """The rival has not started, so it sees this claim and waits."""
         self.checked = True
         assert_that(self.want("a"), equal_to(["alive a"]))
-        self.peers.say("flip1", {"ip": {"a": Phase.TAKING}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.TAKING}})
         self.hooks.succeed("a")
         assert_that((self.settle(), self.claims()), equal_to(([], {"a": "HELD"})))
 
@@ -377,9 +377,9 @@ class ReleasingTests(SystemTestCase):
     def test_resource_is_kept_until_the_next_owner_is_ready(self) -> None:
         self.hold("a")
         self.roster.subscribe(lambda change: self.reconciler.mark_all())
-        self.peers.say("flip1", status=Status.JOINING)
+        self.peers.publish("flip1", status=Status.JOINING)
         assert_that(self.want(), empty())
-        self.peers.say("flip1", status=Status.ACTIVE)
+        self.peers.publish("flip1", status=Status.ACTIVE)
         assert_that(self.settle(), equal_to(["down a"]))
 
     def test_stopping_node_releases_without_quorum_and_acquires_nothing(self) -> None:
@@ -607,7 +607,7 @@ class RecoveryTests(SystemTestCase):
 
     def test_assigned_resource_is_released_if_a_peer_holds_it(self) -> None:
         self.reconciler.remember([self.record("a")], complete=True)
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
         assert_that(self.want("a"), contains_inanyorder("down a", "down b"))
         self.hooks.succeed("a")
         assert_that([self.settle(), self.claims()], equal_to([[], {}]))
@@ -618,7 +618,7 @@ class RecoveryTests(SystemTestCase):
             self.acting = False
             self.reconciler.remember([self.record("a")] if recorded else [], complete=recorded)
             assert_that(self.settle(), empty())
-            self.peers.say("flip1", {"ip": {"a": Phase.TAKING}})
+            self.peers.publish("flip1", {"ip": {"a": Phase.TAKING}})
             assert_that(self.settle(), equal_to([] if recorded else ["down a"]))
 
     def test_unrecorded_claim_still_yields_after_a_second_restart(self) -> None:
@@ -627,7 +627,7 @@ class RecoveryTests(SystemTestCase):
         self.build()
         self.acting = False
         self.reconciler.remember(named, complete=True)
-        self.peers.say("flip1", {"ip": {"a": Phase.TAKING}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.TAKING}})
         assert_that(self.settle(), equal_to(["down a"]))
 
     def test_resource_unassigned_before_alive_still_needs_down(self) -> None:
@@ -717,13 +717,13 @@ class ReplicateTests(SystemTestCase):
         return self.place({}, "ab")
 
     def test_peer_claims_do_not_block_acquisition(self) -> None:
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
-        self.peers.say("flip2", {"ip": {"a": Phase.HELD}}, hidden=True)
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip2", {"ip": {"a": Phase.HELD}}, hidden=True)
         assert_that(self.want_all(), equal_to(["alive a", "alive b"]))
 
     def test_recorded_resource_is_reacquired_although_a_peer_holds_it(self) -> None:
         self.reconciler.remember([Held("ip", "a", Phase.HELD, ("x",), LO0, ("a",))], complete=True)
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
         assert_that(self.want_all(), contains_inanyorder("alive a", "alive b"))
 
 
@@ -759,12 +759,12 @@ class StopTests(SystemTestCase):
     def test_no_hook_or_timer_follows_a_stop(self) -> None:
         self.build(data="abc", hook_concurrency=2)
         self.want("a", "b", "c")
-        self.hooks.news()
+        self.hooks.take_started()
         self.stop()
         first, second = (datum for _, datum in list(self.hooks.running))
         self.hooks.fail(first)
         self.hooks.succeed(second)
-        assert_that([self.hooks.news(), self.clock.getDelayedCalls()], equal_to([[], []]))
+        assert_that([self.hooks.take_started(), self.clock.getDelayedCalls()], equal_to([[], []]))
 
     def test_stop_cancels_pending_retries(self) -> None:
         self.want("a")

@@ -17,21 +17,21 @@ class FakePermit:
     """A permit that the test grants and revokes, and that records its calls in order."""
 
     def __init__(self) -> None:
-        self.given: set[str] = set()
+        self.granted: set[str] = set()
         self.begun: dict[str, HookCall] = {}
         self.calls: list[str] = []
 
     def permitted(self, datum: str) -> bool:
-        return datum in self.given
+        return datum in self.granted
 
     def lapsed(self, datum: str) -> bool:
-        return datum in self.begun and datum not in self.given
+        return datum in self.begun and datum not in self.granted
 
     def pursue(self, datum: str) -> None:
         self.calls.append(f"pursue {datum}")
 
     def begin(self, datum: str, down: HookCall) -> None:
-        assert datum in self.given
+        assert datum in self.granted
         self.begun[datum] = down
         self.calls.append(f"begin {datum}")
 
@@ -42,7 +42,7 @@ class FakePermit:
         self.begun.pop(datum, None)
         self.calls.append(f"relinquish {datum}")
 
-    def news(self) -> list[str]:
+    def take_calls(self) -> list[str]:
         calls, self.calls = self.calls, []
         return calls
 
@@ -52,18 +52,18 @@ class PermitTestCase(SystemTestCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.permit = self.given = FakePermit()
+        self.permit = self.leases = FakePermit()
         self.build(exclusive=True, hook_timeout=1.0)
 
     def grant(self, *data: str) -> list[str]:
         """Grant leases and return the hooks that were started."""
-        self.given.given.update(data)
+        self.leases.granted.update(data)
         self.reconciler.mark(data)
         return self.settle()
 
     def revoke(self, *data: str) -> list[str]:
         """Revoke leases and return the hooks that were started."""
-        self.given.given.difference_update(data)
+        self.leases.granted.difference_update(data)
         self.reconciler.mark(data)
         return self.settle()
 
@@ -74,7 +74,7 @@ class PermitTestCase(SystemTestCase):
         for datum in data:
             self.hooks.succeed(datum)
         self.settle()
-        self.given.news()
+        self.leases.take_calls()
 
 
 class AcquisitionTests(PermitTestCase):
@@ -83,37 +83,37 @@ class AcquisitionTests(PermitTestCase):
     def test_alive_waits_for_the_lease(self) -> None:
         assert_that(self.want("a"), empty())
         assert_that(self.reconciler.claims(), equal_to({"a": Phase.TAKING}))
-        assert_that(self.given.news(), equal_to(["pursue a"]))
+        assert_that(self.leases.take_calls(), equal_to(["pursue a"]))
         assert_that(self.grant("a"), equal_to(["alive a"]))
 
     def test_down_hook_is_registered_before_alive_starts(self) -> None:
         self.want("a")
-        self.given.news()
+        self.leases.take_calls()
         self.grant("a")
-        assert_that(self.given.news(), equal_to(["begin a"]))
-        down = self.given.begun["a"]
+        assert_that(self.leases.take_calls(), equal_to(["begin a"]))
+        down = self.leases.begun["a"]
         assert_that([down.event, down.datum, down.timeout], equal_to(["down", "a", 1.0]))
         assert_that(down.hook.name, equal_to("down"))
 
     def test_no_lease_is_requested_while_a_peer_holds_the_resource(self) -> None:
-        self.peers.say("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
         self.want("a")
-        assert_that(self.given.news(), empty())
-        self.peers.say("flip1")
+        assert_that(self.leases.take_calls(), empty())
+        self.peers.publish("flip1")
         self.settle()
-        assert_that(self.given.news(), equal_to(["pursue a"]))
+        assert_that(self.leases.take_calls(), equal_to(["pursue a"]))
 
     def test_unneeded_lease_request_is_withdrawn_without_a_hook(self) -> None:
         self.want("a")
         assert_that(self.want(), empty())
-        assert_that(self.given.news(), equal_to(["pursue a", "relinquish a"]))
+        assert_that(self.leases.take_calls(), equal_to(["pursue a", "relinquish a"]))
         assert_that([self.reconciler.claims(), self.reconciler.dropped], equal_to([{}, ["a"]]))
 
     def test_queued_alive_does_not_start_if_the_lease_has_lapsed(self) -> None:
         self.build(data="abcde", exclusive=True, hook_concurrency=1)
         self.want("a", "b")
         assert_that(self.grant("a", "b"), equal_to(["alive a"]))
-        self.given.given.discard("b")
+        self.leases.granted.discard("b")
         self.hooks.succeed("a")
         assert_that(self.settle(), empty())
         assert_that(self.grant("b"), equal_to(["alive b"]))
@@ -129,7 +129,7 @@ class LapseTests(PermitTestCase):
         self.acting = True
         self.hooks.succeed("a")
         self.settle()
-        assert_that(self.given.news(), equal_to(["relinquish a", "pursue a"]))
+        assert_that(self.leases.take_calls(), equal_to(["relinquish a", "pursue a"]))
 
     def test_lapse_ignores_the_concurrency_limit(self) -> None:
         self.build(data="abcdef", exclusive=True, hook_concurrency=1)
@@ -146,7 +146,7 @@ class LapseTests(PermitTestCase):
         self.want("a")
         self.grant("a")
         assert_that(self.revoke("a"), empty())
-        assert_that(self.given.news()[-1], equal_to("kill a"))
+        assert_that(self.leases.take_calls()[-1], equal_to("kill a"))
         self.hooks.fail("a")
         assert_that(self.settle(), equal_to(["down a"]))
 
@@ -171,7 +171,7 @@ class LapseTests(PermitTestCase):
 
     def test_announcement_needs_a_lease(self) -> None:
         self.hold("a")
-        self.given.given.clear()
+        self.leases.granted.clear()
         self.reconciler.announce(("a",))
         assert_that(self.settle(), equal_to(["down a"]))
 
@@ -180,7 +180,7 @@ class LapseTests(PermitTestCase):
         self.revoke("a")
         self.hooks.fail("a")
         self.settle()
-        assert_that(self.given.news(), empty())
+        assert_that(self.leases.take_calls(), empty())
         assert_that(self.reconciler.claims(), equal_to({"a": Phase.RELEASING}))
 
     def test_resource_is_reacquired_if_the_lease_returns_after_a_failed_down(self) -> None:
@@ -193,9 +193,9 @@ class LapseTests(PermitTestCase):
     def test_handover_relinquishes_the_lease_only_after_down(self) -> None:
         self.hold("a")
         assert_that(self.want(), equal_to(["down a"]))
-        assert_that(self.given.news(), empty())
+        assert_that(self.leases.take_calls(), empty())
         self.hooks.succeed("a")
-        assert_that(self.given.news(), equal_to(["relinquish a"]))
+        assert_that(self.leases.take_calls(), equal_to(["relinquish a"]))
 
     def test_forced_release_relinquishes_the_lease(self) -> None:
         self.hold("a")
@@ -203,7 +203,7 @@ class LapseTests(PermitTestCase):
         self.hooks.fail("a")
         self.settle()
         self.reconciler.forsake("a")
-        assert_that(self.given.news(), equal_to(["relinquish a"]))
+        assert_that(self.leases.take_calls(), equal_to(["relinquish a"]))
 
 
 class StartTests(PermitTestCase):
@@ -215,7 +215,7 @@ class StartTests(PermitTestCase):
         self.reconciler.mark_all()
         assert_that(self.settle(), contains_inanyorder("down a", "down b"))
         self.hooks.succeed("a")
-        assert_that(self.given.news(), equal_to(["relinquish a"]))
+        assert_that(self.leases.take_calls(), equal_to(["relinquish a"]))
 
     def test_cleanup_runs_even_without_remove_on_start(self) -> None:
         self.build(exclusive=True, remove_on_start=False)
@@ -232,7 +232,7 @@ class StartTests(PermitTestCase):
             self.settle()
             self.clock.advance(30)
             self.settle()
-        assert_that(self.given.news(), empty())
+        assert_that(self.leases.take_calls(), empty())
         assert_that(self.reconciler.claims()["a"], equal_to(Phase.RELEASING))
 
 
@@ -256,18 +256,18 @@ class VerificationTests(PermitTestCase):
 
     def test_lapse_interrupts_a_verification_and_runs_down(self) -> None:
         self.clock.advance(30)
-        assert_that(self.hooks.news(), equal_to(["check a"]))
+        assert_that(self.hooks.take_started(), equal_to(["check a"]))
         assert_that(self.revoke("a"), equal_to(["down a"]))
 
     def test_missing_resource_is_not_restored_without_a_lease(self) -> None:
         self.clock.advance(30)
-        self.given.given.clear()
-        self.hooks.news()
+        self.leases.granted.clear()
+        self.hooks.take_started()
         self.hooks.fail("a")
         assert_that(self.settle(), equal_to(["down a"]))
 
     def test_resources_of_a_previous_run_are_released_unverified(self) -> None:
-        self.given.given.clear()
+        self.leases.granted.clear()
         self.build(exclusive=True, hook_timeout=1.0, verify="verify")
         self.reconciler.remember((), complete=True)
         self.addCleanup(self.stop)

@@ -74,7 +74,7 @@ class HeldTests(VerificationCase):
         self.hooks.fail("a")
         assert_that([self.wait(1), len(self.events())], equal_to([[], 1]))
         self.act()
-        assert_that(self.hooks.news(), equal_to(["alive a"]))
+        assert_that(self.hooks.take_started(), equal_to(["alive a"]))
 
     def test_verification_rounds_do_not_overlap(self) -> None:
         self.hold_own()
@@ -116,7 +116,7 @@ class InterruptionTests(VerificationCase):
         assert_that(self.wait(), equal_to(["alive a"]))
 
     def test_unrelated_change_does_not_interrupt_a_verification(self) -> None:
-        self.peers.say("flip1", incarnation=2)
+        self.peers.publish("flip1", incarnation=2)
         self.wait(1)
         assert_that(self.hooks.running, has_length(1))
 
@@ -131,7 +131,7 @@ class ManyTests(VerificationCase):
         self.build(config(one, servers={"me": ["ip"]}, quorum=1))
         self.act()
         self.succeed_all()
-        self.hooks.news()
+        self.hooks.take_started()
 
     def test_all_are_verified_with_limited_concurrency(self) -> None:
         assert_that(self.next_round(), has_length(CONCURRENCY))
@@ -139,7 +139,7 @@ class ManyTests(VerificationCase):
             assert_that(len(self.hooks.running) <= CONCURRENCY, equal_to(True))
             self.hooks.succeed(next(datum for _, datum in self.hooks.running))
             self.clock.advance(0)
-        assert_that(self.hooks.news(), has_length(60 - CONCURRENCY))
+        assert_that(self.hooks.take_started(), has_length(60 - CONCURRENCY))
 
     def test_hanging_verification_is_not_duplicated(self) -> None:
         started = self.next_round()
@@ -175,7 +175,7 @@ class RecoveryTests(VerificationCase):
 
     def test_present_resource_is_kept_without_alive(self) -> None:
         self.start()
-        assert_that(self.hooks.news(), equal_to(["check a"]))
+        assert_that(self.hooks.take_started(), equal_to(["check a"]))
         self.hooks.succeed("a")
         assert_that(self.wait(1), empty())
         assert_that(self.claims(), equal_to({"a": "HELD"}))
@@ -183,7 +183,7 @@ class RecoveryTests(VerificationCase):
     def test_missing_resource_is_reacquired(self) -> None:
         self.start()
         self.hooks.fail("a")
-        self.hooks.news()
+        self.hooks.take_started()
         assert_that(self.wait(), equal_to(["alive a"]))
         self.succeed_all()
         assert_that(self.claims(), equal_to({"a": "HELD"}))
@@ -191,13 +191,13 @@ class RecoveryTests(VerificationCase):
     def test_unrecorded_resource_is_acquired_unverified(self) -> None:
         self.build_with(clean=False)
         self.act()
-        assert_that(self.hooks.news()[0], equal_to("alive a"))
+        assert_that(self.hooks.take_started()[0], equal_to("alive a"))
 
     def test_unassigned_resource_is_released_unverified(self) -> None:
         self.build_with(left=(held("b"),))
-        self.peers.say("flip1", {"ip": {"b": Phase.HELD}}, digest=self.config.digest)
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}}, digest=self.config.digest)
         self.act()
-        assert_that(self.hooks.news(), equal_to(["alive a", "down b"]))
+        assert_that(self.hooks.take_started(), equal_to(["alive a", "down b"]))
 
     def test_provided_resource_is_reacquired_unverified(self) -> None:
         """The provider must learn of the address in order to maintain it."""
@@ -207,4 +207,4 @@ class RecoveryTests(VerificationCase):
             lambda name: dict.fromkeys(("alive", "down", "verify"), Hook("address", ())),
         )
         self.start()
-        assert_that(self.hooks.news(), equal_to(["alive a"]))
+        assert_that(self.hooks.take_started(), equal_to(["alive a"]))
