@@ -1,4 +1,4 @@
-"""flip's tests; CONTRIBUTING.md says how they are made."""
+"""flip's tests; CONTRIBUTING.md describes the conventions."""
 
 from hypothesis import HealthCheck, settings
 
@@ -6,6 +6,6 @@ from tests.overhead import reduce_overhead
 
 reduce_overhead()
 
-# A busy machine is slow, or stands still for half a second: that is no failure of the code.
+# A busy machine can be slow or stall for half a second, which must not fail a test.
 settings.register_profile("flip", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("flip")

@@ -1,4 +1,4 @@
-"""A configuration for tests: everyday settings, but for those that a test gives."""
+"""Builds configurations for tests from defaults and overrides."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ DIGEST = b"01234567"
 
 
 def system(name: str = "ip", data: Iterable[str] = ("a", "b"), **settings: Any) -> System:
-    """A system; settings are those of `System`."""
-    everyday: dict[str, Any] = {
+    """Return a `System` with defaults for the settings that are not given."""
+    defaults: dict[str, Any] = {
         "name": name,
         "alive": "alive",
         "down": "down",
@@ -28,7 +28,7 @@ def system(name: str = "ip", data: Iterable[str] = ("a", "b"), **settings: Any) 
         "alive_attempts": 3,
         "retry_after": 60.0,
     }
-    return System(**everyday | settings)
+    return System(**defaults | settings)
 
 
 def config(
@@ -36,15 +36,15 @@ def config(
     servers: Iterable[str] | Mapping[str, Iterable[str]] = ("me", "flip1", "flip2"),
     **settings: Any,
 ) -> Config:
-    """The configuration of the node "me"; each server has an address of its own.
+    """Return the configuration of the node "me"; each server has its own address.
 
-    :param systems: by default the one of `system`.
-    :param servers: ids; or id -> its systems, where not every server has all of them.
-    :param settings: of `Config`.
+    :param systems: by default, the result of `system`.
+    :param servers: IDs, or a mapping from ID to systems if not every server has all systems.
+    :param settings: overrides for fields of `Config`.
     """
     named = {one.name: one for one in systems or (system(),)}
     listed = servers if isinstance(servers, Mapping) else dict.fromkeys(servers, named)
-    everyday: dict[str, Any] = {
+    defaults: dict[str, Any] = {
         "id": "me",
         "quorum": len(listed) // 2 + 1,
         "gossip_interval": 1.0,
@@ -67,4 +67,4 @@ def config(
         "warnings": (),
         "digest": DIGEST,
     }
-    return Config(**everyday | settings)
+    return Config(**defaults | settings)

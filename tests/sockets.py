@@ -1,4 +1,4 @@
-"""A socket in memory, for whatever reads and writes datagrams."""
+"""An in-memory socket for code that reads and writes datagrams."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from typing import Any
 
 MSG_ERRQUEUE = 0x2000  # Linux, <linux/socket.h>
 
-Received = tuple[bytes, Any]  # data, and what the call has beside it, such as the sender
+Received = tuple[bytes, Any]  # the data and the call's other results, such as the sender
 
 
 class FakeSocket:
-    """Receives what a test has put into `queue`, and keeps what is sent.
+    """Receives what a test puts into `queue`, and records what is sent.
 
-    :param sent_to: called after each send; what it raises, the sender gets.
-    :ivar queue: what comes next, or the error in its place.
-    :ivar reports: the same, of its queue of errors.
-    :ivar sent: data and addresses; no address where the socket has its peer.
+    :param sent_to: called after each send; its exceptions reach the sender.
+    :ivar queue: the next datagrams to receive, or errors to raise instead.
+    :ivar reports: the same for the error queue.
+    :ivar sent: data and address pairs; the address is None on a connected socket.
     :ivar refusals: errors that the next sends raise, one each.
-    :ivar options: what was set, by level and option.
-    :ivar unsettable: the errors of options.
+    :ivar options: the values that were set, by level and option.
+    :ivar unsettable: the error that setting an option raises, by option.
     """
 
     def __init__(
@@ -49,10 +49,10 @@ class FakeSocket:
         self.closed = True
 
     def settimeout(self, seconds: float, /) -> None:
-        """What it receives is there before anybody waits."""
+        """Do nothing: data is queued before it is read."""
 
     def setblocking(self, flag: bool, /) -> None:
-        """It never blocks."""
+        """Do nothing: this socket never blocks."""
 
     def send(self, data: bytes, /) -> int:
         return self.sendto(data, None)

@@ -13,8 +13,7 @@ from tools.deb import debian_version
 class VersionTests(SynchronousTestCase):
     """`debian_version`."""
 
-    def test_order(self):
-        """dpkg sorts builds by the time of their commit, and before the release."""
+    def test_dpkg_sorts_builds_by_commit_time_and_before_the_release(self):
         require("dpkg")
         builds = [
             ("0.2.0.dev0", "2026-03-01T00:00Z"),

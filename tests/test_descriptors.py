@@ -1,4 +1,4 @@
-"""Descriptors that are closed and opened in one round of the real reactor."""
+"""Descriptors that are closed and opened in one iteration of the real reactor."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ COUNT = 20  # pipes that hang up at once
 
 
 @implementer(IReadDescriptor)
-class Ear:
+class PipeReader:
     """The reading end of a pipe."""
 
-    def __init__(self, lost: Callable[[Ear], None]) -> None:
+    def __init__(self, lost: Callable[[PipeReader], None]) -> None:
         self.fd, self.end = os.pipe()
         self._lost = lost
         reactor.addReader(self)
@@ -30,7 +30,7 @@ class Ear:
         return self.fd
 
     def logPrefix(self) -> str:
-        return "ear"
+        return "pipe"
 
     def doRead(self) -> None:
         os.read(self.fd, 1)
@@ -42,37 +42,35 @@ class Ear:
         free(reactor, self, lambda: os.close(self.fd))
 
 
-class RoundTests(TestCase):
-    """A round of the reactor in which numbers are freed and taken."""
+class DescriptorReuseTests(TestCase):
+    """A reactor iteration in which descriptor numbers are freed and reused."""
 
-    def test_event_of_another(self) -> None:
-        """Who opens a descriptor does not get what was reported of one just closed."""
-        wrongly: list[Ear] = []
-        fresh: list[Ear] = []
+    def test_new_descriptor_gets_no_event_of_a_closed_one(self) -> None:
+        wrongly_lost: list[PipeReader] = []
+        fresh: list[PipeReader] = []
         done: Deferred[None] = Deferred()
 
-        def lost(ear: Ear) -> None:
+        def lost(reader: PipeReader) -> None:
             if fresh:
                 return
-            for old in ears:  # as the end of one process ends the pipes of several
+            for old in readers:  # as when a process with several pipes exits
                 old.close()
-            fresh.extend(Ear(wrongly.append) for _ in range(COUNT))
+            fresh.extend(PipeReader(wrongly_lost.append) for _ in range(COUNT))
             reactor.callLater(0, reactor.callLater, 0, done.callback, None)
 
-        ears = [Ear(lost) for _ in range(COUNT)]
-        for ear in ears:
-            os.close(ear.end)
+        readers = [PipeReader(lost) for _ in range(COUNT)]
+        for reader in readers:
+            os.close(reader.end)
 
-        def look(_: None) -> None:
-            assert_that(wrongly, equal_to([]))
-            for ear in fresh:
-                ear.close()
-                os.close(ear.end)
+        def check(_: None) -> None:
+            assert_that(wrongly_lost, equal_to([]))
+            for reader in fresh:
+                reader.close()
+                os.close(reader.end)
 
-        return done.addCallback(look)
+        return done.addCallback(check)
 
-    def test_numbers_are_freed(self) -> None:
-        """And in the next round they are there again."""
+    def test_closed_descriptors_are_reusable_in_the_next_iteration(self) -> None:
         numbers = []
         done: Deferred[None] = Deferred()
 
@@ -80,10 +78,10 @@ class RoundTests(TestCase):
             if len(numbers) == 100:
                 done.callback(None)
                 return
-            ear = Ear(lambda ear: None)
-            numbers.append(ear.fd)
-            os.close(ear.end)
-            ear.close()
+            reader = PipeReader(lambda reader: None)
+            numbers.append(reader.fd)
+            os.close(reader.end)
+            reader.close()
             reactor.callLater(0, again)
 
         again()

@@ -1,4 +1,4 @@
-"""Tests for README.md, CONTRIBUTING.md and docs/: links lead somewhere, and examples are true."""
+"""Tests for README.md, CONTRIBUTING.md and docs/: links resolve and examples are correct."""
 
 from __future__ import annotations
 
@@ -37,26 +37,26 @@ from flip.programs.hooks import find_hooks
 from flip.simulation.faults import KINDS, read
 
 ROOT = Path(__file__).parent.parent
-STORY = ROOT / "etc" / "flip.json"
+EXAMPLE = ROOT / "etc" / "flip.json"
 LINK = re.compile(r"\[[^\]]+\]\(([^)\s]+)\)")
 FENCE = re.compile(r"^```.*?^```$|^    .*?$", re.M | re.S)
 JSON_BLOCK = re.compile(r"^```json\n(.*?)^```$", re.M | re.S)
 
 
 def documents() -> Iterator[Path]:
-    """Every document for people."""
+    """Yield every Markdown document."""
     yield from sorted(ROOT.glob("*.md"))
     yield from sorted((ROOT / "docs").rglob("*.md"))
 
 
 def anchors(document: Path) -> set[str]:
-    """What a link into a document may name: its headings, as GitHub writes them."""
+    """Return the anchors that GitHub generates for a document's headings."""
     headings = re.findall(r"^#+ (.*)$", document.read_text(), re.M)
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
 def printed(*argv: str) -> str:
-    """What a command prints on a wide, plain terminal."""
+    """Return the output of a command on a wide terminal without colors."""
     output = io.StringIO()
     with mock.patch.dict(os.environ, {"COLUMNS": "120"}), contextlib.redirect_stdout(output):
         flip.cli.main(argv)
@@ -73,8 +73,7 @@ def short_directory(case: SynchronousTestCase) -> Path:
 class LinkTests(SynchronousTestCase):
     """Links between documents, and to files."""
 
-    def test_links(self) -> None:
-        """Every relative link leads to a file and to a heading in it."""
+    def test_relative_links_resolve_to_files_and_headings(self) -> None:
         broken, count = [], 0
         for document in documents():
             for link in LINK.findall(FENCE.sub("", document.read_text())):
@@ -88,8 +87,7 @@ class LinkTests(SynchronousTestCase):
         assert_that(broken, empty())
         assert_that(count, greater_than(30))
 
-    def test_index(self) -> None:
-        """docs/README.md links to every page under docs/."""
+    def test_index_links_to_every_page(self) -> None:
         index = ROOT / "docs" / "README.md"
         linked = {link.partition("#")[0] for link in LINK.findall(index.read_text())}
         pages = {
@@ -101,10 +99,9 @@ class LinkTests(SynchronousTestCase):
 
 
 class CodeTests(SynchronousTestCase):
-    """What documents say of the code."""
+    """References between the documents and the code."""
 
-    def test_modules(self) -> None:
-        """Every module that a document names is there."""
+    def test_every_module_that_a_document_names_exists(self) -> None:
         known = {
             path.relative_to(ROOT).as_posix()
             for folder in ("flip", "tests", "benchmarks")
@@ -119,8 +116,7 @@ class CodeTests(SynchronousTestCase):
         assert_that(missing, empty())
         assert_that(count, greater_than(40))
 
-    def test_rules(self) -> None:
-        """The manual defines every rule and regression scenario that code and tests cite."""
+    def test_every_cited_rule_and_scenario_is_documented(self) -> None:
         internals = ROOT / "docs" / "internals"
         design = (internals / "design.md").read_text() + (internals / "testing.md").read_text()
         named = set(re.findall(r"\b[RDMSK]\d+\b", design))
@@ -135,12 +131,12 @@ class CodeTests(SynchronousTestCase):
 
 
 class SampleTests(SynchronousTestCase):
-    """JSON in the documents, whole files and parts of them."""
+    """JSON samples in the documents, both complete files and fragments."""
 
     def config(self, text: str) -> Config:
-        """The story's file with a part of the sample's."""
+        """Merge a sample into etc/flip.json and load the result."""
         sample, _ = parse(text.encode() if text.startswith("{") else f"{{{text}}}".encode())
-        whole = json.loads(STORY.read_text())
+        whole = json.loads(EXAMPLE.read_text())
         systems = whole["cluster"]["system"]
         for name, value in sample.items():
             if name in {setting.name for setting in TOP}:
@@ -155,24 +151,26 @@ class SampleTests(SynchronousTestCase):
         path.write_text(json.dumps(whole))
         return load(path, id=next(iter(whole["servers"])))
 
-    def test_blocks(self) -> None:
-        """A node starts with each; its own hooks understand what they get; its checks notice."""
+    def test_json_samples_load_and_have_valid_checks_and_hook_settings(self) -> None:
         count = 0
         for document in documents():
             for text in JSON_BLOCK.findall(document.read_text()):
                 count += 1
                 config = self.config(text)
-                doubts = [str(doubt) for doubt in config.warnings if ".check" in doubt.place]
-                doubts = [doubt for doubt in doubts if "this host has no interface" not in doubt]
-                assert_that(doubts, empty(), document.name)
+                warnings = [
+                    str(warning) for warning in config.warnings if ".check" in warning.place
+                ]
+                warnings = [
+                    warning for warning in warnings if "this host has no interface" not in warning
+                ]
+                assert_that(warnings, empty(), document.name)
                 for system in config.systems.values():
                     for point in system.points.values() if system.alive == "ip_up" else ():
                         for member in point.members:
                             read_request([member, json.dumps(point.config)])
         assert_that(count, greater_than(8))
 
-    def test_checks(self) -> None:
-        """The inline health checks in README.md and docs/guides/health-checks.md are valid."""
+    def test_inline_health_check_samples_are_valid(self) -> None:
         page = (ROOT / "docs" / "guides" / "health-checks.md").read_text()
         shown = re.findall(r'`("(?:tcp|http)": "[^`.]*\.[^`]*)`', page)
         shown += re.findall(r'`"check": {(.*)}`', (ROOT / "README.md").read_text())
@@ -181,21 +179,19 @@ class SampleTests(SynchronousTestCase):
             self.config(f'"check": {{{text}}}')
 
 
-class SimulatingTests(SynchronousTestCase):
+class SimulationPageTests(SynchronousTestCase):
     """docs/operations/simulation.md."""
 
     def setUp(self) -> None:
         self.page = (ROOT / "docs" / "operations" / "simulation.md").read_text()
 
-    def test_faults(self) -> None:
-        """It explains every kind of fault."""
+    def test_page_lists_every_kind_of_fault(self) -> None:
         _, _, table = self.page.partition("\n## Faults")
         table, _, _ = table.partition("\n## ")
         named = set(re.findall(r"`--([a-z-]+)", table))
         assert_that(named, equal_to({kind for kind, cls in KINDS.items() if cls.offered}))
 
-    def test_faults_of_questions(self) -> None:
-        """What it suggests can be read."""
+    def test_suggested_faults_can_be_parsed(self) -> None:
         _, _, table = self.page.partition("\n## Questions")
         table, _, _ = table.partition("\n## ")
         found = re.findall(r"--([a-z-]+) ([^ `]+@[^ `]+|[\d-]+)", table)
@@ -205,32 +201,30 @@ class SimulatingTests(SynchronousTestCase):
 
 
 class CommandTests(SynchronousTestCase):
-    """What people are told to type."""
+    """The documented command lines."""
 
     def setUp(self) -> None:
         self.page = (ROOT / "docs" / "reference" / "cli.md").read_text()
 
-    def test_lines(self) -> None:
-        """Every command that stands in a line of its own can be typed so."""
+    def test_every_documented_command_line_parses(self) -> None:
         parser = flip.cli.command_line()
         wrong, count = [], 0
         for document in documents():
             text = re.sub(r" *\\\n *", " ", document.read_text())
             for line in re.findall(r"^(?: {4}|(?=flip ))(?:\$ )?(?:\S*bin/)?(flip .*)", text, re.M):
-                if line.split()[1] not in COMMANDS or "[" in line:  # what one says; a synopsis
+                if line.split()[1] not in COMMANDS or "[" in line:  # a message or a synopsis
                     continue
                 count += 1
-                words = shlex.split(line.partition("  ")[0])[1:]  # a remark stands apart
-                with contextlib.redirect_stderr(io.StringIO()) as complaint:
+                words = shlex.split(line.partition("  ")[0])[1:]  # two spaces start a remark
+                with contextlib.redirect_stderr(io.StringIO()) as stderr:
                     try:
                         parser.parse_args(words)
                     except SystemExit:
-                        wrong.append(f"{document.name}: {line}: {complaint.getvalue()}")
+                        wrong.append(f"{document.name}: {line}: {stderr.getvalue()}")
         assert_that(wrong, empty())
         assert_that(count, greater_than(20))
 
-    def test_commands(self) -> None:
-        """docs/reference/cli.md has every command with all of its flags."""
+    def test_reference_lists_every_command_and_flag(self) -> None:
         (choices,) = (
             action.choices
             for action in flip.cli.command_line()._actions
@@ -246,8 +240,8 @@ class CommandTests(SynchronousTestCase):
                         assert_that(common + sections[0], contains_string(f"`{flag}"), name)
 
 
-class StoryTests(SynchronousTestCase):
-    """What docs/start/tutorial.md shows is what flip does."""
+class TutorialTests(SynchronousTestCase):
+    """docs/start/tutorial.md matches flip's behaviour."""
 
     def setUp(self) -> None:
         self.page = (ROOT / "docs" / "start" / "tutorial.md").read_text()
@@ -257,36 +251,34 @@ class StoryTests(SynchronousTestCase):
             (self.folder / name).write_text(text)
         self.file = self.folder / "flip.json"
 
-    def test_plan(self) -> None:
-        """``flip plan`` prints what is shown."""
+    def test_plan_prints_the_documented_output(self) -> None:
         lines = printed("plan", "-c", str(self.file), "--down", "flip1").splitlines()
         shown = "\n".join(f"    {line}".rstrip() for line in lines)
         assert_that(self.page, contains_string(f"--down flip1\n{shown}\n"))
 
-    def test_simulate(self) -> None:
-        """``flip simulate`` tells what is shown, in this order; its times may differ a little."""
+    def test_simulate_prints_the_documented_events_in_order(self) -> None:
+        """The times may differ slightly."""
         command = "flip simulate -c flip.json --reboot flip1@20-40"
         _, _, example = self.page.partition(f"    $ {command}\n    ...\n")
         shown = [line.split(" s  ")[1] for line in example.partition("\n    ...")[0].splitlines()]
         assert_that(len(shown), greater_than(5))
         options = command.replace("flip.json", str(self.file)).split()[1:]
-        told = [line.partition(" s  ")[2] for line in printed(*options).splitlines()]
-        order = iter(told)
+        reported = [line.partition(" s  ")[2] for line in printed(*options).splitlines()]
+        order = iter(reported)
         assert_that([line for line in shown if line not in order], empty())
 
-    def test_table(self) -> None:
-        """The rows of the story are the plans of their members, here and in etc/flip.json."""
+    def test_table_rows_match_the_computed_placement(self) -> None:
+        """This holds for the tutorial's file and for etc/flip.json."""
         rows = [line.split("|")[2:4] for line in self.page.splitlines() if "(arbiter) |" in line]
         found = [[re.findall(r"[\d.]{7,}", cell) for cell in row] for row in rows]
-        for file in (self.file, STORY):
+        for file in (self.file, EXAMPLE):
             plans = [
                 json.loads(printed("plan", "-c", str(file), "--json", *down))["ip"]
                 for down in ([], ["--down", "flip1"], [], [])
             ]
             assert_that(found, equal_to([[plan["flip"], plan["flip1"]] for plan in plans]))
 
-    def test_hook(self) -> None:
-        """The hook can be found, and makes and removes the file that is shown."""
+    def test_sample_hook_creates_and_removes_the_documented_files(self) -> None:
         hook = self.folder / "point.sh"
         hook.chmod(0o755)
         hooks = find_hooks(load(self.file, id="flip1"), os.defpath)
@@ -303,10 +295,9 @@ class StoryTests(SynchronousTestCase):
 
 
 class ReadMeTests(SynchronousTestCase):
-    """What the README shows is what flip does."""
+    """The README matches flip's behaviour."""
 
-    def test_addresses(self) -> None:
-        """With the README's first JSON block, the VIPs of a crashed node fail over."""
+    def test_first_sample_fails_over_the_vips_of_a_crashed_node(self) -> None:
         page = (ROOT / "README.md").read_text()
         path = Path(self.mktemp())
         path.write_text(JSON_BLOCK.findall(page)[0])
@@ -314,8 +305,7 @@ class ReadMeTests(SynchronousTestCase):
         owners = [point["live_owners"] for point in answers["data"]]
         assert_that(sorted(owners), equal_to([["web2"], ["web2"], ["web3"]]))
 
-    def test_short(self) -> None:
-        """It gets a new user running on the first screen, and is no reference."""
+    def test_readme_is_short_and_starts_with_the_first_commands(self) -> None:
         lines = (ROOT / "README.md").read_text().splitlines()
         first = "\n".join(lines[:50])
         for command in ("make demo", "make test", "pip install", "keygen", "check", "status"):

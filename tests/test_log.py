@@ -9,12 +9,10 @@ from flip.log import few
 
 
 class FewTests(SynchronousTestCase):
-    """A sentence does not grow with the cluster."""
+    """Lists in log messages do not grow with the cluster."""
 
-    def test_few(self) -> None:
-        """All of them, as long as they are few."""
+    def test_short_list_is_shown_in_full(self) -> None:
         assert_that(few([1, 2, 3], 3), equal_to("1, 2, 3"))
 
-    def test_many(self) -> None:
-        """Else the first, and how many more."""
+    def test_long_list_is_truncated_with_a_count(self) -> None:
         assert_that(few([1, 2, 3, 4, 5], 3), equal_to("1, 2, 3 and 2 more"))

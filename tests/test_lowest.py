@@ -9,8 +9,7 @@ from tests.lowest import lowest
 class LowestTests(SynchronousTestCase):
     """`lowest`."""
 
-    def test_pins(self):
-        """Dependencies and extras get their lower bound, whatever developers use."""
+    def test_dependencies_and_extras_are_pinned_to_their_lower_bound(self):
         declared = [
             "Twisted<99,>=24.3",
             'pyOpenSSL>=24; extra == "https"',
@@ -21,6 +20,5 @@ class LowestTests(SynchronousTestCase):
         pins = ["Twisted==24.3", "pyOpenSSL==24", "PyHamcrest==2.1.0"]
         assert_that(list(lowest(declared)), equal_to(pins))
 
-    def test_no_bound(self):
-        """A dependency without a lower bound is an error: its oldest release would be allowed."""
+    def test_dependency_without_a_lower_bound_is_an_error(self):
         assert_that(calling(list).with_args(lowest(["rich<99"])), raises(ValueError, "rich has no"))

@@ -1,4 +1,4 @@
-"""What a source release holds: MANIFEST.in."""
+"""The contents of a source release, as listed in MANIFEST.in."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ FOLDERS = ("docs", "etc", "flip/web/page", "models", "tests")
 
 
 def released() -> Iterator[Path]:
-    """The files that MANIFEST.in names."""
+    """Yield the files that MANIFEST.in names."""
     for line in (ROOT / "MANIFEST.in").read_text().splitlines():
         command, first, *others = line.split()
         if command == "recursive-include":
@@ -26,8 +26,7 @@ def released() -> Iterator[Path]:
 class ManifestTests(SynchronousTestCase):
     """MANIFEST.in."""
 
-    def test_complete(self) -> None:
-        """Who has a release can run its tests, and has the documents and examples."""
+    def test_release_includes_all_tests_documents_and_examples(self) -> None:
         found = set(released())
         files = [path for folder in FOLDERS for path in (ROOT / folder).rglob("*.*")]
         assert_that(len(files), greater_than(100))

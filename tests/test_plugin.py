@@ -1,4 +1,4 @@
-"""How twistd finds flip."""
+"""Discovery of flip's twistd plugin."""
 
 from __future__ import annotations
 
@@ -15,10 +15,9 @@ ROOT = Path(__file__).parent.parent
 
 
 class PluginTests(SynchronousTestCase):
-    """The signpost twisted/plugins/flip_plugin.py."""
+    """twisted/plugins/flip_plugin.py."""
 
-    def test_found(self) -> None:
-        """twistd finds one command ``flip``, which leads to `flip.tap`."""
+    def test_twistd_finds_one_flip_plugin_that_uses_flip_tap(self) -> None:
         found = [maker for maker in getPlugins(IServiceMaker) if maker.tapname == "flip"]
         assert_that(found, has_length(1))
         [maker] = found
@@ -28,8 +27,8 @@ class PluginTests(SynchronousTestCase):
         assert_that(maker.makeService, equal_to(tap.makeService))
         assert_that(maker.description, starts_with("High-availability failover"))
 
-    def test_no_package(self) -> None:
-        """twisted/ holds plugins only: an __init__.py there would hide Twisted itself."""
+    def test_plugin_directory_is_not_a_package(self) -> None:
+        """An __init__.py in twisted/ would shadow Twisted itself."""
         for directory in (ROOT / "twisted", ROOT / "twisted" / "plugins"):
             assert_that((directory / "__init__.py").exists(), equal_to(False), str(directory))
         sources = [path.name for path in (ROOT / "twisted").rglob("*.py")]

@@ -33,8 +33,7 @@ class ProtocolPageTests(SynchronousTestCase):
         assert found is not None, f"the page shows no {name}"
         return bytes.fromhex("".join(found[1].split()))
 
-    def test_seal(self) -> None:
-        """The key and both encrypted datagrams match."""
+    def test_key_and_encrypted_datagrams_match_the_test_vectors(self) -> None:
         key = seal.stretch("secret")
         assert_that(self.example("key"), equal_to(key))
         payload = messages.encode((1, 1_700_000_000_000, 5, 9, ()))
@@ -48,21 +47,18 @@ class ProtocolPageTests(SynchronousTestCase):
         sealed = newer.seal(payload, seal.Transport.UDP, "flip1")
         assert_that(self.example("version2"), equal_to(sealed))
 
-    def test_outsiders(self) -> None:
-        """The pseudo-voters are documented."""
+    def test_every_pseudo_voter_is_documented(self) -> None:
         for voter in member.OUTSIDERS:
             assert_that(self.page, contains_string(f"`{voter}`"))
 
-    def test_claims(self) -> None:
-        """The encoded claims and their hashes match."""
+    def test_encoded_claims_and_hashes_match_the_test_vectors(self) -> None:
         data = {"ip": ("192.168.0.2", "192.168.0.1")}
         body = claims.encode_claims({"ip": {"192.168.0.1": claims.Phase.HELD}}, data)
         assert_that(self.example("list"), equal_to(claims.data_digest(data["ip"])))
         assert_that(self.example("claims"), equal_to(body))
         assert_that(self.example("hash"), equal_to(claims.claims_hash(body)))
 
-    def test_fields(self) -> None:
-        """Every message is listed with its tag and its fields in order."""
+    def test_every_message_is_listed_with_its_tag_and_fields(self) -> None:
         for kind in (
             messages.Ping,
             messages.Ack,
@@ -91,8 +87,7 @@ class ProtocolPageTests(SynchronousTestCase):
             fields = re.findall(r"^\| (\w+) \| (?!type)", table, re.MULTILINE)
             assert_that(fields, equal_to([field.name for field in msgspec.structs.fields(part)]))
 
-    def test_numbers(self) -> None:
-        """The limits that the page names are those of the code."""
+    def test_documented_limits_match_the_code(self) -> None:
         for words in (
             f"sliding window of {replay.WIDTH} per",
             f"{dissemination.RETRANSMISSIONS} x ceil(log2(members + 1)) packets",

@@ -14,8 +14,7 @@ from tests.required import STRICT, require
 class RequireTests(SynchronousTestCase):
     """A test that needs an external program."""
 
-    def test_missing(self):
-        """A missing program skips the test by default and fails it in CI."""
+    def test_missing_program_skips_the_test_but_fails_it_in_ci(self):
         for strict, outcome in (("", SkipTest), ("1", AssertionError)):
             with mock.patch.dict(os.environ, {STRICT: strict}):
                 error = self.assertRaises(outcome, require, "sh", "no-such-program")

@@ -1,4 +1,4 @@
-"""The division of the tests between `make test` and `make test-slow`."""
+"""The split of the tests between `make test` and `make test-slow`."""
 
 from functools import cache
 
@@ -19,8 +19,7 @@ def load(name):
 class SuiteTests(SynchronousTestCase):
     """The suites, loaded as trial loads them."""
 
-    def test_division(self):
-        """Every test is in a suite, and in both only if it is quick and has a sample."""
+    def test_every_test_is_in_a_suite_and_only_sampled_ones_in_both(self):
         quick, slow = (
             [test.id() for test in flatten(load(f"tests.suites.{name}"))]
             for name in ("quick", "slow")
@@ -45,18 +44,17 @@ class SuiteTests(SynchronousTestCase):
         assert_that(set(REAL_FAILOVERS) - set(quick), empty())
         assert_that(slow, has_item(self.id()))
 
-    def test_names(self):
-        """Every name in the lists selects a test."""
+    def test_every_listed_name_selects_a_test(self):
         found = [test.id() for test in flatten(load("tests"))]
         names = (*SLOW, *RULE_TESTS, *WAITING)
         stale = [name for name in names if not any(one.startswith(name) for one in found)]
         assert_that(stale, empty())
 
-    def test_rules(self):
+    def test_quick_suite_has_a_test_for_every_safety_rule(self):
         """`make test` fails without any rule that the simulator's tests can switch off."""
         assert_that([name for name in DIRECTED.values() if is_slow(name)], empty())
 
-    def test_package_tests_apart(self):
+    def test_package_tests_are_not_discovered(self):
         """The tests that need the Debian package run only through their own make targets."""
         found = [test.id() for test in flatten(load("tests"))]
         apart = ("tests.hosts.", "tests.package.")

@@ -1,4 +1,4 @@
-"""``twistd flip``: its options, what keeps it from starting, its clock and its end."""
+"""``twistd flip``: its options, startup errors, clock and shutdown."""
 
 from __future__ import annotations
 
@@ -64,12 +64,10 @@ class OptionsTests(SynchronousTestCase):
         options.parseOptions(words)
         return options
 
-    def test_defaults(self) -> None:
-        """Without options or a flip.json here, the node uses the system's file."""
+    def test_default_configuration_is_the_system_wide_file(self) -> None:
         assert_that(self.parse(), has_entries(config="/etc/flip/flip.json", id=None))
 
-    def test_given(self) -> None:
-        """A file and an id, short or long."""
+    def test_config_and_id_options_are_parsed(self) -> None:
         expected = has_entries(config="a.json", id="flip1")
         assert_that(self.parse("-c", "a.json", "--id", "flip1"), expected)
         assert_that(self.parse("--config=a.json", "--id=flip1"), expected)
@@ -79,12 +77,11 @@ class OptionsTests(SynchronousTestCase):
         options.parseOptions(words)
         return options
 
-    def test_foreground(self) -> None:
-        """Several nodes run in one directory: in the foreground there is no pidfile."""
+    def test_foreground_node_has_no_pidfile(self) -> None:
+        """This allows several nodes to run in one directory."""
         assert_that(self.twistd("-n", "flip", "--id", "flip1")["pidfile"], equal_to(""))
 
-    def test_daemon(self) -> None:
-        """A daemon's pidfile has its node's name."""
+    def test_daemon_pidfile_is_named_after_the_node(self) -> None:
         assert_that(
             self.twistd("flip", "--id", "flip1")["pidfile"],
             equal_to(os.path.abspath("flip-flip1.pid")),
@@ -92,19 +89,17 @@ class OptionsTests(SynchronousTestCase):
         self.patch(os, "environ", os.environ | {"FLIP_ID": "flip2"})
         assert_that(self.twistd("flip")["pidfile"], equal_to(os.path.abspath("flip-flip2.pid")))
 
-    def test_pidfile(self) -> None:
-        """A pidfile that was asked for stays."""
+    def test_explicit_pidfile_is_kept(self) -> None:
         for words in (("-n", "--pidfile=a.pid"), ("--pidfile=a.pid",)):
             options = self.twistd(*words, "flip", "--id=flip1")
             assert_that(options["pidfile"], equal_to(os.path.abspath("a.pid")))
 
-    def test_unknown(self) -> None:
-        """Anything else is an error, not ignored."""
+    def test_unknown_option_is_a_usage_error(self) -> None:
         self.assertRaises(UsageError, self.parse, "--ids", "flip1")
 
 
 class TapTestCase(SynchronousTestCase):
-    """Has a configuration file, a standard error to look at, and a clock to spoil."""
+    """Provides a configuration file, captures stderr and restores the reactor's clock."""
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).resolve()
@@ -124,37 +119,35 @@ class TapTestCase(SynchronousTestCase):
             self.addCleanup(os.environ.__setitem__, "FLIP_ID", given)
 
     def file(self, **changes: Any) -> str:
-        """Write the story's configuration with some settings changed."""
+        """Write the example configuration with some settings changed."""
         # The control socket is never opened here, and its path has to be short.
         paths = {"state_dir": str(self.directory / "state_dir"), "control": "/nowhere/control"}
         path = self.directory / "flip.json"
-        # 32 bytes in base64 are used as they are: nothing is stretched.
+        # A key of 32 bytes in base64 is used as is, which skips key stretching.
         settings = {"id": "flip", "key": "a" * 43 + "="} | paths | changes
         path.write_text(json.dumps(STORY | settings))
         return str(path)
 
 
 class MakeServiceTests(TapTestCase):
-    """From options to a service."""
+    """Building the service from the options."""
 
     def setUp(self) -> None:
         super().setUp()
         self.addCleanup(gc.unfreeze)
 
     def make(self, path: str, id: str | None = None) -> Daemon:
-        """What these options make, which must be a daemon."""
+        """Return the daemon that these options produce."""
         service = makeService({"config": path, "id": id})
         assert isinstance(service, Daemon), service
         return service
 
-    def test_names(self) -> None:
-        """They are not looked up by the threads that write to the disk."""
+    def test_name_lookups_do_not_share_threads_with_disk_writes(self) -> None:
         self.make(self.file())
         pluggable: Any = reactor
         assert_that(pluggable.nameResolver, instance_of(ThreadedResolver))
 
-    def test_node(self) -> None:
-        """The service runs the node that the file names, or the one that --id names."""
+    def test_node_id_comes_from_the_file_option_or_environment(self) -> None:
         path = self.file()
         for id, expected in ((None, "flip"), ("flip1", "flip1")):
             assert_that(self.make(path, id).node.config.id, equal_to(expected))
@@ -163,47 +156,42 @@ class MakeServiceTests(TapTestCase):
         assert_that(self.make(path).node.config.id, equal_to("flip2"))
         assert_that(self.stderr.getvalue(), equal_to(""))
 
-    def test_garbage(self) -> None:
-        """What was imported is not looked through while the node is built: that takes its time."""
+    def test_imported_objects_are_frozen_before_the_node_is_built(self) -> None:
+        """Otherwise the garbage collector would scan them, which slows startup."""
         self.make(self.file())
         assert_that(gc.get_freeze_count(), greater_than(10_000))
 
-    def test_log_level(self) -> None:
-        """The file's log_level holds from then on."""
+    def test_configured_log_level_is_applied(self) -> None:
         makeService({"config": self.file(log_level="error"), "id": None})
         assert_that(log._threshold, is_(LEVELS["error"]))
 
     def refuse(self, path: str) -> str:
-        """What is printed about a configuration that must be refused."""
+        """Assert that a configuration is rejected, and return the error output."""
         refusal = self.assertRaises(SystemExit, makeService, {"config": path, "id": None})
         assert_that(refusal.code, equal_to(BAD_CONFIGURATION))
         # No chained error: a traceback would hide the report.
         assert_that(refusal, has_properties(__cause__=None, __suppress_context__=True))
         return self.stderr.getvalue()
 
-    def test_configuration(self) -> None:
-        """Everything that is wrong with the file is printed."""
-        said = self.refuse(self.file(quorum=9, ping_timeout="soon"))
-        assert_that(said, all_of(contains_string("quorum"), contains_string("ping_timeout")))
+    def test_every_configuration_error_is_printed(self) -> None:
+        output = self.refuse(self.file(quorum=9, ping_timeout="soon"))
+        assert_that(output, all_of(contains_string("quorum"), contains_string("ping_timeout")))
 
-    def test_no_file(self) -> None:
-        """A file that is not there is named."""
+    def test_missing_file_is_named_in_the_error(self) -> None:
         assert_that(self.refuse("nowhere.json"), contains_string("nowhere.json"))
 
-    def test_hooks(self) -> None:
-        """All hooks are found at start, never at failover."""
+    def test_unusable_hooks_are_reported_at_startup(self) -> None:
         for name in ("ip_up", "ip_down"):
             (self.directory / name).chmod(0o600)
-        said = self.refuse(self.file())
-        assert_that(said, all_of(contains_string("ip_up"), contains_string("ip_down")))
+        output = self.refuse(self.file())
+        assert_that(output, all_of(contains_string("ip_up"), contains_string("ip_down")))
 
     def test_arbiter_needs_no_hooks(self) -> None:
-        """A server without systems runs no hooks, and needs none."""
         (self.directory / "ip_up").chmod(0o600)
         assert_that(self.make(self.file(id="flip2")).node._hooks, empty())
 
-    def test_guard(self) -> None:
-        """Servers that list an exclusive system have a guard; it starts with the node."""
+    def test_only_servers_of_an_exclusive_system_get_a_guard(self) -> None:
+        """The guard process is not spawned until the node starts."""
         exclusive = copy.deepcopy(STORY["cluster"])
         exclusive["system"]["ip"]["exclusive"] = True
         for id, cluster, needed in (
@@ -220,8 +208,7 @@ class MakeServiceTests(TapTestCase):
 class ClockTests(TapTestCase):
     """The reactor's clock."""
 
-    def test_step_of_the_wall_clock(self) -> None:
-        """When the wall clock is set, timers neither wait longer nor fire sooner."""
+    def test_wall_clock_step_does_not_affect_timers(self) -> None:
         use_monotonic_clock(reactor)
         before = reactor.seconds()
         call = reactor.callLater(HOUR, int)
@@ -232,8 +219,7 @@ class ClockTests(TapTestCase):
             assert_that(call.getTime(), close_to(before + HOUR, 60))
         call.cancel()
 
-    def test_suspend(self) -> None:
-        """Time in which the machine sleeps counts, where the system can tell."""
+    def test_clock_counts_suspended_time_where_supported(self) -> None:
         asked: list[int] = []
 
         def read(number: int) -> float:
@@ -279,8 +265,7 @@ class DaemonTests(TapTestCase):
         hook = Hook("true", ("/bin/true",))
         return Daemon(config, self.reactor, {"ip": {"alive": hook, "down": hook}})
 
-    def test_cannot_start(self) -> None:
-        """What an operator can mend is one line in the log, and an error that twistd tells on."""
+    def test_startup_error_is_logged_once_and_raised_without_a_traceback(self) -> None:
         self.patch(sys, "excepthook", sys.excepthook)
         logged: list[str] = []
         self.patch(flip.daemon._log, "critical", lambda format, error: logged.append(str(error)))
@@ -289,15 +274,15 @@ class DaemonTests(TapTestCase):
         (self.directory / "state_dir").mkdir()
         lock.acquire()
         self.addCleanup(lock.release)
-        # Of an Exception twistd tells its first process, and takes the pidfile away; else that
-        # process would wait in the terminal for ever.
+        # On an Exception, twistd notifies its parent process and removes the pidfile. Otherwise the
+        # parent would wait in the terminal forever.
         error = self.assertRaises(StateDirectoryInUse, daemon.startService)
         assert_that(logged, equal_to([str(error)]))
         sys.excepthook(type(error), error, error.__traceback__)
         assert_that(self.stderr.getvalue(), equal_to(""))
 
-    def test_garbage(self) -> None:
-        """What start-up has made is not looked through again: that would stop the node."""
+    def test_objects_created_at_startup_are_frozen(self) -> None:
+        """Otherwise the garbage collector would scan them, which stalls the node."""
         daemon = self.daemon()
         self.patch(daemon.node, "startService", lambda: None)
         self.patch(daemon.control, "startService", lambda: None)
@@ -309,21 +294,19 @@ class DaemonTests(TapTestCase):
         daemon.startService()
         assert_that(gc.get_freeze_count(), greater_than(10_000))
 
-    def test_hooks_find_the_gate(self) -> None:
+    def test_hooks_get_the_announcement_gate_in_their_environment(self) -> None:
         """`ip_up` learns where to leave its announcements while the node has no quorum."""
         daemon = self.daemon()
         assert_that(daemon._runner._environ[b"FLIP_GATE"].decode(), equal_to(daemon._hooked.name))
 
-    def test_muting_outlasts_exec(self) -> None:
-        """The descriptor that keeps VIPs muted passes to the next run."""
+    def test_descriptor_of_muted_vips_is_inherited_across_exec(self) -> None:
         daemon = self.daemon()
         with open(os.devnull) as file:
             daemon.node.next_ticket = RestartTicket(0.0, muted_hooked=MutedVips(file.fileno()))
             daemon._state_for_next_run()
             assert_that(os.get_inheritable(file.fileno()))
 
-    def test_node_before_control(self) -> None:
-        """At the end ``flip status`` can be asked until the node has left."""
+    def test_control_socket_closes_only_after_the_node_has_left(self) -> None:
         daemon = self.daemon()
         left: Deferred[None] = Deferred()
         ends: list[str] = []
@@ -342,27 +325,25 @@ class DaemonTests(TapTestCase):
         self.successResultOf(stopped)
         assert_that(ends, equal_to(["control"]))
 
-    def test_error_while_stopping(self) -> None:
-        """It goes to the log: whoever stops the process asks for no result."""
+    def test_error_while_stopping_is_logged_not_raised(self) -> None:
+        """The caller that stops the process ignores the result."""
         daemon = self.daemon()
         self.patch(daemon.node, "stopService", lambda: fail(KeyError("a bug")))
         self.successResultOf(daemon.stopService())
         assert_that(self.flushLoggedErrors(KeyError), has_length(1))
 
-    def test_must_not_go_on(self) -> None:
-        """A node that has to give way ends the process, with an error."""
+    def test_fatal_node_failure_exits_with_an_error_status(self) -> None:
         at_exit: list[tuple[object, ...]] = []
         self.patch(atexit, "register", lambda *call: at_exit.append(call))
         daemon = self.daemon()
-        for _ in range(2):  # also when a signal was faster
+        for _ in range(2):  # the reactor may be stopping already, after a signal
             daemon.node._failed()
         assert_that(self.reactor.stops, equal_to(2))
         assert_that(at_exit[0], equal_to((os._exit, BAD_CONFIGURATION)))
 
-    def test_warnings(self) -> None:
-        """What is doubtful in the configuration is logged when the node starts."""
-        said: list[str] = []
-        self.patch(flip.daemon._log, "warn", lambda format, doubt: said.append(str(doubt)))
+    def test_configuration_warnings_are_logged_at_startup(self) -> None:
+        output: list[str] = []
+        self.patch(flip.daemon._log, "warn", lambda format, doubt: output.append(str(doubt)))
         self.patch(sys, "excepthook", sys.excepthook)
         daemon = self.daemon(key="short")
 
@@ -371,5 +352,5 @@ class DaemonTests(TapTestCase):
 
         self.patch(daemon.node, "startService", refuse)
         self.assertRaises(CannotListen, daemon.startService)
-        assert_that(said, not_(empty()))
-        assert_that(said[0], contains_string("key"))
+        assert_that(output, not_(empty()))
+        assert_that(output[0], contains_string("key"))

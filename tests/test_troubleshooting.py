@@ -17,13 +17,12 @@ PAGE = Path(__file__).parent.parent / "docs" / "operations" / "troubleshooting.m
 class TroubleshootingTests(SynchronousTestCase):
     """The page, compared with the alarm catalog and the messages in the source."""
 
-    def test_alarm_codes(self) -> None:
-        """Every alarm code is listed once, with its severity, a meaning and an action."""
+    def test_every_alarm_code_is_listed_once_with_its_severity(self) -> None:
         row = r"^\| `([^`]+)` \| (warning|critical) \| [^|]+ \| [^|]+ \|$"
         catalog = [(code.value, code.severity.name.lower()) for code in AlarmCode]
         assert_that(re.findall(row, PAGE.read_text(), re.M), contains_inanyorder(*catalog))
 
-    def test_quoted_messages(self) -> None:
+    def test_quoted_messages_exist_in_the_source(self) -> None:
         """Every quotation in the first column of a message table is part of a source string.
 
         A message that is composed of several strings must be quoted from one of them.
@@ -40,11 +39,9 @@ class TroubleshootingTests(SynchronousTestCase):
 class TemplateTests(SynchronousTestCase):
     """The extraction of message templates from source code."""
 
-    def test_values(self) -> None:
-        """Log fields and interpolated values become gaps, and adjacent literals are joined."""
+    def test_fields_become_gaps_and_adjacent_literals_are_joined(self) -> None:
         source = 'warn("stalled for {seconds:.1f} s"); text = f"{peer} is" " down"'
         assert_that(list(templates(source)), equal_to(["stalled for ... s", "... is down"]))
 
-    def test_docstrings(self) -> None:
-        """A docstring or a comment is not a message."""
+    def test_docstrings_and_comments_are_not_messages(self) -> None:
         assert_that(list(templates('"""A docstring."""  # a comment')), empty())

@@ -1,4 +1,4 @@
-"""Tests for `flip.version`, and for what setup.py makes of it."""
+"""Tests for `flip.version` and its use in setup.py."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ROOT = Path(__file__).parent.parent
 
 
 class FindTests(SynchronousTestCase):
-    """Each build has a version of its own, wherever it came from."""
+    """Each build has a distinct version, whatever its source."""
 
     def setUp(self) -> None:
         require("git")
@@ -28,55 +28,50 @@ class FindTests(SynchronousTestCase):
         self.root.mkdir()
 
     def git(self, *words: str) -> str:
-        """Git, in a repository of this test's."""
-        who = ["-c", "user.name=somebody", "-c", "user.email=somebody@example.org"]
-        git = ["git", "-C", str(self.root), *who, *words]
+        """Run git in this test's repository."""
+        identity = ["-c", "user.name=tester", "-c", "user.email=tester@example.org"]
+        git = ["git", "-C", str(self.root), *identity, *words]
         return subprocess.run(git, check=True, capture_output=True, text=True).stdout.strip()
 
     def commit(self) -> str:
-        """A repository with one commit; the version that it has."""
+        """Create a repository with one commit, and return its version."""
         self.git("init", "--quiet")
         (self.root / "file").write_text("one")
         self.git("add", "file")
         self.git("commit", "--quiet", "--message", "one")
         return find(self.root)
 
-    def test_checkout(self) -> None:
-        """A checkout has the day and the commit, and says when it was changed since."""
+    def test_checkout_version_has_the_date_commit_and_dirty_flag(self) -> None:
         version = self.commit()
         commit = self.git("rev-parse", "HEAD")[:8]
         assert_that(version, matches_regexp(rf"^{NEXT}\.dev20\d{{6}}\+g{commit}$"))
         (self.root / "file").write_text("changed")
         assert_that(find(self.root), equal_to(f"{version}.changed"))
 
-    def test_other_repository(self) -> None:
-        """What GIT_DIR names, as in a hook that deploys, is another repository."""
+    def test_git_dir_variable_is_ignored(self) -> None:
+        """In a deployment hook, GIT_DIR names a different repository."""
         version = self.commit()
         with mock.patch.dict(os.environ, GIT_DIR="/nowhere"):
             assert_that(find(self.root), equal_to(version))
 
-    def test_source_release(self) -> None:
-        """An unpacked release knows what it was made from."""
+    def test_source_release_takes_its_version_from_pkg_info(self) -> None:
         (self.root / "PKG-INFO").write_text("Metadata-Version: 2.1\nName: flip\nVersion: 7.8.9\n")
         assert_that(find(self.root), equal_to("7.8.9"))
 
-    def test_broken_repository(self) -> None:
-        """Where git tells nothing the version is the next one, without a day."""
+    def test_broken_repository_gives_the_next_version_without_a_date(self) -> None:
         (self.root / ".git").mkdir()
         assert_that(find(self.root), equal_to(f"{NEXT}.dev0"))
 
 
 class BuildTests(SynchronousTestCase):
-    """What setup.py tells of a wheel."""
+    """Builds with setup.py."""
 
-    def test_version(self) -> None:
-        """It has the version of the sources that it was built from."""
+    def test_build_has_the_version_of_its_sources(self) -> None:
         command = [sys.executable, "setup.py", "--version"]
         found = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True)
         assert_that(found.stdout.splitlines()[-1], equal_to(flip.__version__))
 
-    def test_nothing_old(self) -> None:
-        """Modules that an earlier build has left in the checkout are not built again."""
+    def test_stale_modules_of_an_earlier_build_are_not_installed(self) -> None:
         sources, target = Path(self.mktemp()), Path(self.mktemp()).resolve()
         for name in ("flip", "twisted", "etc"):
             shutil.copytree(ROOT / name, sources / name)

@@ -19,7 +19,7 @@ from flip.simulation.faults.schedule import schedule_faults
 from flip.simulation.invariants.convergence import Convergence
 from tests.cluster.case import SETTLING, holdings, larger
 from tests.cluster.test_reload import ReloadTestCase
-from tests.web.test_metrics import figures
+from tests.web.test_metrics import scrape
 
 TIMING = {"interval": 500, "timeout": 400, "rise": 2, "fall": 2}
 CHECKS = [
@@ -240,7 +240,7 @@ class ReportingTests(PenaltyCase):
             'flip_check_passing{check="cache",system="ip"}': 1,
             'flip_penalty{system="ip"}': 20,
         }
-        assert_that(figures(world, "n0"), has_entries(expected))
+        assert_that(scrape(world, "n0"), has_entries(expected))
 
     def test_healthy_only_when_all_checks_pass(self):
         self.begin(check=[CHECKS[0], {"name": "api", "tcp": "127.0.0.1:81", **TIMING}])

@@ -20,7 +20,7 @@ from flip.errors import ControlUnavailable, RequestRefused
 
 
 class RequestTests(SynchronousTestCase):
-    """What `request` says when it is not answered, or not well."""
+    """The results and errors of `request`."""
 
     def setUp(self) -> None:
         self.directory = Path(mkdtemp())  # short, as a socket's path must be
@@ -29,7 +29,7 @@ class RequestTests(SynchronousTestCase):
 
     @contextmanager
     def server(self, *answers: bytes, stay: bool = False) -> Iterator[None]:
-        """Somebody who gives these answers to one request, whatever it is."""
+        """Run a server that sends these chunks in response to one request."""
         with socket.socket(socket.AF_UNIX) as listening:
             listening.bind(str(self.path))
             listening.listen()
@@ -48,54 +48,46 @@ class RequestTests(SynchronousTestCase):
             yield
             thread.join()
 
-    def unavailable(self, words: str, timeout: float = 5.0) -> None:
-        asking = calling(request).with_args(self.path, "status", timeout=timeout)
-        assert_that(asking, raises(ControlUnavailable, words))
+    def assert_unavailable(self, words: str, timeout: float = 5.0) -> None:
+        call = calling(request).with_args(self.path, "status", timeout=timeout)
+        assert_that(call, raises(ControlUnavailable, words))
 
-    def test_answer(self) -> None:
-        """An answer in pieces is put together."""
+    def test_fragmented_response_is_reassembled(self) -> None:
         with self.server(b'{"ok": true, ', b'"result": [1]}\n'):
             assert_that(request(self.path, "status"), equal_to([1]))
 
-    def test_refusal(self) -> None:
-        """What the node refuses is told in the node's words."""
+    def test_refusal_carries_the_message_of_the_node(self) -> None:
         with self.server(b'{"ok": false, "error": "Not today."}\n'):
-            asking = calling(request).with_args(self.path, "status")
-            assert_that(asking, raises(RequestRefused, "Not today"))
+            call = calling(request).with_args(self.path, "status")
+            assert_that(call, raises(RequestRefused, "Not today"))
 
-    def test_no_socket(self) -> None:
-        """No socket: the node does not run."""
-        self.unavailable("not running")
+    def test_missing_socket_means_the_node_is_not_running(self) -> None:
+        self.assert_unavailable("not running")
 
-    def test_stale_socket(self) -> None:
-        """A socket where nobody listens: the node was killed."""
+    def test_stale_socket_means_the_node_was_killed(self) -> None:
         with socket.socket(socket.AF_UNIX) as dead:
             dead.bind(str(self.path))
-        self.unavailable("was killed")
+        self.assert_unavailable("was killed")
 
-    def test_silence(self) -> None:
-        """A node that hangs does not hang the asker."""
+    def test_request_to_a_hung_node_times_out(self) -> None:
         with self.server(b'{"ok": tr', stay=True):
-            self.unavailable("within 0.05 s", timeout=0.05)
+            self.assert_unavailable("within 0.05 s", timeout=0.05)
 
-    def test_something_else(self) -> None:
-        """Whatever else may answer is no reason for a traceback."""
+    def test_foreign_response_is_reported_as_not_flip(self) -> None:
         for answer in (b"", b"220 mail\n", b"[]\n", b"{}\n", b'{"ok": true}\n'):
             with self.server(answer):
-                self.unavailable("is not flip")
+                self.assert_unavailable("is not flip")
             self.path.unlink()
 
-    def test_permission(self) -> None:
-        """Somebody else's node: says as whom to ask."""
+    def test_permission_error_names_the_user_to_run_as(self) -> None:
         if os.geteuid() == 0:
-            raise SkipTest("root may ask everybody")
+            raise SkipTest("root can connect to any socket")
         with socket.socket(socket.AF_UNIX) as listening:
             listening.bind(str(self.path))
             listening.listen()
             self.path.chmod(0)
-            self.unavailable("as the user that runs the node")
+            self.assert_unavailable("as the user that runs the node")
 
-    def test_impossible_path(self) -> None:
-        """A path that no socket can have."""
+    def test_overlong_socket_path_is_reported(self) -> None:
         self.path = self.directory / ("x" * 200)
-        self.unavailable("path too long")
+        self.assert_unavailable("path too long")

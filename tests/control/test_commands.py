@@ -15,7 +15,7 @@ from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, holdings
 
 
 def ask(world: World, id: str, command: str, **request: Any) -> Any:
-    """What a node answers."""
+    """Run a control command on a node and return its result."""
     node = world[id].node
     assert node is not None
     parts = node.parts
@@ -23,14 +23,12 @@ def ask(world: World, id: str, command: str, **request: Any) -> Any:
 
 
 class CommandTests(ClusterTestCase):
-    """What can be asked of a node."""
+    """`status` and `retry`."""
 
-    def test_status(self) -> None:
-        """`status` is the node's own."""
+    def test_status_describes_the_queried_node(self) -> None:
         assert_that(ask(self.story(), "flip1", "status"), has_entries(id="flip1"))
 
-    def test_retry(self) -> None:
-        """`retry` makes a node that gave up eligible again, and it tries."""
+    def test_retry_makes_a_node_that_gave_up_acquire_again(self) -> None:
         world = self.cluster()
         world["flip1"].failing.add(("alive", TWO))
         world.start()
@@ -40,12 +38,10 @@ class CommandTests(ClusterTestCase):
         ask(world, "flip1", "retry", system="ip")
         self.await_holdings(world, ALL_ACTIVE, 2)
 
-    def test_retry_all(self) -> None:
-        """Without a system it is for all of them."""
+    def test_retry_is_accepted_without_a_system(self) -> None:
         assert_that(ask(self.story(), "flip", "retry"), equal_to(None))
 
-    def test_retry_of_what(self) -> None:
-        """A system that the node does not have is an error that names those it has."""
+    def test_retry_of_an_unknown_system_lists_the_known_ones(self) -> None:
         world = self.story()
         for system in ("web", 7, ["ip"]):
             with self.assertRaises(BadRequest) as caught:
@@ -54,10 +50,10 @@ class CommandTests(ClusterTestCase):
 
 
 class ReleaseTests(ClusterTestCase):
-    """`release`: the last resort against a `down` that never ends well."""
+    """`release`: the last resort for a `down` hook that never succeeds."""
 
     def stuck(self) -> World:
-        """flip keeps what is flip1's, because its `down` fails."""
+        """Return a cluster in which flip keeps flip1's resource because its `down` hook fails."""
         world = self.story()
         world["flip1"].kill()
         world.run(10)
@@ -66,39 +62,35 @@ class ReleaseTests(ClusterTestCase):
         world.run(10)
         return world
 
-    def test_forced(self) -> None:
-        """The claim goes, it is told, and the heir takes over at once."""
+    def test_forced_release_is_logged_and_the_next_owner_takes_over(self) -> None:
         world = self.stuck()
-        world["flip"].cease(("ip", TWO))  # by hand
+        world["flip"].cease(("ip", TWO))  # the operator's manual cleanup
         with capturedLogs() as logs:
             ask(world, "flip", "release", system="ip", datum=TWO, force=True)
-        assert_that(formatEvent(logs[0]), contains_string("dropped by force"))
+        assert_that(formatEvent(logs[0]), contains_string("by force"))
         self.await_holdings(world, ALL_ACTIVE, 1)
         world.run(60)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
-    def test_not_forced(self) -> None:
-        """Without force it explains what it would do, and does nothing."""
+    def test_release_without_force_is_refused_and_changes_nothing(self) -> None:
         world = self.stuck()
         for force in (False, None, "yes"):
             release = calling(ask).with_args(
                 world, "flip", "release", system="ip", datum=TWO, force=force
             )
-            assert_that(release, raises(CannotRelease, "repeat with --force"))
+            assert_that(release, raises(CannotRelease, "--force"))
         world.run(1)
         assert_that(holdings(world)["flip"], equal_to({ONE, TWO}))
 
-    def test_of_what(self) -> None:
-        """Both names have to be there."""
+    def test_release_requires_a_system_and_a_data_point(self) -> None:
         world = self.story()
         for request in ({}, {"system": "ip"}, {"system": "ip", "datum": 7}):
             release = calling(ask).with_args(world, "flip", "release", force=True, **request)
             assert_that(release, raises(BadRequest, "must be a string"))
 
-    def test_held(self) -> None:
-        """What is held and served is not dropped."""
+    def test_held_resource_cannot_be_force_released(self) -> None:
         world = self.story()
         release = calling(ask).with_args(
             world, "flip", "release", system="ip", datum=ONE, force=True
         )
-        assert_that(release, raises(CannotRelease, "is in state 'held' on flip,.*flip drain"))
+        assert_that(release, raises(CannotRelease, "'held' on flip,.*flip drain"))

@@ -23,8 +23,7 @@ class DrainTests(ClusterTestCase):
         self.await_holdings(world, DRAINED, 2)
         return world
 
-    def test_drain(self) -> None:
-        """The others take everything, and everybody can read why."""
+    def test_drain_moves_all_resources_and_shows_in_every_status(self) -> None:
         world = self.drained()
         assert_that(
             ask(world, "flip1", "status")["systems"]["ip"],
@@ -35,14 +34,12 @@ class DrainTests(ClusterTestCase):
             has_entries(standing="drained", eligible=False),
         )
 
-    def test_undrain(self) -> None:
-        """All is as it was."""
+    def test_undrain_restores_the_placement(self) -> None:
         world = self.drained()
         ask(world, "flip1", "undrain")
         self.await_holdings(world, ALL_ACTIVE, 2)
 
-    def test_restart(self) -> None:
-        """A drained node is drained after a restart, too."""
+    def test_drain_survives_a_restart(self) -> None:
         world = self.drained()
         world["flip1"].kill()
         world.run(5)
@@ -52,21 +49,18 @@ class DrainTests(ClusterTestCase):
         ask(world, "flip1", "undrain")
         self.await_holdings(world, ALL_ACTIVE, 2)
 
-    def test_last_resort(self) -> None:
-        """When no other server is left it serves."""
+    def test_drained_node_serves_when_no_other_node_is_left(self) -> None:
         world = self.drained()
         world["flip"].reboot()
         everything = {"flip": set[str](), "flip1": {ONE, TWO}, "flip2": set[str]()}
         self.await_holdings(world, everything, 5)
 
-    def test_all_drained(self) -> None:
-        """Where all servers are drained the data is divided as ever."""
+    def test_placement_is_the_default_when_all_nodes_are_drained(self) -> None:
         world = self.drained()
         ask(world, "flip", "drain")
         self.await_holdings(world, ALL_ACTIVE, 2)
 
-    def test_of_what(self) -> None:
-        """A system that the node does not have is an error, and an arbiter has none."""
+    def test_drain_is_refused_for_an_unknown_system_or_an_arbiter(self) -> None:
         world = self.story()
         for command in ("drain", "undrain"):
             request = calling(ask).with_args(world, "flip", command, system="web")
@@ -76,10 +70,9 @@ class DrainTests(ClusterTestCase):
 
 
 class CheckTests(ClusterTestCase):
-    """What `status` says of health checks."""
+    """Health checks in `status`."""
 
-    def test_check(self) -> None:
-        """Whether the node is fit, and the reason when it is not."""
+    def test_status_shows_the_health_and_the_reason_for_a_failure(self) -> None:
         check = {"tcp": "127.0.0.1:80", "interval": 500, "timeout": 200, "rise": 2, "fall": 3}
         world = self.story(check=check)
         status = ask(world, "flip1", "status")["systems"]["ip"]

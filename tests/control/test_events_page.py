@@ -17,7 +17,7 @@ from tests.reconciler.fakes import NOON, open_journal
 
 
 class PageTests(SynchronousTestCase):
-    """What a node answers."""
+    """Responses to event queries."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -32,8 +32,7 @@ class PageTests(SynchronousTestCase):
         answer = self.successResultOf(read_events(self.log, self.clock, request))
         return [event["text"] for event in answer["events"]], answer["after"]
 
-    def test_which(self) -> None:
-        """The last ones, those since a time, and those after one."""
+    def test_events_are_selected_by_count_time_or_id(self) -> None:
         newest = self.log.newest
         assert_that(self.ask(last=2), equal_to((["b", "c"], newest)))
         assert_that(self.ask(since=NOON + 1), equal_to((["b", "c"], newest)))
@@ -42,8 +41,7 @@ class PageTests(SynchronousTestCase):
         assert_that(self.ask(after=first), equal_to((["b", "c"], newest)))
         assert_that(self.ask(after=newest), equal_to(([], newest)))
 
-    def test_wait(self) -> None:
-        """Who waits hears of the next event at once, or after its time that there is none."""
+    def test_long_poll_returns_the_next_event_or_times_out_empty(self) -> None:
         newest = self.log.newest
         answer = read_events(self.log, self.clock, {"after": newest, "wait": 5})
         self.assertNoResult(answer)
@@ -55,8 +53,7 @@ class PageTests(SynchronousTestCase):
         assert_that(self.successResultOf(answer)["events"], empty())
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_many_data_points(self) -> None:
-        """An answer names a bounded number of them; the next one goes on there."""
+    def test_page_is_limited_by_its_number_of_data_points(self) -> None:
         about = EventDetails("ip", tuple(map(str, range(MOST_DATA))))
         for text in "de":
             self.journal.note_event("taken", text, about)
@@ -64,8 +61,7 @@ class PageTests(SynchronousTestCase):
         assert_that(texts, equal_to(["c", "d"]))
         assert_that(self.ask(after=after)[0], equal_to(["e"]))
 
-    def test_bad_requests(self) -> None:
-        """They are told what is wrong."""
+    def test_invalid_query_is_a_bad_request(self) -> None:
         for request in ({}, {"after": "x"}, {"since": -1}, {"last": True}, {"after": 2**63}):
             with self.assertRaises(BadRequest):
                 read_events(self.log, self.clock, request)

@@ -32,8 +32,8 @@ from tests.matchers import raises
 LONG = b"x" * (ControlProtocol.MAX_LENGTH + 1)
 
 
-class Unwell(FlipError):
-    """It is unwell."""
+class ExpectedError(FlipError):
+    """The command failed."""
 
 
 class ControlProtocolTests(SynchronousTestCase):
@@ -47,7 +47,7 @@ class ControlProtocolTests(SynchronousTestCase):
         commands = {
             "echo": lambda arguments: dict(arguments),
             "slow": lambda arguments: self.slow,
-            "unwell": self.unwell,
+            "fail": self.raise_expected,
             "broken": lambda arguments: empty["nothing"],
             "odd": lambda arguments: object(),
             "count": self.asked.append,
@@ -55,8 +55,8 @@ class ControlProtocolTests(SynchronousTestCase):
         self.factory = ControlFactory(commands, self.clock)
         self.connection, self.transport = self.connect()
 
-    def unwell(self, arguments: Any) -> None:
-        raise Unwell("Since noon.")
+    def raise_expected(self, arguments: Any) -> None:
+        raise ExpectedError("Since noon.")
 
     def connect(self) -> tuple[ControlProtocol, StringTransport]:
         connection = self.factory.buildProtocol(None)
@@ -70,66 +70,57 @@ class ControlProtocolTests(SynchronousTestCase):
         assert_that([len(lines), lines[-1]], equal_to([2, b""]))
         return json.loads(lines[0])
 
-    def refused(self, line: bytes, *words: str) -> None:
+    def assert_refused(self, line: bytes, *words: str) -> None:
         self.connection.dataReceived(line)
         answer = self.answer()
         assert_that(answer["ok"], equal_to(False))
         for word in words:
             assert_that(answer["error"], contains_string(word))
 
-    def test_result(self) -> None:
-        """A command gets the rest of the request, and its result is the answer."""
+    def test_command_gets_its_arguments_and_its_result_is_returned(self) -> None:
         self.connection.dataReceived(b'{"command": "echo", "word": "ein"}\n')
         assert_that(self.answer(), equal_to({"ok": True, "result": {"word": "ein"}}))
         assert_that(self.transport.disconnecting, equal_to(True))
 
-    def test_pieces(self) -> None:
-        """A request may arrive in pieces."""
+    def test_request_may_arrive_in_fragments(self) -> None:
         for byte in b'{"command": "echo"}\n':
             assert_that(self.transport.value(), equal_to(b""))
             self.connection.dataReceived(bytes([byte]))
         assert_that(self.answer()["result"], equal_to({}))
 
-    def test_deferred_result(self) -> None:
-        """A command may answer later, and as late as it likes."""
+    def test_deferred_result_has_no_time_limit(self) -> None:
         self.connection.dataReceived(b'{"command": "slow"}\n')
         self.clock.advance(10 * PATIENCE)
         assert_that(self.transport.value(), equal_to(b""))
         self.slow.callback([1])
         assert_that(self.answer()["result"], equal_to([1]))
 
-    def test_client_gone(self) -> None:
-        """A result for a client that did not wait is dropped, and leaves no timer."""
+    def test_result_for_a_disconnected_client_is_dropped(self) -> None:
         self.connection.dataReceived(b'{"command": "slow"}\n')
         self.connection.connectionLost()
         self.slow.callback([1])
         assert_that(self.transport.value(), equal_to(b""))
         assert_that(self.clock.getDelayedCalls(), equal_to([]))
 
-    def test_flip_error(self) -> None:
-        """An error on purpose is the client's to read."""
-        self.refused(b'{"command": "unwell"}\n', "It is unwell. Since noon.")
+    def test_flip_error_is_sent_to_the_client(self) -> None:
+        self.assert_refused(b'{"command": "fail"}\n', "The command failed. Since noon.")
 
-    def test_bug(self) -> None:
-        """An unexpected exception goes to the log with its traceback, not to the client."""
-        self.refused(b'{"command": "broken"}\n', "internal error; see the node's log")
+    def test_unexpected_exception_is_logged_and_hidden_from_the_client(self) -> None:
+        self.assert_refused(b'{"command": "broken"}\n', "internal error; see the node's log")
         (failure,) = self.flushLoggedErrors(KeyError)
         assert_that(failure.getTraceback(), contains_string("nothing"))
 
-    def test_later_bug(self) -> None:
-        """So does one that a Deferred brings."""
+    def test_unexpected_deferred_failure_is_logged(self) -> None:
         self.connection.dataReceived(b'{"command": "slow"}\n')
         self.slow.errback(ZeroDivisionError())
         assert_that(self.answer()["ok"], equal_to(False))
         assert_that(self.flushLoggedErrors(ZeroDivisionError)[0].value.args, equal_to(()))
 
-    def test_unspeakable_result(self) -> None:
-        """A result that JSON cannot say is a bug of the command."""
-        self.refused(b'{"command": "odd"}\n', "internal error")
+    def test_unserializable_result_is_an_internal_error(self) -> None:
+        self.assert_refused(b'{"command": "odd"}\n', "internal error")
         assert_that(len(self.flushLoggedErrors(TypeError)), equal_to(1))
 
-    def test_nonsense(self) -> None:
-        """Whatever a client sends is answered in words."""
+    def test_malformed_request_gets_an_explanatory_error(self) -> None:
         for line, word in {
             b"status\n": "Invalid JSON",
             b"\xff\n": "Invalid JSON",
@@ -142,31 +133,27 @@ class ControlProtocolTests(SynchronousTestCase):
             b'"' + LONG + b'"\n': "size limit",
         }.items():
             self.connection, self.transport = self.connect()
-            self.refused(line, word)
+            self.assert_refused(line, word)
             assert_that(self.transport.disconnecting, equal_to(True))
 
-    def test_one_request(self) -> None:
-        """A connection carries one request: more of them do nothing and cost nothing."""
+    def test_further_requests_on_a_connection_are_ignored(self) -> None:
         self.connection.dataReceived(b'{"command": "slow"}\n')
         self.connection.dataReceived(b'{"command": "count"}\n' * 3)
         assert_that(self.asked, equal_to([]))
         self.connection.dataReceived(LONG)
         assert_that(self.transport.disconnected, equal_to(True))
 
-    def test_silent_client(self) -> None:
-        """A client that asks nothing is cut off."""
+    def test_client_that_sends_nothing_is_disconnected(self) -> None:
         self.clock.advance(PATIENCE)
         assert_that(self.transport.disconnected, equal_to(True))
 
-    def test_deaf_client(self) -> None:
-        """So is one that does not read the answer."""
+    def test_client_that_does_not_read_is_disconnected(self) -> None:
         self.connection.dataReceived(b'{"command": "echo"}\n')
         assert_that(self.transport.disconnected, equal_to(False))
         self.clock.advance(PATIENCE)
         assert_that(self.transport.disconnected, equal_to(True))
 
-    def test_crowd(self) -> None:
-        """The number of connections is bounded, and a lost one makes room."""
+    def test_connection_limit_is_enforced_until_one_closes(self) -> None:
         for _ in range(MAX_CONNECTIONS - 1):
             self.connect()
         assert_that(self.factory.buildProtocol(None), equal_to(None))
@@ -193,8 +180,7 @@ class ControlServiceTests(TestCase):
         return service
 
     @inlineCallbacks
-    def test_request(self) -> Any:
-        """A client on the socket is answered, by its user's node only; then all is gone."""
+    def test_socket_is_private_serves_requests_and_is_removed_on_stop(self) -> Any:
         service = self.start()
         assert_that(stat.S_IMODE(self.path.stat().st_mode), equal_to(0o600))
         assert_that(stat.S_IMODE(self.path.parent.stat().st_mode), equal_to(0o700))
@@ -204,29 +190,25 @@ class ControlServiceTests(TestCase):
         assert_that(self.path.exists(), equal_to(False))
 
     @inlineCallbacks
-    def test_stale_socket(self) -> Any:
-        """The socket that a killed node left is replaced."""
+    def test_stale_socket_is_replaced(self) -> Any:
         self.path.parent.mkdir()
         with socket.socket(socket.AF_UNIX) as dead:
             dead.bind(str(self.path))
         self.start()
         assert_that((yield deferToThread(request, self.path, "echo")), equal_to({}))
 
-    def test_live_socket(self) -> None:
-        """The socket of a live node is not."""
+    def test_socket_of_a_running_node_is_not_replaced(self) -> None:
         self.start()
         assert_that(calling(self.service().startService), raises(CannotListen, "already running"))
         assert_that(self.path.exists(), equal_to(True))
 
-    def test_no_socket(self) -> None:
-        """A file that is no socket is left alone."""
+    def test_regular_file_at_the_socket_path_is_left_alone(self) -> None:
         self.path.parent.mkdir()
         self.path.write_text("mine")
         assert_that(calling(self.service().startService), raises(CannotListen, "not a socket"))
         assert_that(self.path.read_text(), equal_to("mine"))
 
-    def test_impossible_paths(self) -> None:
-        """A path that is too long, or in no directory, is an error that tells the cure."""
+    def test_unusable_socket_path_is_reported_with_a_remedy(self) -> None:
         (self.directory / "file").touch()
         for path in (self.directory / ("x" * 200), self.directory / "file" / "control"):
             assert_that(
@@ -235,8 +217,7 @@ class ControlServiceTests(TestCase):
             )
 
     @inlineCallbacks
-    def test_removed_socket(self) -> Any:
-        """A node stops well even if somebody removed its socket."""
+    def test_stop_succeeds_after_the_socket_was_removed(self) -> Any:
         service = self.start()
         self.path.unlink()
         assert_that((yield service.stopService()), equal_to(None))

@@ -20,24 +20,23 @@ USER = os.geteuid()
 
 
 class DirectoriesTests(SynchronousTestCase):
-    """Where links are."""
+    """The directories that hold links to control sockets."""
 
-    def test_users(self) -> None:
-        """The default sockets' directory; without one a user's own in that for all."""
+    def test_user_directory_is_searched_before_the_system_directory(self) -> None:
+        """Without XDG_RUNTIME_DIR, the user's directory is in the temporary directory."""
         common = directories({}, 0)
         assert_that(len(common), equal_to(1))
         found = directories({"XDG_RUNTIME_DIR": "/run/user/7"}, 7)
         assert_that(found, equal_to([Path("/run/user/7/flip"), *common]))
         assert_that(directories({}, 7), equal_to([Path(gettempdir(), "flip-7"), *common]))
 
-    def test_variable(self) -> None:
-        """Another one, or none, for everybody."""
+    def test_variable_overrides_or_disables_the_directories(self) -> None:
         assert_that(directories({VARIABLE: "/there"}, 0), equal_to([Path("/there")]))
         assert_that(directories({VARIABLE: ""}, 7), empty())
 
 
 class LookTests(SynchronousTestCase):
-    """Real sockets, of which some are left over."""
+    """Discovery of real sockets, some of them stale."""
 
     def setUp(self) -> None:
         self.root = Path(mkdtemp())  # short, as a socket's path must be
@@ -45,7 +44,7 @@ class LookTests(SynchronousTestCase):
         self.directory = self.root / "run"
 
     def socket(self, path: Path, *, listens: bool = True) -> Path:
-        """A node's, which may have been killed."""
+        """Create a control socket; one that does not listen stands for a killed node."""
         path.parent.mkdir(exist_ok=True)
         listening = socket.socket(socket.AF_UNIX)
         self.addCleanup(listening.close)
@@ -54,12 +53,10 @@ class LookTests(SynchronousTestCase):
             listening.listen()
         return path
 
-    def test_nothing(self) -> None:
-        """No directory, no nodes."""
+    def test_missing_directory_yields_no_sockets(self) -> None:
         assert_that(look([self.directory], USER), equal_to(DiscoveredSockets([], [])))
 
-    def test_sockets(self) -> None:
-        """Both kinds are found, once; what nobody listens on is told apart."""
+    def test_sockets_and_links_are_found_once_and_stale_ones_set_apart(self) -> None:
         here = self.socket(self.directory / "web1.sock")
         there = self.socket(self.root / "control")
         killed = self.socket(self.root / "killed", listens=False)
@@ -71,30 +68,27 @@ class LookTests(SynchronousTestCase):
         assert_that(silent, equal_to([killed]))
         assert_that(len(answering), equal_to(2))
 
-    def test_gone(self) -> None:
-        """Who leaves a link removes those to sockets that are gone, and no others."""
+    def test_adding_a_link_removes_only_dangling_links(self) -> None:
         killed = self.socket(self.root / "killed", listens=False)
         for control in (self.root / "gone", killed, self.socket(self.root / "control")):
             leave_link(self.directory, control)
         left = {link.readlink() for link in self.directory.iterdir()}
         assert_that(left, equal_to({killed, self.root / "control"}))
 
-    def test_stranger(self) -> None:
-        """A directory that anybody could have made for this user is not looked into."""
+    def test_other_users_directory_in_a_shared_parent_is_ignored(self) -> None:
         self.socket(self.directory / "web1.sock")
         self.root.chmod(0o1777)
         assert_that(len(look([self.directory], USER).answering), equal_to(1))
-        if USER == 0:  # nobody else can give a directory away
+        if USER == 0:  # only root can change a directory's owner
             os.chown(self.directory, 12345, -1)
             assert_that(look([self.directory], 7), equal_to(DiscoveredSockets([], [])))
 
 
 class ServiceLinkTests(TestCase):
-    """The node's side."""
+    """The link that a node maintains."""
 
     @inlineCallbacks
-    def test_life(self) -> object:
-        """There is a link while it listens, which follows the socket to another path."""
+    def test_link_follows_the_socket_and_is_removed_on_stop(self) -> object:
         root = Path(mkdtemp())
         self.addCleanup(rmtree, root)
         service = ControlService(reactor, root / "one", {}, root / "run")
@@ -107,8 +101,7 @@ class ServiceLinkTests(TestCase):
         assert_that([*(root / "run").iterdir()], empty())
 
     @inlineCallbacks
-    def test_no_directory(self) -> object:
-        """That nobody can find it by chance keeps no node from running."""
+    def test_unusable_link_directory_does_not_prevent_startup(self) -> object:
         root = Path(mkdtemp())
         self.addCleanup(rmtree, root)
         (root / "run").touch()

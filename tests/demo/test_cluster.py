@@ -32,7 +32,7 @@ from flip.errors import CannotListen, DemoFailed
 
 
 class Process:
-    """A process that ends when the test says so, or by SIGKILL."""
+    """A fake process that exits when the test ends it, or on SIGKILL."""
 
     def __init__(self, protocol: Any) -> None:
         self.protocol = protocol
@@ -59,11 +59,11 @@ class Threads:
 
 
 class Reactor(MemoryReactorClock):
-    """Starts processes that run what `life` says."""
+    """Spawns fake processes and passes each one to `on_spawn`."""
 
-    def __init__(self, life: Callable[[Process], None]) -> None:
+    def __init__(self, on_spawn: Callable[[Process], None]) -> None:
         super().__init__()
-        self.life = life
+        self.on_spawn = on_spawn
         self.processes: list[Process] = []
         self.spawned: list[tuple[list[str], dict[str, Any]]] = []
 
@@ -72,7 +72,7 @@ class Reactor(MemoryReactorClock):
         protocol.transport = process
         self.processes.append(process)
         self.spawned.append((args, options))
-        self.life(process)
+        self.on_spawn(process)
 
     def getThreadPool(self) -> Any:
         return Threads()
@@ -88,11 +88,11 @@ class ClusterTests(SynchronousTestCase):
         base = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, base)
         self.patch(workspace, "_candidate_directories", lambda: iter((str(base),)))
-        self.place = Workspace.make()
+        self.workspace = Workspace.make()
         self.answering: set[str] = set(IDS)
         self.patch(module, "_status", self.status)
         self.reactor = Reactor(lambda process: None)
-        self.cluster = Cluster(self.reactor, self.place)
+        self.cluster = Cluster(self.reactor, self.workspace)
 
     def status(self, control: Path | None) -> dict[str, Any] | None:
         if control is None or control.parent.name not in self.answering:
@@ -112,31 +112,29 @@ class ClusterTests(SynchronousTestCase):
     def reason(self, failing: Deferred[Any]) -> str:
         return str(self.failureResultOf(failing, DemoFailed).value)
 
-    def test_interrupted(self) -> None:
-        """Ctrl-C while nodes are asked is what it is anywhere else: no error with a traceback."""
-        self.patch(Threads, "callInThreadWithCallback", lambda *_: None)  # nobody answers yet
+    def test_cancelled_observation_fails_with_cancelled_error(self) -> None:
+        """Ctrl-C while the nodes are queried must not produce a traceback."""
+        self.patch(Threads, "callInThreadWithCallback", lambda *_: None)  # no node answers yet
         asked = Deferred.fromCoroutine(self.cluster.observe())
         asked.cancel()
         self.failureResultOf(asked, CancelledError)
 
-    def test_started(self) -> None:
-        """A node is twistd with its own file, on a leash, in its own directory."""
+    def test_node_runs_under_supervised_twistd_in_its_own_directory(self) -> None:
         self.started("flip1")
         arguments, options = self.reactor.spawned[0]
-        directory = self.place.root / "flip1"
+        directory = self.workspace.root / "flip1"
         expected = ["-P", "-m", "flip.demo.supervised", "-n", "--pidfile=", f"--rundir={directory}"]
         expected += ["flip", "-c", str(directory / "flip.json"), "--id", "flip1"]
         assert_that(arguments[1:], equal_to(expected))
         assert_that(options["childFDs"][0], equal_to("w"))
 
-    def test_paths(self) -> None:
-        """Every node finds the others at the links, and the links find every node."""
+    def test_nodes_reach_each_other_only_through_the_relays(self) -> None:
         for at, link in enumerate(self.cluster.links.values()):
             link.port = 30000 + at
         for id in IDS:
             self.started(id)
         for id in IDS:
-            config = load(self.place.root / id / "flip.json", environ={})
+            config = load(self.workspace.root / id / "flip.json", environ={})
             for other in IDS:
                 if other != id:
                     link = self.cluster.links[id, other]
@@ -144,16 +142,14 @@ class ClusterTests(SynchronousTestCase):
                     back = self.cluster.links[other, id]
                     assert_that(back.destination, equal_to(config.me.port))
 
-    def test_same_port(self) -> None:
-        """A node that starts again has the port that it had."""
+    def test_restarted_node_keeps_its_port(self) -> None:
         self.started("flip")
         port = self.cluster.links["flip1", "flip"].destination
         self.cluster.kill("flip")
         self.started("flip")
         assert_that(self.cluster.links["flip1", "flip"].destination, equal_to(port))
 
-    def test_port_taken(self) -> None:
-        """Another program may take the port before the node does: it gets another one."""
+    def test_node_gets_a_different_port_if_its_port_is_taken(self) -> None:
         ports = []
 
         def lose(process: Process) -> None:
@@ -162,49 +158,47 @@ class ClusterTests(SynchronousTestCase):
                 taken = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
                 self.addCleanup(taken.close)
                 taken.bind((HOST, ports[0]))
-                self.place.log("flip").write_text(f"flip: {CannotListen('(in use)')}\n")
+                self.workspace.log("flip").write_text(f"flip: {CannotListen('(in use)')}\n")
                 process.end(ProcessTerminated(exitCode=1))
                 return
             self.answering.add("flip")
 
         self.answering.clear()
-        self.reactor.life = lose
+        self.reactor.on_spawn = lose
         starting = self.start("flip")
         self.reactor.advance(1)
         self.successResultOf(starting)
         assert_that(len(ports), equal_to(2))
         assert_that(ports[1], not_(ports[0]))
 
-    def test_port_always_taken(self) -> None:
-        """That is not tried for ever."""
+    def test_port_retries_are_bounded(self) -> None:
 
         def lose(process: Process) -> None:
-            with self.place.log("flip").open("a") as log:
+            with self.workspace.log("flip").open("a") as log:
                 log.write(f"flip: {CannotListen('(in use)')}\n")
             process.end(ProcessTerminated(exitCode=1))
 
-        self.reactor.life = lose
-        said = self.reason(self.start("flip"))
-        assert_that(said, contains_string("flip did not start (exit status 1)"))
+        self.reactor.on_spawn = lose
+        message = self.reason(self.start("flip"))
+        assert_that(message, contains_string("flip did not start (exit status 1)"))
         assert_that(len(self.reactor.processes), equal_to(PORT_TRIES))
 
-    def test_other_error(self) -> None:
-        """A node that ends for another reason is not started again, whatever was logged before."""
-        self.place.log("flip").write_text(f"flip: {CannotListen('(in use)')}\n")
-        self.reactor.life = lambda process: process.end(ProcessTerminated(exitCode=2))
-        said = self.reason(self.start("flip"))
-        assert_that(said, contains_string("flip did not start (exit status 2)"))
+    def test_node_that_exits_for_a_different_reason_is_not_retried(self) -> None:
+        """A port error from an earlier run is still in the log."""
+        self.workspace.log("flip").write_text(f"flip: {CannotListen('(in use)')}\n")
+        self.reactor.on_spawn = lambda process: process.end(ProcessTerminated(exitCode=2))
+        message = self.reason(self.start("flip"))
+        assert_that(message, contains_string("flip did not start (exit status 2)"))
         assert_that(len(self.reactor.processes), equal_to(1))
 
-    def test_silent(self) -> None:
-        """A node that never answers fails, by name, though the others start."""
+    def test_node_that_never_answers_is_named_in_the_error(self) -> None:
         self.answering.discard("flip2")
         starting = self.start(*IDS)
         self.reactor.pump([0.1] * int(10 * START_LIMIT + 5))
         assert_that(self.reason(starting), contains_string("flip2 did not answer within"))
 
-    def test_stop(self) -> None:
-        """The time from SIGTERM to the end; twistd ends by the very signal."""
+    def test_stop_returns_the_time_from_sigterm_to_exit(self) -> None:
+        """twistd terminates by the signal itself, not with an exit status."""
         process = self.started("flip")
         stopping = self.stop("flip")
         assert_that(process.signals, equal_to([signal.SIGTERM]))
@@ -213,8 +207,7 @@ class ClusterTests(SynchronousTestCase):
         assert_that(self.successResultOf(stopping), equal_to(2.0))
         assert_that(self.reactor.getDelayedCalls(), empty())
 
-    def test_stop_with_status(self) -> None:
-        """Exit status 0 is as good; anything else is an error."""
+    def test_stop_accepts_only_exit_status_zero(self) -> None:
         process = self.started("flip")
         stopping = self.stop("flip")
         process.end(ProcessDone(0))
@@ -224,23 +217,20 @@ class ClusterTests(SynchronousTestCase):
         process.end(ProcessTerminated(exitCode=1))
         assert_that(self.reason(stopping), contains_string("flip1 did not stop cleanly: exit"))
 
-    def test_stop_takes_too_long(self) -> None:
-        """A node that does not end in time is killed, and that is an error."""
+    def test_node_that_stops_too_slowly_is_killed_and_reported(self) -> None:
         process = self.started("flip")
         stopping = self.stop("flip")
         self.reactor.advance(STOP_LIMIT + 1)
         assert_that(self.reason(stopping), contains_string("flip did not exit within 10 s"))
         assert_that(process.ended, is_(True))
 
-    def test_ended_by_itself(self) -> None:
-        """A node that ends unasked is an error, one that was killed is not."""
+    def test_unexpected_exit_fails_the_observation(self) -> None:
         self.started("flip").end(ProcessTerminated(exitCode=1))
         observing = Deferred.fromCoroutine(self.cluster.observe())
-        said = self.reason(observing)
-        assert_that(said, contains_string("flip exited unexpectedly (exit status 1)"))
+        message = self.reason(observing)
+        assert_that(message, contains_string("flip exited unexpectedly (exit status 1)"))
 
-    def test_killed(self) -> None:
-        """A killed node does not answer; its death is on record."""
+    def test_killed_node_has_no_status_and_its_death_is_recorded(self) -> None:
         for id in IDS:
             self.started(id)
         self.cluster.kill("flip1")
@@ -249,8 +239,7 @@ class ClusterTests(SynchronousTestCase):
         assert_that(answered, equal_to({"flip": True, "flip1": False, "flip2": True}))
         assert_that([len(self.cluster.deaths[id]) for id in IDS], equal_to([0, 1, 0]))
 
-    def test_close(self) -> None:
-        """Everything that still runs is killed."""
+    def test_close_kills_all_remaining_nodes(self) -> None:
         for id in IDS:
             self.started(id)
         self.cluster.kill("flip")
@@ -261,19 +250,17 @@ class ClusterTests(SynchronousTestCase):
 class EnvironmentTests(SynchronousTestCase):
     """`environment`."""
 
-    def test_this_flip(self) -> None:
-        """The nodes find the flip that runs the demo, wherever they are started."""
+    def test_nodes_import_the_flip_that_runs_the_demo(self) -> None:
         home = str(Path(flip.__file__).resolve().parent.parent)
         assert_that(environment({})["PYTHONPATH"], equal_to(home))
         places = environment({"PYTHONPATH": os.pathsep.join((".", "", "/a"))})["PYTHONPATH"]
         assert_that(places.split(os.pathsep)[:2], equal_to([os.getcwd(), "/a"]))
 
-    def test_installed(self) -> None:
-        """An installed flip is found anyway, and site-packages must not hide the library."""
+    def test_installed_flip_is_not_added_to_pythonpath(self) -> None:
+        """site-packages on PYTHONPATH would shadow the standard library."""
         home = str(Path(flip.__file__).resolve().parent.parent)
         self.patch(site, "getsitepackages", lambda: [home])
         assert_that(environment({"HOME": "/h"}), equal_to({"HOME": "/h", VARIABLE: ""}))
 
-    def test_own_variables(self) -> None:
-        """Variables that speak to a node of flip are not for these."""
+    def test_flip_variables_are_not_passed_to_the_nodes(self) -> None:
         assert_that(environment({"FLIP_ID": "x"}).get("FLIP_ID"), equal_to(None))

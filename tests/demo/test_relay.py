@@ -18,7 +18,7 @@ from flip.demo.relay import HOST, TRIES, Relay
 
 
 class Datagrams:
-    """Keeps what is written."""
+    """A datagram transport that records what is written."""
 
     def __init__(self) -> None:
         self.written: list[tuple[bytes, Any]] = []
@@ -75,7 +75,7 @@ class Reactor(MemoryReactorClock):
 
 
 class Peer(StringTransport):
-    """What is at the other end of one of the link's connections."""
+    """The remote end of one of the relay's connections."""
 
     protocol: Protocol
 
@@ -87,8 +87,8 @@ class Peer(StringTransport):
         protocol.makeConnection(self)
 
 
-class LinkTests(SynchronousTestCase):
-    """What passes through a link."""
+class RelayTests(SynchronousTestCase):
+    """Traffic through a relay."""
 
     def setUp(self) -> None:
         self.reactor = Reactor()
@@ -104,23 +104,21 @@ class LinkTests(SynchronousTestCase):
         return sent
 
     def connect(self) -> Peer:
-        """The sender connects."""
+        """Connect the sender to the relay."""
         return Peer(self.reactor.tcpServers[-1][1])
 
     def accept(self) -> Peer:
-        """The receiver accepts the connection that the link makes."""
+        """Accept the relay's outgoing connection as the receiver."""
         host, port, factory, *_ = self.reactor.tcpClients[-1]
         assert_that((host, port), equal_to((HOST, self.link.destination)))
         return Peer(factory)
 
-    def test_port(self) -> None:
-        """It listens at one number for both, and on loopback only."""
+    def test_relay_listens_on_one_loopback_port_for_tcp_and_udp(self) -> None:
         assert_that(self.link.port, equal_to(5001))
         assert_that([port.number for port in self.reactor.ports], contains_exactly(5001, 5001))
         assert_that(self.reactor.tcpServers[-1][3], equal_to(HOST))
 
-    def test_taken(self) -> None:
-        """A number that UDP cannot have is given back, and another one tried."""
+    def test_port_taken_for_udp_is_closed_and_the_next_is_tried(self) -> None:
         reactor = Reactor(taken=range(5001, 5003))
         link = Relay(reactor)
         link.listen()
@@ -129,15 +127,13 @@ class LinkTests(SynchronousTestCase):
             [port.open for port in reactor.ports], contains_exactly(False, False, True, True)
         )
 
-    def test_all_taken(self) -> None:
-        """That has an end, and nothing stays open."""
+    def test_relay_gives_up_and_leaves_no_port_open(self) -> None:
         reactor = Reactor(taken=range(5001, 9000))
         self.assertRaises(CannotListenError, Relay(reactor).listen)
         assert_that(len(reactor.ports), equal_to(TRIES))
         assert_that([port for port in reactor.ports if port.open], empty())
 
-    def test_datagrams(self) -> None:
-        """Datagrams go to where the receiver is now, whole and counted."""
+    def test_datagrams_are_forwarded_to_the_current_destination(self) -> None:
         self.send(b"a")
         self.link.destination = 4001
         self.send(b"b" * 9000)
@@ -145,8 +141,7 @@ class LinkTests(SynchronousTestCase):
         assert_that(self.written(), equal_to(expected))
         assert_that((self.link.passed, self.link.dropped), equal_to((2, 0)))
 
-    def test_cut_datagrams(self) -> None:
-        """While it is cut they vanish, and are not kept for later."""
+    def test_datagrams_are_dropped_not_queued_during_a_partition(self) -> None:
         self.link.cut()
         self.send(b"a")
         self.link.heal()
@@ -154,14 +149,12 @@ class LinkTests(SynchronousTestCase):
         assert_that(self.written(), equal_to([(b"b", (HOST, 4000))]))
         assert_that((self.link.passed, self.link.dropped), equal_to((1, 1)))
 
-    def test_full_buffer(self) -> None:
-        """A datagram that cannot be sent is lost, no more."""
+    def test_send_error_only_drops_the_datagram(self) -> None:
         self.reactor.datagrams.transport.error = OSError(errno.ENOBUFS, "no buffer")
         self.send(b"a")
         assert_that(self.link.dropped, equal_to(1))
 
-    def test_connection(self) -> None:
-        """What either end writes comes out of the other."""
+    def test_connection_forwards_data_in_both_directions(self) -> None:
         sender = self.connect()
         assert_that(sender.producerState, equal_to("paused"))
         receiver = self.accept()
@@ -171,31 +164,28 @@ class LinkTests(SynchronousTestCase):
         assert_that(receiver.value(), equal_to(b"question"))
         assert_that(sender.value(), equal_to(b"answer"))
 
-    def test_connection_ends(self) -> None:
-        """When one end closes, so does the other."""
+    def test_closing_one_end_closes_the_other(self) -> None:
         sender, receiver = self.connect(), self.accept()
         sender.protocol.connectionLost(Failure(ConnectionDone()))
         assert_that(receiver.disconnecting, is_(True))
         receiver.protocol.connectionLost(Failure(ConnectionDone()))
         assert_that(self.link.ends, empty())
 
-    def test_refused(self) -> None:
-        """Where nobody listens, the sender is told."""
+    def test_refused_connection_disconnects_the_sender(self) -> None:
         sender = self.connect()
         _, _, factory, *_ = self.reactor.tcpClients[-1]
         connector = self.reactor.connectors[-1]
         factory.clientConnectionFailed(connector, Failure(ConnectionRefusedError()))
         assert_that(sender.disconnected, is_(True))
 
-    def test_gave_up(self) -> None:
-        """A sender that did not wait leaves no open connection behind."""
+    def test_sender_that_leaves_early_leaves_no_open_connection(self) -> None:
         sender = self.connect()
         sender.protocol.connectionLost(Failure(ConnectionDone()))
         receiver = self.accept()
         assert_that(receiver.disconnected, is_(True))
 
-    def test_cut_connection(self) -> None:
-        """A cut connection is silent and open; healed, it is reset: it has lost something."""
+    def test_partitioned_connection_is_silent_and_is_reset_on_heal(self) -> None:
+        """The reset is needed because data was lost."""
         sender, receiver = self.connect(), self.accept()
         self.link.cut()
         sender.protocol.dataReceived(b"question")
@@ -205,8 +195,7 @@ class LinkTests(SynchronousTestCase):
         self.link.heal()
         assert_that((sender.disconnected, receiver.disconnected), equal_to((True, True)))
 
-    def test_connection_while_cut(self) -> None:
-        """A connection made meanwhile gets no answer, not even a refusal."""
+    def test_connection_made_during_a_partition_gets_no_answer(self) -> None:
         self.link.cut()
         sender = self.connect()
         assert_that(self.reactor.tcpClients, empty())
@@ -216,8 +205,7 @@ class LinkTests(SynchronousTestCase):
         self.connect()
         assert_that(len(self.reactor.tcpClients), equal_to(1))
 
-    def test_close(self) -> None:
-        """Closed, nothing is left open."""
+    def test_close_leaves_no_port_or_connection_open(self) -> None:
         sender, receiver = self.connect(), self.accept()
         self.successResultOf(self.link.close())
         assert_that([port for port in self.reactor.ports if port.open], empty())

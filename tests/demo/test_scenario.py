@@ -17,7 +17,7 @@ EXAMPLE = Path(__file__).resolve().parent.parent.parent / "etc" / "flip.json"
 
 
 def perfect(row: Row) -> Observation:
-    """What the nodes show where everything is as the row says."""
+    """Return the observation that matches a row exactly."""
     members = {
         id: {
             "state": "down" if held is None else "alive",
@@ -40,21 +40,19 @@ def perfect(row: Row) -> Observation:
 
 
 def status(seen: Observation, id: str) -> dict[str, Any]:
-    """The answer of a node that runs."""
+    """Return the status of a running node."""
     answer = seen.statuses[id]
     assert isinstance(answer, dict)
     return answer
 
 
 class ConfigurationTests(SynchronousTestCase):
-    """The story's configuration."""
+    """The scenario's configuration."""
 
-    def test_example(self) -> None:
-        """It is that of etc/flip.json."""
+    def test_configuration_equals_the_shipped_example(self) -> None:
         assert_that(scenario.CONFIGURATION, equal_to(json.loads(EXAMPLE.read_text())))
 
-    def test_rows(self) -> None:
-        """Every data point has one owner in every row, and an arbiter has none."""
+    def test_every_row_gives_each_resource_one_owner_and_the_arbiter_none(self) -> None:
         rows = (
             scenario.ALL_ACTIVE,
             scenario.FLIP1_KILLED,
@@ -67,8 +65,8 @@ class ConfigurationTests(SynchronousTestCase):
             assert_that(sorted(held), equal_to(sorted(DATA)))
             assert_that(row.holds["flip2"], equal_to(frozenset()))
 
-    def test_cut(self) -> None:
-        """The cut outlasts the longest probe, the wait for isolation and an exchange over TCP."""
+    def test_partition_outlasts_every_timeout(self) -> None:
+        """These are the longest probe, the wait for isolation and an exchange over TCP."""
         assert_that(scenario.LONGEST_PROBE, equal_to(6.0))
         assert_that(scenario.CUT > scenario.LONGEST_TIMEOUT >= 10.0)
 
@@ -76,33 +74,28 @@ class ConfigurationTests(SynchronousTestCase):
 class DifferencesTests(SynchronousTestCase):
     """`Row.differences`."""
 
-    def test_none(self) -> None:
-        """Nothing differs in what is as it should be."""
+    def test_matching_observation_has_no_differences(self) -> None:
         for row in (scenario.ALL_ACTIVE, scenario.FLIP1_KILLED, scenario.ALL_CUT_OFF):
             assert_that(row.differences(perfect(row)), empty())
 
-    def test_wrong_report(self) -> None:
-        """A node that says that it holds something else is named, with both."""
+    def test_wrong_reported_resources_are_a_difference(self) -> None:
         seen = perfect(scenario.ALL_ACTIVE)
         status(seen, "flip")["systems"]["ip"]["held"] = ["192.168.0.2"]
         expected = "flip must hold 192.168.0.1; it reports 192.168.0.2"
         assert_that(scenario.ALL_ACTIVE.differences(seen), contains_exactly(expected))
 
-    def test_wrong_files(self) -> None:
-        """So is one whose hooks did something else, whatever it says."""
+    def test_wrong_hook_files_are_a_difference(self) -> None:
         right = perfect(scenario.ALL_ACTIVE)
         seen = Observation(right.statuses, {**right.files, "flip1": frozenset()})
         expected = "flip1 must hold 192.168.0.2; its hooks have files for nothing"
         assert_that(scenario.ALL_ACTIVE.differences(seen), contains_exactly(expected))
 
-    def test_arbiter(self) -> None:
-        """An arbiter with a file is wrong."""
+    def test_arbiter_with_a_hook_file_is_a_difference(self) -> None:
         right = perfect(scenario.ALL_ACTIVE)
         seen = Observation(right.statuses, {**right.files, "flip2": frozenset(DATA)})
         assert_that(len(scenario.ALL_ACTIVE.differences(seen)), equal_to(1))
 
-    def test_missing(self) -> None:
-        """A node that does not answer is wrong, and one that was killed must not."""
+    def test_silent_live_node_or_answering_dead_node_is_a_difference(self) -> None:
         seen = perfect(scenario.FLIP1_KILLED)
         dead = "flip1 must hold 192.168.0.2, but it does not answer"
         assert_that(scenario.ALL_ACTIVE.differences(seen), has_item(dead))
@@ -110,21 +103,19 @@ class DifferencesTests(SynchronousTestCase):
         seen = perfect(scenario.ALL_ACTIVE)
         assert_that(scenario.FLIP1_KILLED.differences(seen), has_item(undead))
 
-    def test_contact(self) -> None:
-        """A cut that does not cut is wrong, and so is a node that is cut off when it should not."""
+    def test_unexpected_quorum_state_is_a_difference(self) -> None:
         seen = perfect(scenario.ALL_ACTIVE)
         assert_that(len(scenario.ALL_CUT_OFF.differences(seen)), equal_to(3))
         seen = perfect(scenario.ALL_CUT_OFF)
         assert_that(len(scenario.ALL_ACTIVE.differences(seen)), equal_to(3))
 
-    def test_unsettled(self) -> None:
-        """A node that has not settled may still move something."""
+    def test_node_that_is_not_ready_is_a_difference(self) -> None:
+        """Such a node may still move a resource."""
         seen = perfect(scenario.ALL_ACTIVE)
         status(seen, "flip2")["settled"] = False
         assert_that(scenario.ALL_ACTIVE.differences(seen), contains_exactly("flip2 is not ready"))
 
-    def test_disagreement(self) -> None:
-        """The nodes must agree about each other."""
+    def test_wrong_view_of_a_peer_is_a_difference(self) -> None:
         seen = perfect(scenario.FLIP1_KILLED)
         members = status(seen, "flip2")["members"]
         members["flip1"]["state"] = "probably_down"

@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.evaluation.demo`: what a user sees."""
+"""Tests for the output of `flip.cli.evaluation.demo`."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ from tests.matchers import is_not
 
 
 class Terminal(io.StringIO):
-    """A file that says that it is a terminal."""
+    """A file that claims to be a terminal."""
 
     def isatty(self) -> bool:
         return True
 
 
 class ScreenTests(SynchronousTestCase):
-    """The story on a screen of 80 columns."""
+    """The demo on a screen of 80 columns."""
 
     def setUp(self) -> None:
         self.patch(os, "environ", {**os.environ, "COLUMNS": "80", "TERM": "xterm"})
@@ -48,8 +48,7 @@ class ScreenTests(SynchronousTestCase):
         screen.end(DemoOutcome(seconds=20.4))
         return file.getvalue()
 
-    def test_plain(self) -> None:
-        """In a file there are lines of at most 80 characters, and nothing but text."""
+    def test_output_to_a_file_is_plain_text_within_80_columns(self) -> None:
         text = self.show(io.StringIO())
         assert_that(max(map(len, text.splitlines())), less_than(81))
         assert_that(text.replace("\n", "").isprintable())
@@ -62,25 +61,22 @@ class ScreenTests(SynchronousTestCase):
         assert_that("2.25 s flip alive a: done" in row)
         assert_that(lines[-3], equal_to("All steps passed in 20 s"))
 
-    def test_live(self) -> None:
-        """On a terminal the time runs while nothing happens, and leaves no trace."""
+    def test_terminal_shows_a_running_timer_and_then_erases_it(self) -> None:
         text = self.show(Terminal())
         assert_that(text, contains_string("\r   flip1 killed ... 1.6 s\x1b[K\r\x1b[K"))
 
-    def test_dumb(self) -> None:
-        """On a dumb terminal it is as in a file."""
+    def test_dumb_terminal_gets_the_same_output_as_a_file(self) -> None:
         os.environ["TERM"] = "dumb"
         assert_that(self.show(Terminal()), equal_to(self.show(io.StringIO())))
 
-    def test_stopped(self) -> None:
-        """Ctrl-C is no success, and no failure of the story."""
+    def test_interruption_is_reported_as_neither_success_nor_failure(self) -> None:
         file = io.StringIO()
         Screen(file).end(DemoOutcome(status=130))
         assert_that(file.getvalue(), equal_to("\nInterrupted: all demo processes were stopped.\n"))
 
 
 class RunTests(SynchronousTestCase):
-    """``flip demo``, with a performance that is made up."""
+    """``flip demo`` with a fake session."""
 
     def setUp(self) -> None:
         self.patch(sys, "stdout", io.StringIO())
@@ -88,8 +84,8 @@ class RunTests(SynchronousTestCase):
         self.kept: list[bool] = []
 
     def run_demo(self, outcome: DemoOutcome, *options: str) -> int:
-        def perform(theatre: Any, *, keep: bool) -> DemoOutcome:
-            theatre.step("A step", "Some text.")
+        def perform(screen: Any, *, keep: bool) -> DemoOutcome:
+            screen.step("A step", "Some text.")
             self.kept.append(keep)
             return outcome
 
@@ -106,16 +102,14 @@ class RunTests(SynchronousTestCase):
         assert isinstance(err, io.StringIO)
         return out.getvalue(), err.getvalue()
 
-    def test_good(self) -> None:
-        """All went well: 0, and nothing on standard error."""
+    def test_success_exits_0_with_nothing_on_stderr(self) -> None:
         assert_that(self.run_demo(DemoOutcome()), equal_to(0))
         out, err = self.output()
         assert_that(out, contains_string("1. A step"))
         assert_that(err, equal_to(""))
         assert_that(self.kept, equal_to([False]))
 
-    def test_differs(self) -> None:
-        """Something differed: 1, with the error, the ends of the logs, and where they are."""
+    def test_failure_exits_1_with_the_error_log_tails_and_directory(self) -> None:
         outcome = DemoOutcome(
             1, "It failed.\nflip must hold a; it says b", {"flip": ["a line"]}, "/tmp/x"
         )
@@ -131,8 +125,7 @@ class RunTests(SynchronousTestCase):
         ):
             assert_that(err, contains_string(words))
 
-    def test_json(self) -> None:
-        """With --json there is nothing else on standard output."""
+    def test_json_option_prints_only_json(self) -> None:
         assert_that(self.run_demo(DemoOutcome(kept="/tmp/x"), "--json", "--keep"), equal_to(0))
         out, err = self.output()
         answer = json.loads(out)

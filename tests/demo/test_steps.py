@@ -1,4 +1,4 @@
-"""Tests for `flip.demo.steps`: a cluster that does not do as told is found out."""
+"""Tests for `flip.demo.steps`: a cluster that deviates from the scenario is detected."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ SECOND = 1_000_000_000  # nanoseconds
 
 
 class Listener:
-    """Keeps what it is told."""
+    """Records what the runner reports."""
 
     def __init__(self) -> None:
         self.titles: list[str] = []
         self.remarks: list[str] = []
         self.rows: list[str] = []
-        self.told: list[DemoEvent] = []
+        self.events: list[DemoEvent] = []
 
     def step(self, title: str, text: str) -> None:
         self.titles.append(title)
@@ -38,7 +38,7 @@ class Listener:
         pass
 
     def moments(self, moments: list[DemoEvent]) -> None:
-        self.told += moments
+        self.events += moments
 
     def row(self, row: Row, seen: Observation) -> None:
         self.rows.append(row.name)
@@ -48,16 +48,16 @@ class Listener:
 
 
 class Link:
-    """A link that drops something whenever it is cut."""
+    """A relay that only counts dropped datagrams."""
 
     def __init__(self) -> None:
         self.dropped = 0
 
 
 class ScriptedCluster:
-    """A cluster that does what the story tells, unless a test changes `act`.
+    """A cluster that follows the scenario, unless a test overrides a step in `act`.
 
-    It is its own workplace: `runs` and `files` are what the hooks left.
+    It also serves as its own workspace: `runs` and `files` return what the hooks left.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -144,8 +144,8 @@ class ScriptedCluster:
         return Observation(statuses, {id: self.files(id) for id in IDS})
 
 
-class WalkTests(SynchronousTestCase):
-    """A walk through the whole story."""
+class ScenarioRunnerTests(SynchronousTestCase):
+    """Runs of the whole scenario."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -153,27 +153,26 @@ class WalkTests(SynchronousTestCase):
         self.cluster = ScriptedCluster(self.clock)
         self.listener = Listener()
         cluster: Any = self.cluster
-        self.walk = ScenarioRunner(self.clock, cluster, self.listener)
+        self.runner = ScenarioRunner(self.clock, cluster, self.listener)
 
-    def go(self) -> Deferred[None]:
-        done = Deferred.fromCoroutine(self.walk.all())
+    def run_scenario(self) -> Deferred[None]:
+        done = Deferred.fromCoroutine(self.runner.all())
         for _ in range(int(10 * (2 * ROW_LIMIT + scenario.CUT))):
             self.clock.advance(0.1)
         return done
 
-    def fails(self, *words: str) -> None:
-        """The walk ends in an error that says this."""
-        error = self.failureResultOf(self.go(), DemoFailed).value
+    def assert_fails(self, *words: str) -> None:
+        """Assert that the run fails with an error that contains these strings."""
+        error = self.failureResultOf(self.run_scenario(), DemoFailed).value
         for word in words:
             assert_that(str(error), contains_string(word))
 
-    def test_good(self) -> None:
-        """A cluster that does as told passes, and every row is told and reported."""
-        self.successResultOf(self.go())
+    def test_correct_cluster_passes_and_every_row_is_reported(self) -> None:
+        self.successResultOf(self.run_scenario())
         rows = ["all active", "flip1 killed", "flip1 back", "nobody can talk", "after the cut"]
         assert_that(self.listener.rows, equal_to(rows))
         assert_that(len(self.listener.titles), equal_to(6))
-        result = self.walk.result
+        result = self.runner.result
         assert_that([row["row"] for row in result.rows], equal_to(rows))
         assert_that(result.rows[1]["seconds"], equal_to(1.0))
         killed = {"flip": ["192.168.0.1", "192.168.0.2"], "flip1": None, "flip2": []}
@@ -181,10 +180,9 @@ class WalkTests(SynchronousTestCase):
         ways = [(handoff["source"], handoff["target"]) for handoff in result.handoffs]
         assert_that(ways, equal_to([("flip", "flip1"), ("flip1", "flip")]))
         assert_that(result.stops, equal_to({"flip1": 0.5, "flip": 0.5, "flip2": 0.5}))
-        assert_that(result.datagrams_dropped, equal_to(0))  # all fell after the cut
+        assert_that(result.datagrams_dropped, equal_to(0))  # the fake counts drops only on heal
 
-    def test_votes(self) -> None:
-        """What the nodes found out is told once each, in their words, and nothing older."""
+    def test_new_node_events_are_reported_once_and_old_ones_never(self) -> None:
 
         def kill() -> None:
             now = self.clock.seconds()
@@ -196,56 +194,52 @@ class WalkTests(SynchronousTestCase):
             self.cluster.takeover()
 
         self.cluster.act["kill"] = kill
-        self.successResultOf(self.go())
-        texts = [moment.text for moment in self.listener.told]
+        self.successResultOf(self.run_scenario())
+        texts = [moment.text for moment in self.listener.events]
         assert_that(texts.count("flip1 is down"), equal_to(1))
         assert_that(texts[2:4], equal_to(["flip1 is down", "alive 192.168.0.2: done"]))
         assert_that(texts, not_(has_item("long ago")))
 
-    def test_cleaning(self) -> None:
-        """Which `down` hooks only cleaned up is told, so that nobody takes them for moves."""
+    def test_startup_cleanup_hooks_are_labelled(self) -> None:
+        """Without the label they would look like moves."""
 
         def restart() -> None:
             self.cluster.hook("flip1", "down", "192.168.0.1")
             self.cluster.start_2()
 
         self.cluster.act["restart"] = restart
-        self.successResultOf(self.go())
-        texts = [moment.text for moment in self.listener.told[-3:]]
+        self.successResultOf(self.run_scenario())
+        texts = [moment.text for moment in self.listener.events[-3:]]
         assert_that(texts[0], equal_to("down 192.168.0.1: done (startup cleanup)"))
         assert_that(texts[1], equal_to("down 192.168.0.2: done"))
 
-    def test_takes_time(self) -> None:
-        """A row that needs some time is waited for."""
+    def test_runner_waits_for_a_row_that_takes_time(self) -> None:
         self.cluster.act["kill"] = lambda: self.clock.callLater(5, self.cluster.takeover)
-        self.successResultOf(self.go())
-        assert_that(self.walk.result.rows[1]["seconds"], equal_to(6.0))
+        self.successResultOf(self.run_scenario())
+        assert_that(self.runner.result.rows[1]["seconds"], equal_to(6.0))
 
-    def test_wrong_report(self) -> None:
-        """A node that reports something else fails the row, with what was expected and found."""
+    def test_wrong_status_fails_with_the_expected_and_actual_resources(self) -> None:
 
         def wrong() -> None:
             self.cluster.start_1()
             self.cluster.row = scenario.FLIP1_KILLED
 
         self.cluster.act["start"] = wrong
-        self.fails(
+        self.assert_fails(
             "'all active' was not reached",
             "flip must hold 192.168.0.1; it reports 192.168.0.1, 192",
         )
 
-    def test_wrong_files(self) -> None:
-        """So does one whose hooks did not do what it reports."""
+    def test_hook_files_that_contradict_the_status_fail_the_row(self) -> None:
 
         def wrong() -> None:
             self.cluster.takeover()
             self.cluster.holds["flip"].discard("192.168.0.2")
 
         self.cluster.act["kill"] = wrong
-        self.fails("'flip1 killed' was not reached", "its hooks have files for 192.168.0.1")
+        self.assert_fails("'flip1 killed' was not reached", "its hooks have files for 192.168.0.1")
 
-    def test_overlap(self) -> None:
-        """A take-over before the holder let go fails, though the row is right in the end."""
+    def test_overlap_fails_even_if_the_final_row_is_correct(self) -> None:
 
         def wrong() -> None:
             self.cluster.hook("flip1", "alive", "192.168.0.2")
@@ -253,15 +247,15 @@ class WalkTests(SynchronousTestCase):
             self.cluster.row = scenario.FLIP1_BACK
 
         self.cluster.act["restart"] = wrong
-        self.fails("flip1 acquired 192.168.0.2, already held by flip")
+        self.assert_fails("flip1 acquired 192.168.0.2, already held by flip")
 
-    def test_moved_in_the_cut(self) -> None:
-        """What moves while nobody can talk fails."""
+    def test_move_during_the_partition_fails(self) -> None:
         self.cluster.act["cut"] = lambda: self.cluster.hook("flip", "alive", "192.168.0.2")
-        self.fails("A resource moved during the partition", "files for 192.168.0.1, 192.168.0.2")
+        self.assert_fails(
+            "A resource moved during the partition", "files for 192.168.0.1, 192.168.0.2"
+        )
 
-    def test_late_cleaning(self) -> None:
-        """A hook that cleans up late is waited for, before anything is cut."""
+    def test_late_cleanup_hook_is_awaited_before_the_partition(self) -> None:
 
         def clean() -> None:
             self.cluster.start_2()
@@ -269,10 +263,9 @@ class WalkTests(SynchronousTestCase):
             self.clock.callLater(*late)
 
         self.cluster.act["restart"] = clean
-        self.successResultOf(self.go())
+        self.successResultOf(self.run_scenario())
 
-    def test_never_quiet(self) -> None:
-        """Hooks that never end to run fail."""
+    def test_hooks_that_keep_running_fail(self) -> None:
 
         def again() -> None:
             self.cluster.hook("flip1", "alive", "192.168.0.2")
@@ -283,58 +276,50 @@ class WalkTests(SynchronousTestCase):
             again()
 
         self.cluster.act["restart"] = restart
-        self.fails("Hooks keep running")
+        self.assert_fails("Hooks keep running")
 
-    def test_hook_in_the_cut(self) -> None:
-        """So does a hook that runs, even if it changes nothing."""
+    def test_any_hook_during_the_partition_fails(self) -> None:
         self.cluster.act["cut"] = lambda: self.cluster.hook("flip", "alive", "192.168.0.1")
-        self.fails("A hook ran during the partition: flip: alive 192.168.0.1")
+        self.assert_fails("A hook ran during the partition: flip: alive 192.168.0.1")
 
-    def test_no_cut(self) -> None:
-        """A cut that nobody noticed was none."""
+    def test_partition_without_loss_of_quorum_fails(self) -> None:
 
         def connected() -> None:
             self.cluster.row = scenario.FLIP1_BACK
 
         self.cluster.act["cut"] = connected
-        self.fails("must not have quorum")
+        self.assert_fails("must not have quorum")
 
-    def test_announcement(self) -> None:
-        """A holder may run `alive` again once the links are back."""
+    def test_owner_may_reannounce_after_the_partition_heals(self) -> None:
         self.cluster.act["heal"] = lambda: self.cluster.hook("flip", "alive", "192.168.0.1")
-        self.successResultOf(self.go())
+        self.successResultOf(self.run_scenario())
         assert_that(self.listener.remarks, has_item(contains_string("flip: alive 192.168.0.1")))
 
-    def test_moved_there_and_back(self) -> None:
-        """What moves after the cut fails, though it comes back at once."""
+    def test_move_after_the_partition_fails_even_if_it_is_undone(self) -> None:
 
         def wrong() -> None:
             self.cluster.hook("flip1", "down", "192.168.0.2")
             self.cluster.hook("flip1", "alive", "192.168.0.2")
 
         self.cluster.act["heal"] = wrong
-        self.fails("A resource moved after the partition healed: flip1: down 192.168.0.2")
+        self.assert_fails("A resource moved after the partition healed: flip1: down 192.168.0.2")
 
-    def test_never_in_touch_again(self) -> None:
-        """Nodes that do not find each other again fail."""
+    def test_nodes_that_never_regain_quorum_fail(self) -> None:
         self.cluster.act["heal"] = lambda: setattr(self.cluster, "row", scenario.ALL_CUT_OFF)
-        self.fails("must have quorum")
+        self.assert_fails("must have quorum")
 
-    def test_left_behind(self) -> None:
-        """A node that stops without letting go fails."""
+    def test_node_that_stops_without_releasing_fails(self) -> None:
         self.cluster.act["stop flip"] = lambda: None
-        self.fails("flip stopped, but did not release 192.168.0.1, 192.168.0.2")
+        self.assert_fails("flip stopped, but did not release 192.168.0.1, 192.168.0.2")
 
-    def test_not_taken_over(self) -> None:
-        """What a leaving node held must be with the other one when it has left."""
+    def test_leaving_node_whose_resources_are_not_taken_over_fails(self) -> None:
         self.cluster.act["stop flip1"] = lambda: self.cluster.hook("flip1", "down", "192.168.0.2")
-        self.fails("flip1 left, but flip holds 192.168.0.1")
+        self.assert_fails("flip1 left, but flip holds 192.168.0.1")
 
-    def test_cancelled(self) -> None:
-        """A walk can be cancelled, and leaves no timer behind."""
+    def test_cancelled_run_leaves_no_timer(self) -> None:
         self.cluster.row = scenario.FLIP1_KILLED
         self.cluster.act["start"] = lambda: None
-        done = Deferred.fromCoroutine(self.walk.all())
+        done = Deferred.fromCoroutine(self.runner.all())
         done.cancel()
         assert_that(self.failureResultOf(done).value, instance_of(Exception))
         assert_that(self.clock.getDelayedCalls(), empty())

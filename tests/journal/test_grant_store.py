@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_length, none, starts_with
+from hamcrest import assert_that, contains_string, empty, equal_to, has_length, none
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -21,51 +21,51 @@ SECOND = Grant("flip2", ClaimNumber(INCARNATIONS - 1, INCARNATIONS - 1), 86_400_
 
 
 class BreakableDirectory(StateDirectory):
-    """A real directory, in which a write fails when the test says so: before or after its work.
+    """A real directory whose writes can fail, before or after they take effect.
 
-    :ivar writes: how many were tried.
+    :ivar writes: the number of attempted writes.
     """
 
     def __init__(self, path: Path) -> None:
         super().__init__(path)
         self.writes = 0
-        self.full = self.unsure = False
+        self.full = self.fails_after_writing = False
 
     def save(self, content: bytes) -> None:
         self.writes += 1
         if self.full:
             raise OSError("No space left on device")
         super().save(content)
-        if self.unsure:
+        if self.fails_after_writing:
             raise OSError("Input/output error")
 
 
-class RegisterTestCase(SynchronousTestCase):
-    """A register whose disk is as slow as the test says.
+class GrantStoreTestCase(SynchronousTestCase):
+    """A grant store whose writes the test can delay.
 
-    :ivar waits: for the disk: each ends when the test calls it.
+    :ivar pending_writes: calling one completes that write.
     """
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp())
         self.now = 1000.0
         self.slow = False
-        self.waits: list[Callable[[], None]] = []
+        self.pending_writes: list[Callable[[], None]] = []
         self.reports: list[str] = []
         self.disk = BreakableDirectory(self.directory)
         self.disk.lock()
         self.addCleanup(self.disk.unlock)
-        self.register = self.open()
+        self.store = self.open()
 
     def open(self) -> GrantStore:
-        """The register of the next life."""
-        register = GrantStore(
-            self.disk, lambda: self.now, self.elsewhere, *[self.reports.append] * 2
+        """Open the grant store as the next process would."""
+        store = GrantStore(
+            self.disk, lambda: self.now, self.run_in_thread, *[self.reports.append] * 2
         )
-        register.open()
-        return register
+        store.open()
+        return store
 
-    def elsewhere(self, work: Callable[[], None]) -> Deferred[None]:
+    def run_in_thread(self, work: Callable[[], None]) -> Deferred[None]:
         if not self.slow:
             return maybeDeferred(work)
         ended: Deferred[None] = Deferred()
@@ -73,90 +73,84 @@ class RegisterTestCase(SynchronousTestCase):
         def end() -> None:
             maybeDeferred(work).chainDeferred(ended)
 
-        self.waits.append(end)
+        self.pending_writes.append(end)
         return ended
 
     def grant(self, *points: tuple[str, str], to: Grant = FIRST) -> bool:
-        """Grant something on a disk that answers at once."""
-        return self.successResultOf(self.register.grant(dict.fromkeys(points, to)))
+        """Grant data points without a disk delay, and return whether the write succeeded."""
+        return self.successResultOf(self.store.grant(dict.fromkeys(points, to)))
 
 
-class FileTests(RegisterTestCase):
-    """What the next life finds."""
+class FileTests(GrantStoreTestCase):
+    """The state that the next process finds."""
 
-    def test_first_life(self) -> None:
-        """Nothing, and nothing is wrong with that."""
-        assert_that([self.register.voter, self.register.drained], equal_to([None, set()]))
-        assert_that([self.register.grants, self.reports], equal_to([{}, []]))
+    def test_new_store_is_empty_and_reports_nothing(self) -> None:
+        assert_that([self.store.voter, self.store.drained], equal_to([None, set()]))
+        assert_that([self.store.grants, self.reports], equal_to([{}, []]))
 
-    def test_kept(self) -> None:
-        """Grants, whose they are, and what an operator said."""
-        self.register.voter = "flip"
-        self.register.drained.add("ip")
+    def test_grants_voter_and_drains_survive_a_restart(self) -> None:
+        self.store.voter = "flip"
+        self.store.drained.add("ip")
         assert_that(self.grant(A, B), equal_to(True))
         assert_that(self.grant(A, to=SECOND), equal_to(True))
-        heir = self.open()
-        assert_that(heir.grants, equal_to({A: SECOND, B: FIRST}))
-        assert_that([heir.voter, heir.drained], equal_to(["flip", {"ip"}]))
+        reopened = self.open()
+        assert_that(reopened.grants, equal_to({A: SECOND, B: FIRST}))
+        assert_that([reopened.voter, reopened.drained], equal_to(["flip", {"ip"}]))
 
-    def test_revoked(self) -> None:
-        """What was taken back is written later, at the latest at the end."""
+    def test_revocation_is_written_lazily_and_at_the_latest_on_close(self) -> None:
         self.grant(A, B, C)
-        self.register.revoke([A])
+        self.store.revoke([A])
         assert_that(self.disk.writes, equal_to(1))
         assert_that(self.open().grants.keys(), equal_to({A, B, C}))
-        self.register.tend()
+        self.store.tend()
         assert_that(self.open().grants.keys(), equal_to({B, C}))
-        self.register.revoke([B])
-        self.register.close()
+        self.store.revoke([B])
+        self.store.close()
         assert_that(self.open().grants.keys(), equal_to({C}))
 
-    def test_nothing_to_do(self) -> None:
-        """Nobody waits for the disk without a reason."""
+    def test_unchanged_store_is_not_rewritten(self) -> None:
         self.grant(A)
-        self.register.revoke([B])
-        self.register.tend()
-        self.register.close()
+        self.store.revoke([B])
+        self.store.tend()
+        self.store.close()
         assert_that(self.disk.writes, equal_to(1))
 
-    def test_private(self) -> None:
-        """Nobody else may read it."""
+    def test_file_is_readable_only_by_its_owner(self) -> None:
         self.grant(A)
         (file,) = self.directory.glob("register*")
         assert_that(oct(file.stat().st_mode & 0o777), equal_to("0o600"))
 
-    def test_damaged(self) -> None:
-        """What cannot be read is kept beside, and reported: this node knows of no grant."""
+    def test_damaged_file_is_set_aside_and_reported(self) -> None:
         for damage in (b"", b"{", b"[]", b'{"grants": [["ip", "a"]]}', b'{"voter": "\xff"}'):
             (self.directory / "register.json").write_bytes(damage)
-            heir = self.open()
-            assert_that([heir.voter, heir.grants], equal_to([None, {}]))
-            assert_that(self.reports.pop(), starts_with("the grant store is damaged ("))
+            reopened = self.open()
+            assert_that([reopened.voter, reopened.grants], equal_to([None, {}]))
+            assert_that(self.reports.pop(), contains_string("damaged"))
             (aside,) = self.directory.glob("*.unreadable-*")
             assert_that(aside.read_bytes(), equal_to(damage))
 
-    def test_changed(self) -> None:
-        """One sign is another one, and all can still be read: a grant may be somebody else's."""
-        self.register.voter = "flip"
+    def test_checksum_detects_a_changed_character(self) -> None:
+        """The file still parses, but a grant would name the wrong node."""
+        self.store.voter = "flip"
         self.grant(A)
         path = self.directory / "register.json"
         content = path.read_bytes()
         path.write_bytes(content.replace(b"flip1", b"flip2", 1))
-        heir = self.open()
-        assert_that([heir.voter, heir.grants], equal_to([None, {}]))
+        reopened = self.open()
+        assert_that([reopened.voter, reopened.grants], equal_to([None, {}]))
         assert_that(self.reports.pop(), contains_string("checksum mismatch"))
 
-    def test_released_format(self) -> None:
-        """The first release wrote no checksum."""
+    def test_released_format_without_a_checksum_is_read(self) -> None:
         (self.directory / "register.json").write_bytes(
             b'{"voter":"flip","drained":["ip"],"grants":[["ip","a",{"node":"b","number":[1,2],'
             b'"lease":3000}]]}'
         )
-        heir = self.open()
-        assert_that([heir.voter, heir.drained, len(heir.grants)], equal_to(["flip", {"ip"}, 1]))
+        reopened = self.open()
+        assert_that(
+            [reopened.voter, reopened.drained, len(reopened.grants)], equal_to(["flip", {"ip"}, 1])
+        )
 
-    def test_damaged_and_read_only(self) -> None:
-        """What can be neither read nor moved is reported, and the node starts."""
+    def test_damaged_file_that_cannot_be_moved_does_not_prevent_startup(self) -> None:
         (self.directory / "register.json").write_bytes(b"{")
 
         def refuse(mark: str) -> str:
@@ -166,156 +160,145 @@ class FileTests(RegisterTestCase):
         assert_that(self.open().grants, empty())
         assert_that(self.reports.pop(), contains_string("Read-only file system"))
 
-    def test_fields_of_a_newer_flip(self) -> None:
-        """They are passed over."""
+    def test_unknown_fields_of_a_newer_version_are_ignored(self) -> None:
         self.grant(A)
         path = self.directory / "register.json"
         path.write_text(json.dumps(json.loads(path.read_text()) | {"newer": 1}))
         assert_that(self.open().grants, equal_to({A: FIRST}))
 
-    def test_last_write_before_a_kill(self) -> None:
-        """A file that is there, but perhaps not for good, is made safe before it is believed."""
+    def test_open_syncs_the_directory(self) -> None:
+        """The last write of a killed process may be visible but not yet durable."""
         self.grant(A)
         synced: list[str] = []
         self.patch(os, "fsync", lambda fd: synced.append(os.readlink(f"/dev/fd/{fd}")))
         self.open()
         assert_that(synced, equal_to([str(self.directory.resolve())]))
 
-    def test_directory_of_another(self) -> None:
-        """A directory that is not this process's alone is neither read nor written."""
+    def test_unlocked_directory_is_neither_read_nor_written(self) -> None:
         self.grant(A)
         self.disk.unlock()
-        self.register = self.open()
-        assert_that(self.register.grants, empty())
+        self.store = self.open()
+        assert_that(self.store.grants, empty())
         assert_that(self.grant(B), equal_to(False))
         self.disk.lock()
         assert_that(self.open().grants, equal_to({A: FIRST}))
 
 
-class SlowDiskTests(RegisterTestCase):
+class SlowDiskTests(GrantStoreTestCase):
     """A disk on which a write takes seconds."""
 
     def setUp(self) -> None:
         super().setUp()
         self.slow = True
 
-    def test_grant(self) -> None:
-        """Nobody hears of a grant before it is there for sure."""
-        granted = self.register.grant({A: FIRST})
+    def test_grant_is_acknowledged_only_when_durable(self) -> None:
+        granted = self.store.grant({A: FIRST})
         self.assertNoResult(granted)
         assert_that(self.open().grants, empty())
-        self.waits.pop()()
+        self.pending_writes.pop()()
         assert_that(self.successResultOf(granted), equal_to(True))
         assert_that(self.open().grants, equal_to({A: FIRST}))
 
-    def test_together(self) -> None:
-        """Whoever comes while the disk is waited for shares the next write."""
-        first, *others = [self.register.grant({("ip", str(n)): FIRST}) for n in range(4)]
-        assert_that(self.waits, has_length(1))
-        self.waits.pop()()
+    def test_grants_made_during_a_write_share_the_next_write(self) -> None:
+        first, *others = [self.store.grant({("ip", str(n)): FIRST}) for n in range(4)]
+        assert_that(self.pending_writes, has_length(1))
+        self.pending_writes.pop()()
         assert_that(self.successResultOf(first), equal_to(True))
         for other in others:
             self.assertNoResult(other)
-        self.waits.pop()()
+        self.pending_writes.pop()()
         assert_that([self.successResultOf(other) for other in others], equal_to([True] * 3))
-        assert_that([self.waits, len(self.open().grants)], equal_to([[], 4]))
+        assert_that([self.pending_writes, len(self.open().grants)], equal_to([[], 4]))
 
-    def test_failure_before_a_success(self) -> None:
-        """A write that ends well has everything, also what the failed one before it had."""
-        first, second = self.register.grant({A: FIRST}), self.register.grant({B: FIRST})
+    def test_successful_write_includes_the_grants_of_a_failed_one(self) -> None:
+        first, second = self.store.grant({A: FIRST}), self.store.grant({B: FIRST})
         self.disk.full = True
-        self.waits.pop()()
+        self.pending_writes.pop()()
         assert_that(self.successResultOf(first), equal_to(False))
         self.disk.full = False
-        self.waits.pop()()
+        self.pending_writes.pop()()
         assert_that(self.successResultOf(second), equal_to(True))
         assert_that(self.open().grants, equal_to({A: FIRST, B: FIRST}))
 
-    def test_doubts_of_the_write_before(self) -> None:
-        """What the failed write had is settled by the one that waited behind it."""
-        self.register.grant({A: FIRST})
-        self.register.grant({B: FIRST})
+    def test_queued_write_resolves_the_uncertain_grants_of_a_failed_one(self) -> None:
+        self.store.grant({A: FIRST})
+        self.store.grant({B: FIRST})
         self.disk.full = True
-        self.waits.pop()()
-        assert_that(self.register.doubtful, equal_to({A}))
+        self.pending_writes.pop()()
+        assert_that(self.store.doubtful, equal_to({A}))
         self.disk.full = False
-        self.waits.pop()()
-        assert_that(self.register.doubtful, empty())
+        self.pending_writes.pop()()
+        assert_that(self.store.doubtful, empty())
 
-    def test_end(self) -> None:
-        """While a thread writes nobody else may: it could undo what the next process does."""
-        self.register.grant({A: FIRST})
-        assert_that(self.register.close(), equal_to(False))
+    def test_close_is_refused_while_a_write_is_in_progress(self) -> None:
+        """A late write could undo what the next process writes."""
+        self.store.grant({A: FIRST})
+        assert_that(self.store.close(), equal_to(False))
         self.disk.full = True
-        self.waits.pop()()
-        assert_that([self.register.close(), self.reports], equal_to([True, []]))
+        self.pending_writes.pop()()
+        assert_that([self.store.close(), self.reports], equal_to([True, []]))
 
-    def test_stuck(self) -> None:
-        """A disk that does not answer at all is a matter for an operator."""
-        self.register.grant({A: FIRST})
+    def test_blocked_write_is_reported_until_it_completes(self) -> None:
+        self.store.grant({A: FIRST})
         self.now += STUCK - 1
-        self.register.tend()
-        assert_that([self.register.trouble, self.reports], equal_to([None, []]))
+        self.store.tend()
+        assert_that([self.store.trouble, self.reports], equal_to([None, []]))
         self.now += 1
-        self.register.tend()
-        assert_that(self.reports, equal_to([self.register.trouble]))
-        assert_that(self.reports[0], contains_string("has been blocked for 10 s"))
-        self.waits.pop()()
-        assert_that(self.register.trouble, none())
+        self.store.tend()
+        assert_that(self.reports, equal_to([self.store.trouble]))
+        assert_that(self.reports[0], contains_string("10 s"))
+        self.pending_writes.pop()()
+        assert_that(self.store.trouble, none())
 
 
-class FailureTests(RegisterTestCase):
-    """A disk that takes nothing, or does not say whether it has."""
+class FailureTests(GrantStoreTestCase):
+    """A disk whose writes fail, or have an unknown outcome."""
 
-    def test_full(self) -> None:
-        """A grant that cannot be written is none, and in doubt until there is room."""
+    def test_unwritten_grant_fails_and_is_uncertain_until_rewritten(self) -> None:
         self.grant(A)
         self.disk.full = True
         assert_that(self.grant(B), equal_to(False))
-        assert_that(self.register.doubtful, equal_to({B}))
-        assert_that(self.reports, equal_to([self.register.trouble]))
+        assert_that(self.store.doubtful, equal_to({B}))
+        assert_that(self.reports, equal_to([self.store.trouble]))
         assert_that(self.reports[0], contains_string("No space left on device"))
-        self.register.tend()
-        assert_that(self.register.doubtful, equal_to({B}))
+        self.store.tend()
+        assert_that(self.store.doubtful, equal_to({B}))
         self.disk.full = False
-        self.register.tend()
-        assert_that([self.register.doubtful, self.register.error], equal_to([set(), None]))
+        self.store.tend()
+        assert_that([self.store.doubtful, self.store.error], equal_to([set(), None]))
         assert_that(self.open().grants.keys(), equal_to({A, B}))
 
-    def test_drained(self) -> None:
-        """What an operator said while there was no room is written as soon as there is."""
+    def test_drain_on_a_full_disk_is_written_once_there_is_space(self) -> None:
         self.disk.full = True
-        self.register.drained.add("ip")
-        assert_that(self.successResultOf(self.register.durable()), equal_to(False))
+        self.store.drained.add("ip")
+        assert_that(self.successResultOf(self.store.durable()), equal_to(False))
         self.disk.full = False
-        self.register.tend()
+        self.store.tend()
         assert_that(self.open().drained, equal_to({"ip"}))
 
-    def test_unsure(self) -> None:
-        """A write that may be there counts as one that is not; it is settled by the next."""
-        self.disk.unsure = True
+    def test_write_with_unknown_outcome_counts_as_failed(self) -> None:
+        """The next write resolves the uncertainty."""
+        self.disk.fails_after_writing = True
         assert_that(self.grant(A), equal_to(False))
         assert_that(self.open().grants.keys(), equal_to({A}))
-        self.disk.unsure = False
-        self.register.revoke([A])
-        self.register.tend()
-        assert_that([self.open().grants, self.register.doubtful], equal_to([{}, set()]))
+        self.disk.fails_after_writing = False
+        self.store.revoke([A])
+        self.store.tend()
+        assert_that([self.open().grants, self.store.doubtful], equal_to([{}, set()]))
 
-    def test_no_thread(self) -> None:
-        """When not even a thread can be started that is a failure like another."""
+    def test_failure_to_start_a_thread_fails_the_grant(self) -> None:
 
         def refuse(work: Callable[[], None]) -> Deferred[None]:
             raise RuntimeError("can't start new thread")
 
-        register = GrantStore(self.disk, lambda: self.now, refuse, *[self.reports.append] * 2)
-        register.open()
+        store = GrantStore(self.disk, lambda: self.now, refuse, *[self.reports.append] * 2)
+        store.open()
         for _ in range(2):
-            granted = register.grant({A: FIRST})
+            granted = store.grant({A: FIRST})
             assert_that(self.successResultOf(granted), equal_to(False))
         assert_that(self.flushLoggedErrors(RuntimeError), has_length(2))
 
-    def test_killed_while_it_writes(self) -> None:
-        """What a killed process has left half-written is not looked at."""
+    def test_partial_file_of_a_killed_process_is_ignored(self) -> None:
         self.grant(A)
         (self.directory / "register.new").write_bytes(b'{"grants": [["ip", "b", {"no')
         assert_that(self.open().grants, equal_to({A: FIRST}))

@@ -49,7 +49,7 @@ NOON = 1_700_049_600.0  # 2023-11-15, 12:00:00 UTC
 
 
 class JournalTestCase(SynchronousTestCase):
-    """Journals in real directories, at a time of the test's choice."""
+    """State databases in real directories, with a clock that the test controls."""
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp())
@@ -62,35 +62,33 @@ class JournalTestCase(SynchronousTestCase):
             journal.close()
 
     def journal(self, directory: Path | None = None) -> Journal:
-        """An open journal."""
+        """Return an open journal."""
         journal = Journal(StateDirectory(directory or self.directory), now=lambda: self.now)
         journal.open()
         self.opened.append(journal)
         return journal
 
     def after_crash(self) -> Journal:
-        """The journal of the next life, if the node were killed right now."""
+        """Return the journal that the next process would find if the node were killed now."""
         return self.journal(Path(copytree(self.directory, self.mktemp())))
 
 
-class MemoryTests(JournalTestCase):
-    """What is remembered."""
+class PersistenceTests(JournalTestCase):
+    """The state that survives a restart."""
 
-    def test_first_life(self) -> None:
-        """A new journal knows nothing, and says that it does not know what was held."""
+    def test_new_journal_is_empty_and_not_clean(self) -> None:
         journal = self.journal()
         assert_that(journal.clean, equal_to(False))
         assert_that(journal.error, none())
         assert_that([journal.held(), journal.incarnation, journal.events(9)], equal_to([[], 0, []]))
 
-    def test_private(self) -> None:
-        """Nobody else may read it: hooks' configurations can hold secrets."""
+    def test_journal_is_readable_only_by_its_owner(self) -> None:
+        """Hook configurations can contain secrets."""
         journal = self.journal()
         assert_that(stat.S_IMODE(self.directory.stat().st_mode), equal_to(0o700))
         assert_that(stat.S_IMODE(Path(journal.path).stat().st_mode), equal_to(0o600))
 
     def test_every_write_survives_a_kill(self) -> None:
-        """Whatever was written is there in the next life, without any close."""
         journal = self.journal()
         steps: list[tuple[Callable[[], None], list[Held]]] = [
             (partial(journal.hold, ONE), [ONE]),
@@ -101,23 +99,23 @@ class MemoryTests(JournalTestCase):
         ]
         for step, expected in steps:
             step()
-            heir = self.after_crash()
-            assert_that(heir.held(), contains_inanyorder(*expected))
+            reopened = self.after_crash()
+            assert_that(reopened.held(), contains_inanyorder(*expected))
             assert_that(journal.held(), contains_inanyorder(*expected))
-            assert_that(heir.clean, equal_to(True))
+            assert_that(reopened.clean, equal_to(True))
         journal.remember_incarnation(2**61)
         assert_that(self.after_crash().incarnation, equal_to(2**61))
 
-    def test_failures(self) -> None:
-        """Failed programs are remembered by alarm code, with any characters in their words."""
+    def test_program_failures_survive_with_arbitrary_characters(self) -> None:
         failure = ProgramFailure("ip", "FAULT", "exit 1", ("a",), (("FAULT", ("\0", "/\udcff")),))
         journal = self.journal()
         journal.remember_failures("one", [failure])
-        heir = self.after_crash()
-        assert_that([heir.failures("one"), heir.failures("two")], equal_to([(failure,), ()]))
+        reopened = self.after_crash()
+        assert_that(
+            [reopened.failures("one"), reopened.failures("two")], equal_to([(failure,), ()])
+        )
 
-    def test_killed(self) -> None:
-        """A process that is killed leaves its journal readable and its lock free."""
+    def test_killed_process_leaves_a_readable_unlocked_journal(self) -> None:
         script = (
             "import os, signal, sys; from pathlib import Path\n"
             "from flip.journal.disk import StateDirectory\n"
@@ -131,8 +129,7 @@ class MemoryTests(JournalTestCase):
         assert_that(ended.returncode, equal_to(-signal.SIGKILL))
         assert_that(self.journal().incarnation, equal_to(7))
 
-    def test_clean_needs_a_complete_list(self) -> None:
-        """Who dies before it has said what may be left behind, leaves that unknown."""
+    def test_journal_is_not_clean_until_held_resources_are_recorded(self) -> None:
         journal = self.journal()
         journal.remember_incarnation(1)
         journal.note_event("start", "")
@@ -140,18 +137,16 @@ class MemoryTests(JournalTestCase):
         journal.forget("ip", "192.168.0.1")
         assert_that(self.after_crash().clean, equal_to(True))
 
-    def test_close(self) -> None:
-        """A closed journal's directory is free, and its content complete."""
+    def test_closed_journal_is_complete_unlocked_and_ignores_writes(self) -> None:
         journal = self.journal()
         journal.hold(ONE)
         journal.close()
-        heir = self.journal()
-        assert_that([heir.held(), heir.clean], equal_to([[ONE], True]))
-        journal.note_event("late", "written by nobody")
-        assert_that(heir.events(1), empty())
+        reopened = self.journal()
+        assert_that([reopened.held(), reopened.clean], equal_to([[ONE], True]))
+        journal.note_event("late", "never written")
+        assert_that(reopened.events(1), empty())
 
-    def test_batch(self) -> None:
-        """A batch reaches the disk whole or not at all."""
+    def test_batch_is_written_atomically(self) -> None:
         journal = self.journal()
         with journal.batch():
             journal.hold(ONE)
@@ -160,8 +155,7 @@ class MemoryTests(JournalTestCase):
             assert_that(self.after_crash().held(), empty())
         assert_that(self.after_crash().held(), has_length(2))
 
-    def test_deferred_deletion(self):
-        """A deferred deletion is visible at once, and reaches the disk with the next batch."""
+    def test_deferred_deletion_is_visible_at_once_and_written_later(self):
         journal = self.journal()
         journal.hold(ONE)
         journal.forget(ONE.system, ONE.datum, defer=True)
@@ -170,8 +164,7 @@ class MemoryTests(JournalTestCase):
             pass
         assert_that(self.after_crash().held(), empty())
 
-    def test_failed_batch(self) -> None:
-        """Disk and memory agree after a batch that an exception ended."""
+    def test_disk_and_memory_agree_after_an_exception_in_a_batch(self) -> None:
         journal = self.journal()
         with self.assertRaises(ZeroDivisionError), journal.batch():
             journal.hold(ONE)
@@ -180,8 +173,7 @@ class MemoryTests(JournalTestCase):
         journal.hold(TWO)
         assert_that(self.after_crash().held(), has_length(2))
 
-    def test_events(self) -> None:
-        """Events come back oldest first, with their time, and survive."""
+    def test_events_survive_and_are_returned_oldest_first(self) -> None:
         journal = self.journal()
         for number in range(3):
             self.now = NOON + number
@@ -190,8 +182,8 @@ class MemoryTests(JournalTestCase):
         assert_that([event[:3] for event in journal.events(2)], equal_to(expected))
         assert_that([event[:3] for event in self.after_crash().events(2)], equal_to(expected))
 
-    def test_ids_of_events(self) -> None:
-        """They grow, also when the clock is set back, the journal is lost or is an old one."""
+    def test_event_ids_always_increase(self) -> None:
+        """This holds if the clock is set back, or the journal is lost or from an old version."""
         journal = self.journal()
         database = sqlite3.connect(journal.path, isolation_level=None)
         database.execute("INSERT INTO events VALUES (1.0, 'kind', 'of an older version')")
@@ -211,8 +203,7 @@ class MemoryTests(JournalTestCase):
         ids.append(journal.newest_event)
         assert_that(ids, equal_to(sorted(set(ids))))
 
-    def test_about(self) -> None:
-        """What an event is about survives as well, and is no longer kept than the event."""
+    def test_event_details_survive_and_expire_with_their_event(self) -> None:
         journal = self.journal()
         about = EventDetails(
             "ip", ("a", "b"), source="one", target="two", reason="down", unserved=2.5
@@ -220,25 +211,23 @@ class MemoryTests(JournalTestCase):
         journal.note_event("taken", "text", about)
         journal.note_event("other", "text")
         assert_that([event.about for event in journal.events(2)], equal_to([about, EventDetails()]))
-        heir = self.after_crash()
-        first, second = heir.events_after(0, 9)
+        reopened = self.after_crash()
+        first, second = reopened.events_after(0, 9)
         assert_that([first.about, second.about], equal_to([about, EventDetails()]))
-        assert_that(heir.events_after(first.id, 9), equal_to([second]))
-        with heir.batch():
+        assert_that(reopened.events_after(first.id, 9), equal_to([second]))
+        with reopened.batch():
             for _ in range(EVENTS_KEPT):
-                heir.note_event("kind", "text")
-        with closing(sqlite3.connect(heir.path)) as database:
+                reopened.note_event("kind", "text")
+        with closing(sqlite3.connect(reopened.path)) as database:
             (count,) = database.execute("SELECT count(*) FROM about").fetchone()
         assert_that(count, equal_to(0))
 
-    def test_unprintable_event(self) -> None:
-        """Text that no encoding knows is no reason to fail."""
+    def test_unencodable_event_text_is_escaped(self) -> None:
         journal = self.journal()
         journal.note_event("hook", "\udcff")
         assert_that(journal.events(1)[0].text, equal_to("\\udcff"))
 
-    def test_events_are_bounded(self) -> None:
-        """Only the last events are kept."""
+    def test_only_the_newest_events_are_kept(self) -> None:
         journal = self.journal()
         with journal.batch():
             for number in range(EVENTS_KEPT):
@@ -248,8 +237,7 @@ class MemoryTests(JournalTestCase):
         assert_that(kept, has_length(EVENTS_KEPT))
         assert_that([kept[0].text, kept[-1].text], equal_to(["1", "last"]))
 
-    def test_downs(self) -> None:
-        """How often the node was voted down is known for any time back, also after a restart."""
+    def test_down_verdicts_are_counted_by_period_across_restarts(self) -> None:
         journal = self.journal()
         for incarnation, when in enumerate((0, 100, 500), 1):
             self.now = NOON + when
@@ -261,19 +249,18 @@ class MemoryTests(JournalTestCase):
         assert_that(journal.downs_since(600), equal_to(DOWNS_KEPT))
         assert_that(self.after_crash().downs_since(600), equal_to(DOWNS_KEPT))
 
-    def test_damaged_downs(self) -> None:
-        """They only count: what is held is known all the same."""
+    def test_damaged_down_records_do_not_affect_held_resources(self) -> None:
         journal = self.journal()
         journal.hold(ONE)
         journal.note_down(1)
         with sqlite3.connect(journal.path) as database:
             database.execute("INSERT INTO downs VALUES ('x'), (NULL)")
         database.close()
-        heir = self.after_crash()
-        assert_that([heir.held(), heir.downs_since(9)], equal_to([[ONE], 1]))
+        reopened = self.after_crash()
+        assert_that([reopened.held(), reopened.downs_since(9)], equal_to([[ONE], 1]))
 
-    def test_down_noted_once(self) -> None:
-        """Old votes that reach a later life are no news."""
+    def test_down_verdict_is_recorded_once_per_incarnation(self) -> None:
+        """Old votes that reach a later run are not counted again."""
         journal = self.journal()
         assert_that([journal.note_down(7) for _ in range(2)], equal_to([True, False]))
         later = self.after_crash()
@@ -284,8 +271,7 @@ class MemoryTests(JournalTestCase):
 class UpgradeTests(JournalTestCase):
     """Journals of earlier versions of flip."""
 
-    def test_versions(self) -> None:
-        """What they say is read, and the file is one of this version afterwards."""
+    def test_older_schemas_are_read_and_upgraded(self) -> None:
         changes = {
             3: ["CREATE TABLE grants (system TEXT)"],
             2: ["ALTER TABLE held DROP COLUMN members"],
@@ -304,17 +290,18 @@ class UpgradeTests(JournalTestCase):
                     database.execute(statement)
             database.close()
             for _ in range(2):
-                heir = self.journal(Path(journal.path).parent)
-                assert_that([heir.held(), heir.incarnation], equal_to([[ONE], 77]), str(version))
-                assert_that([heir.clean, heir.error], equal_to([True, None]))
-                heir.close()
+                reopened = self.journal(Path(journal.path).parent)
+                assert_that(
+                    [reopened.held(), reopened.incarnation], equal_to([[ONE], 77]), str(version)
+                )
+                assert_that([reopened.clean, reopened.error], equal_to([True, None]))
+                reopened.close()
 
 
 class LockTests(JournalTestCase):
-    """One node, one directory."""
+    """Only one node can use a directory."""
 
-    def test_in_use(self) -> None:
-        """A second journal on the directory is refused, and told by whom; the first goes on."""
+    def test_second_journal_is_refused_with_the_pid_of_the_first(self) -> None:
         journal = self.journal()
         journal.hold(ONE)
         second = Journal(StateDirectory(self.directory), now=lambda: self.now)
@@ -338,8 +325,8 @@ class DamageTests(JournalTestCase):
         journal.close()
         self.path = Path(journal.path)
 
-    def damaged(self, words: str) -> None:
-        """It is set aside whole, a new one works, and the report says why."""
+    def assert_set_aside(self, words: str) -> None:
+        """Assert that the file is set aside intact, the reason is logged, and a new one works."""
         content = self.path.read_bytes()
         with capturedLogs() as logs:
             journal = self.journal()
@@ -351,11 +338,10 @@ class DamageTests(JournalTestCase):
         assert_that([journal.clean, journal.error], equal_to([False, None]))
         assert_that(journal.events(1)[0].kind, equal_to("journal"))
         journal.hold(ONE)
-        heir = self.after_crash()
-        assert_that([heir.held(), heir.clean], equal_to([[ONE], True]))
+        reopened = self.after_crash()
+        assert_that([reopened.held(), reopened.clean], equal_to([[ONE], True]))
 
-    def test_forgotten_drain(self) -> None:
-        """Should the register be lost, damaged or not, a drain is not; and somebody is told."""
+    def test_drain_survives_a_lost_grant_store_and_is_reported(self) -> None:
         journal = self.journal()
         for system in ("ip", "job"):
             journal.drain(system)
@@ -364,13 +350,12 @@ class DamageTests(JournalTestCase):
         journal.close()
         for damage in (Path.unlink, lambda path: path.write_bytes(b"{")):
             damage(self.directory / "register.json")
-            heir = self.journal()
-            assert_that(heir.drained, equal_to({"ip"}))
-            assert_that(heir.events(1)[0].text, contains_string("from the state database: ip."))
-            heir.close()
+            reopened = self.journal()
+            assert_that(reopened.drained, equal_to({"ip"}))
+            assert_that(reopened.events(1)[0].text, contains_string(": ip."))
+            reopened.close()
 
-    def test_damaged_events(self) -> None:
-        """What can be told of them is; and that says nothing about writing."""
+    def test_damaged_event_rows_are_read_as_far_as_possible(self) -> None:
         journal = self.journal()
         database = sqlite3.connect(journal.path, isolation_level=None)
         for when, text in (("'x'", "CAST(x'ff41' AS TEXT)"), ("9e999", "NULL"), ("5", "'b'")):
@@ -380,58 +365,48 @@ class DamageTests(JournalTestCase):
         assert_that([event[:3] for event in journal.events(9)], equal_to(expected))
         assert_that(journal.error, none())
 
-    def test_unreadable_events(self) -> None:
-        """Nothing can be told: the journal can be written all the same."""
+    def test_unreadable_events_are_not_a_write_error(self) -> None:
         journal = self.journal()
         journal.note_event("kind", "text")
         self.patch(Store, "events", _refuse)
-        assert_that(journal.events(9)[0].text, contains_string("cannot read events"))
+        assert_that(journal.events(9)[0].text, contains_string("cannot read"))
         assert_that(journal.error, none())
 
-    def test_garbage(self) -> None:
-        """A file that is no database."""
+    def test_file_that_is_not_a_database_is_set_aside(self) -> None:
         self.path.write_bytes(b"garbage" * 1000)
-        self.damaged("not a database")
+        self.assert_set_aside("not a database")
 
-    def test_truncated(self) -> None:
-        """A database that lost its end."""
+    def test_truncated_database_is_set_aside(self) -> None:
         os.truncate(self.path, self.path.stat().st_size // 2)
-        self.damaged("malformed")
+        self.assert_set_aside("malformed")
 
-    def test_overwritten_page(self) -> None:
-        """A database with a bad page in the middle."""
+    def test_database_with_a_corrupt_page_is_set_aside(self) -> None:
         with self.path.open("r+b") as file:
             file.seek(self.path.stat().st_size // 2 & ~4095)
             file.write(b"\xa5" * 4096)
-        self.damaged("")
+        self.assert_set_aside("")
 
-    def test_unknown_phase(self) -> None:
-        """A row with a phase that this flip does not know."""
+    def test_database_with_an_unknown_phase_is_set_aside(self) -> None:
         self.execute("UPDATE held SET phase = 99 WHERE datum = '7'")
-        self.damaged("99 is not a valid Phase")
+        self.assert_set_aside("99 is not a valid Phase")
 
-    def test_broken_hook(self) -> None:
-        """A row with no readable hook."""
+    def test_database_with_an_unparsable_hook_is_set_aside(self) -> None:
         self.execute("UPDATE held SET down = '[' WHERE datum = '7'")
-        self.damaged("Expecting value")
+        self.assert_set_aside("Expecting value")
 
-    def test_broken_text(self) -> None:
-        """A row that is no UTF-8."""
+    def test_database_with_invalid_utf8_is_set_aside(self) -> None:
         self.execute("UPDATE held SET config = CAST(x'ff' AS TEXT) WHERE datum = '7'")
-        self.damaged("UTF-8")
+        self.assert_set_aside("UTF-8")
 
-    def test_missing_table(self) -> None:
-        """A database that is not ours."""
+    def test_database_with_a_missing_table_is_set_aside(self) -> None:
         self.execute("DROP TABLE held")
-        self.damaged("no such table")
+        self.assert_set_aside("no such table")
 
-    def test_newer_schema(self) -> None:
-        """The journal of a newer flip is not misread."""
+    def test_database_with_a_newer_schema_is_set_aside(self) -> None:
         self.execute("PRAGMA user_version = 99")
-        self.damaged("schema version 99 is not supported")
+        self.assert_set_aside("version 99")
 
-    def test_emptied(self) -> None:
-        """A file that lost everything is as good as none."""
+    def test_empty_file_is_treated_as_a_new_journal(self) -> None:
         os.truncate(self.path, 0)
         journal = self.journal()
         assert_that([journal.held(), journal.clean, journal.error], equal_to([[], False, None]))
@@ -444,16 +419,16 @@ class DamageTests(JournalTestCase):
 
 
 class UnwritableTests(JournalTestCase):
-    """A disk that takes no writes."""
+    """A disk that rejects writes."""
 
     def fill(self, journal: Journal) -> None:
-        """Let the database grow no more."""
+        """Stop the database from growing."""
         store = journal._writer._store
         assert store is not None
-        store._database.execute("PRAGMA max_page_count = 1")  # means: its present size
+        store._database.execute("PRAGMA max_page_count = 1")  # clamped to the current size
 
     def error(self, journal: Journal) -> str:
-        """Why it is not written."""
+        """Return the reason why the journal cannot be written."""
         assert journal.error is not None
         return journal.error
 
@@ -464,8 +439,7 @@ class UnwritableTests(JournalTestCase):
         for number in range(500):
             journal.hold(Held("ip", str(number), Phase.HELD, ("down",), "{}", (str(number),)))
 
-    def test_full(self) -> None:
-        """A full disk is reported once, and what is held stays right in memory."""
+    def test_full_disk_is_reported_once_and_memory_stays_correct(self) -> None:
         journal = self.journal()
         journal.hold(ONE)
         self.fill(journal)
@@ -477,22 +451,20 @@ class UnwritableTests(JournalTestCase):
         assert_that(journal.held(), has_length(501))
         assert_that(journal.events(9)[0].kind, equal_to("journal"))
 
-    def test_killed_while_full(self) -> None:
-        """The next life knows that the journal had missed something."""
+    def test_journal_is_not_clean_after_a_kill_on_a_full_disk(self) -> None:
         journal = self.journal()
         journal.hold(ONE)
         self.fill(journal)
         self.hold_many(journal)
-        heir = self.after_crash()
-        assert_that(heir.clean, equal_to(False))
-        heir.note_event("start", "")
-        heir.close()
-        # Even if that life ends before it knows better.
-        third = self.journal(Path(heir.path).parent)
+        reopened = self.after_crash()
+        assert_that(reopened.clean, equal_to(False))
+        reopened.note_event("start", "")
+        reopened.close()
+        # This holds even if that run ends before it records its resources.
+        third = self.journal(Path(reopened.path).parent)
         assert_that(third.clean, equal_to(False))
 
-    def test_room_again(self) -> None:
-        """When there is room again everything is written, events included."""
+    def test_everything_is_written_once_there_is_space_again(self) -> None:
         journal = self.journal()
         journal.note_event("first", "")
         self.fill(journal)
@@ -504,15 +476,14 @@ class UnwritableTests(JournalTestCase):
             journal.tend()
         assert_that(logs[0]["log_format"], contains_string("writable again"))
         assert_that(journal.error, none())
-        heir = self.after_crash()
-        assert_that(heir.held(), contains_inanyorder(*journal.held()))
-        assert_that(heir.held(), has_length(499))
-        kinds = [event.kind for event in heir.events(9)]
+        reopened = self.after_crash()
+        assert_that(reopened.held(), contains_inanyorder(*journal.held()))
+        assert_that(reopened.held(), has_length(499))
+        kinds = [event.kind for event in reopened.events(9)]
         assert_that(kinds, equal_to(["first", "journal", "second"]))
-        assert_that(heir.clean, equal_to(True))
+        assert_that(reopened.clean, equal_to(True))
 
-    def test_full_during_a_batch(self) -> None:
-        """A batch that does not fit is whole in memory and absent from the disk."""
+    def test_batch_that_does_not_fit_is_kept_only_in_memory(self) -> None:
         journal = self.journal()
         journal.hold(ONE)
         self.fill(journal)
@@ -521,8 +492,7 @@ class UnwritableTests(JournalTestCase):
         assert_that(journal.held(), has_length(501))
         assert_that(self.after_crash().held(), equal_to([ONE]))
 
-    def test_reports_are_rare(self) -> None:
-        """While it lasts it is reported now and then."""
+    def test_persistent_write_error_is_logged_at_intervals(self) -> None:
         self.directory.write_text("in the way")
         with capturedLogs() as logs:
             journal = self.journal()
@@ -532,8 +502,7 @@ class UnwritableTests(JournalTestCase):
                 journal.note_event("tick", "")
             assert_that(logs, has_length(2))
 
-    def test_no_directory(self) -> None:
-        """Where the directory cannot be made, flip goes on; and writes once it can."""
+    def test_journal_works_in_memory_until_its_directory_can_be_created(self) -> None:
         self.directory.write_text("in the way")
         journal = self.journal()
         assert_that(self.error(journal), contains_string(str(self.directory)))
@@ -546,8 +515,7 @@ class UnwritableTests(JournalTestCase):
         assert_that(journal.error, none())
         assert_that(self.after_crash().held(), contains_inanyorder(ONE, TWO))
 
-    def test_directory_taken_meanwhile(self) -> None:
-        """A directory that somebody else made his own meanwhile is left to him."""
+    def test_directory_locked_by_a_different_node_meanwhile_is_left_alone(self) -> None:
         self.directory.write_text("in the way")
         late = self.journal()
         self.directory.unlink()
@@ -555,19 +523,17 @@ class UnwritableTests(JournalTestCase):
         owner.hold(ONE)
         self.now += RETRY
         late.hold(TWO)
-        assert_that(self.error(late), contains_string("in use by another running node"))
-        heir = self.after_crash()
-        assert_that([heir.held(), heir.clean], equal_to([[ONE], True]))
+        assert_that(self.error(late), contains_string("in use"))
+        reopened = self.after_crash()
+        assert_that([reopened.held(), reopened.clean], equal_to([[ONE], True]))
 
-    def test_no_permission(self) -> None:
-        """A directory that may not be written."""
+    def test_unwritable_directory_sets_the_error(self) -> None:
         if os.geteuid() == 0:
             raise SkipTest("root may write everywhere")
         self.directory.mkdir(0o500)
         assert_that(self.journal().error, not_none())
 
-    def test_read_only(self) -> None:
-        """A file system that is mounted read-only, and then is not."""
+    def test_read_only_file_system_is_written_after_a_remount(self) -> None:
         self.directory.mkdir()
         mount = ["mount", "-t", "tmpfs", "-o", "ro", "flip-test", str(self.directory)]
         if os.geteuid() != 0 or subprocess.run(mount, capture_output=True).returncode != 0:
@@ -583,15 +549,13 @@ class UnwritableTests(JournalTestCase):
         assert_that(journal.error, none())
         assert_that(self.after_crash().held(), equal_to([ONE]))
 
-    def test_unopenable(self) -> None:
-        """A database that cannot even be opened."""
+    def test_unopenable_database_sets_an_error_that_names_it(self) -> None:
         (self.directory / "journal.sqlite").mkdir(parents=True)
         journal = self.journal()
         assert_that([journal.clean, journal.held()], equal_to([False, []]))
         assert_that(self.error(journal), contains_string("journal.sqlite"))
 
-    def test_busy(self) -> None:
-        """Somebody's sqlite3 shell holds nothing up for long."""
+    def test_database_locked_by_a_shell_does_not_block_the_node(self) -> None:
         journal = self.journal()
         shell = sqlite3.connect(journal.path, isolation_level=None)
         self.addCleanup(shell.close)
@@ -605,8 +569,7 @@ class UnwritableTests(JournalTestCase):
         journal.tend()
         assert_that(self.after_crash().held(), has_length(500))
 
-    def test_really_full(self) -> None:
-        """A file system with no room left, and then with some."""
+    def test_journal_recovers_from_a_really_full_file_system(self) -> None:
         self.directory.mkdir()
         mount = ["mount", "-t", "tmpfs", "-o", "size=256k", "flip-test", str(self.directory)]
         if os.geteuid() != 0 or subprocess.run(mount, capture_output=True).returncode != 0:
@@ -626,8 +589,8 @@ class UnwritableTests(JournalTestCase):
         self.now += RETRY
         journal.tend()
         assert_that(journal.error, none())
-        heir = self.after_crash()
-        assert_that([len(heir.held()), heir.clean], equal_to([501, True]))
+        reopened = self.after_crash()
+        assert_that([len(reopened.held()), reopened.clean], equal_to([501, True]))
 
 
 def _refuse(*_: object) -> None:

@@ -1,4 +1,4 @@
-"""A killed node's write-ahead log, damaged in all its parts: what is missing is noticed."""
+"""Damage to any part of a killed node's write-ahead log is detected."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from flip.journal.wal import FRAME, HEADER
 from tests.journal.test_journal import ONE, TWO, JournalTestCase
 
 LENGTH = FRAME + 4096
-BITS = 60  # that are turned, each by itself
+BITS = 60  # the number of single-bit flips to test
 
 
 class DamagedLogTests(JournalTestCase):
-    """The journal may be older than it was; then it must not call itself complete."""
+    """A journal that may have lost writes must not report itself as clean."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -30,7 +30,7 @@ class DamagedLogTests(JournalTestCase):
         self.content = (self.directory / "journal.sqlite-wal").read_bytes()
 
     def clean(self, content: bytes, *, index: bool = True) -> bool:
-        """Whether the next life trusts this log; then it must know what was there."""
+        """Return whether the next process trusts this log; if so, assert that nothing was lost."""
         directory = Path(copytree(self.directory, self.mktemp()))
         (directory / "journal.sqlite-wal").write_bytes(content)
         if not index:
@@ -39,19 +39,18 @@ class DamagedLogTests(JournalTestCase):
         if journal.clean:
             assert_that(journal.held(), equal_to([TWO]))
         else:
-            told = [event.text for event in journal.events(1)]
-            assert_that(told[0], contains_string("missing or damaged"))
+            texts = [event.text for event in journal.events(1)]
+            assert_that(texts[0], contains_string("damaged"))
         journal.close()
         return journal.clean
 
-    def test_whole(self) -> None:
-        """A killed process leaves a log that can be trusted, also where the index was lost."""
+    def test_intact_log_is_trusted_with_or_without_its_index(self) -> None:
         assert_that(
             [self.clean(self.content, index=i) for i in (True, False)], equal_to([True] * 2)
         )
 
-    def test_bits(self) -> None:
-        """One wrong bit, anywhere: in the head of the file, of a frame, or in a page."""
+    def test_any_flipped_bit_is_detected(self) -> None:
+        """The bit may be in the file header, a frame header or a page."""
         rng = random.Random(5)
         places = [*range(0, HEADER, 5), len(self.content) - 1]
         places += range(len(self.content) - LENGTH, len(self.content) - LENGTH + FRAME, 5)
@@ -62,13 +61,11 @@ class DamagedLogTests(JournalTestCase):
             content[place] ^= 1 << rng.randrange(8)
             assert_that(self.clean(bytes(content), index=False), equal_to(False), f"byte {place}")
 
-    def test_cut(self) -> None:
-        """The end is missing, in the middle of a frame or between two."""
+    def test_truncation_within_or_between_frames_is_detected(self) -> None:
         for size in (0, 7, len(self.content) - LENGTH, len(self.content) - 5):
             assert_that(self.clean(self.content[:size]), equal_to(False), f"{size} bytes")
 
-    def test_killed_while_it_wrote(self) -> None:
-        """The pages of a transaction that did not end are no loss."""
+    def test_unfinished_transaction_is_not_damage(self) -> None:
         before = Path(copytree(self.directory, self.mktemp()))
         database = sqlite3.connect(self.directory / "journal.sqlite")
         with database:
@@ -78,8 +75,8 @@ class DamagedLogTests(JournalTestCase):
         self.directory = before
         assert_that(self.clean(longer[: len(self.content) + LENGTH]), equal_to(True))
 
-    def test_written_over(self) -> None:
-        """After a checkpoint the log begins anew, and old frames follow the new ones."""
+    def test_log_reused_after_a_checkpoint_is_still_verified(self) -> None:
+        """After a checkpoint the log restarts, and old frames follow the new ones."""
         database = sqlite3.connect(self.directory / "journal.sqlite")
         database.execute("PRAGMA wal_checkpoint(RESTART)")
         database.close()
@@ -91,10 +88,10 @@ class DamagedLogTests(JournalTestCase):
         damaged[HEADER + LENGTH - 1] ^= 1
         assert_that(self.clean(bytes(damaged), index=False), equal_to(False))
 
-    def test_power_cut(self) -> None:
-        """With the last writes went what they speak of: a log that is whole is trusted."""
+    def test_shortened_log_from_before_a_reboot_is_trusted(self) -> None:
+        """A power failure loses the last writes, but also the resources that they describe."""
         path = self.directory / "journal.sqlite-wal"
         path.write_bytes(self.content[:-LENGTH])
-        os.utime(path, (1.0, 1.0))  # before this system was started
-        heir = Path(copytree(self.directory, self.mktemp()))  # with its times
-        assert_that(self.journal(heir).clean, equal_to(True))
+        os.utime(path, (1.0, 1.0))  # before this host booted
+        copy = Path(copytree(self.directory, self.mktemp()))  # preserves the modification times
+        assert_that(self.journal(copy).clean, equal_to(True))

@@ -1,4 +1,4 @@
-"""Tests for models/: the right protocol holds in the model checker, broken ones do not."""
+"""Tests for models/: the protocols pass the model checker, and broken variants fail."""
 
 from __future__ import annotations
 
@@ -18,26 +18,23 @@ State-vector 132 byte, depth reached 151669, errors: 0
 
 
 class ReadTests(SynchronousTestCase):
-    """What spin's verifier prints."""
+    """Parsing the output of spin's verifier."""
 
     def outcome(self, printed: str) -> Outcome:
         return read(printed, 1.0).outcome
 
-    def test_numbers(self) -> None:
-        """States, depth and memory are those that were printed."""
+    def test_states_depth_and_memory_are_parsed(self) -> None:
         result = read(COMPLETE, 2.5)
         found = (result.outcome, result.states, result.depth, result.seconds, result.megabytes)
         assert_that(found, equal_to((Outcome.HOLDS, 1906532, 151669, 2.5, 363.211)))
 
-    def test_broken(self) -> None:
-        """A broken assertion is one, though the search ended with it."""
+    def test_violated_assertion_counts_although_the_search_ended_early(self) -> None:
         printed = (
             "pan:1: assertion violated (count==1) (at depth 31)\nWarning: Search not completed"
         )
         assert_that(self.outcome(printed), equal_to(Outcome.BROKEN))
 
-    def test_cut_short(self) -> None:
-        """A search that did not see everything proves nothing, whatever it says of errors."""
+    def test_incomplete_search_is_inconclusive(self) -> None:
         for line in (
             "error: max search depth too small",
             "Warning: Search not completed",
@@ -45,18 +42,16 @@ class ReadTests(SynchronousTestCase):
         ):
             assert_that(self.outcome(line + COMPLETE), equal_to(Outcome.OPEN), line)
 
-    def test_nothing(self) -> None:
-        """Nor does one that was ended before it said anything, or had other errors."""
+    def test_empty_output_or_other_errors_are_inconclusive(self) -> None:
         assert_that(self.outcome(""), equal_to(Outcome.OPEN))
         errors = COMPLETE.replace("errors: 0", "errors: 1")
         assert_that(self.outcome(errors), equal_to(Outcome.OPEN))
 
 
 class ModelTests(SynchronousTestCase):
-    """Each search comes out as it must; see `models.check`."""
+    """Each search has the expected outcome; see `models.check`."""
 
-    def test_chosen(self) -> None:
-        """Checks are chosen by words, all of them without any."""
+    def test_checks_are_selected_by_keyword_and_all_by_default(self) -> None:
         assert_that(list(chosen([])), equal_to(list(ALL)))
         assert_that(list(chosen(["NO_E3_DRIFT"])), has_length(1))
 

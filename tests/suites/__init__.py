@@ -30,9 +30,9 @@ SLOW = (
     "tests.test_documents",
     "tests.test_layers",
     "tests.test_suites",
-    "tests.test_troubleshooting.TroubleshootingTests.test_quoted_messages",
+    "tests.test_troubleshooting.TroubleshootingTests.test_quoted_messages_exist_in_the_source",
     "tests.test_version.BuildTests",
-    "tests.web.test_prometheus.PrometheusTests.test_rules",
+    "tests.web.test_prometheus.PrometheusTests.test_alert_rules_pass_their_promtool_tests",
 )
 # Exception: a failover of real processes.
 REAL_FAILOVERS = (

@@ -1,4 +1,4 @@
-"""Tests for `flip.web.connection`: what clients do cannot hold up a node, nor fill its memory."""
+"""Tests for `flip.web.connection`: clients can neither stall a node nor exhaust its memory."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from flip.web.connection import (
 )
 from flip.web.response import Response
 from tests.matchers import has_entries, not_
-from tests.web.asking import GET, Client
+from tests.web.client import GET, Client
 
 
-class Behind:
-    """Answers every request with the same."""
+class FixedSite:
+    """A site that gives the same response to every request."""
 
     def __init__(self) -> None:
         self.clock = Clock()
@@ -38,17 +38,16 @@ class Behind:
         return connection
 
     def log(self, request: object) -> None:
-        """Not of interest."""
+        """Discard the access log entry."""
 
 
 class ConnectionTests(SynchronousTestCase):
-    """One connection, or many."""
+    """Single and concurrent connections."""
 
     def setUp(self) -> None:
-        self.site = Behind()
+        self.site = FixedSite()
 
-    def test_answer(self) -> None:
-        """One request is answered; then the connection ends, also for who wants to keep it."""
+    def test_connection_closes_after_one_response_despite_keep_alive(self) -> None:
         client = Client(self.site)
         for byte in GET % b"/":
             assert_that(client.value(), equal_to(b""))
@@ -60,15 +59,13 @@ class ConnectionTests(SynchronousTestCase):
         client.send(GET % b"/")
         assert_that(client.answer(), equal_to(answer))
 
-    def test_head(self) -> None:
-        """HEAD has the headers of GET and no body."""
+    def test_head_returns_the_headers_without_a_body(self) -> None:
         client = Client(self.site)
         client.send((GET % b"/").replace(b"GET", b"HEAD"))
         answer = client.answer()
         assert_that((answer.headers["Content-Length"], answer.body), equal_to(("5", b"")))
 
-    def test_bug(self) -> None:
-        """What went wrong is in the log, and not in the answer."""
+    def test_internal_error_is_logged_and_hidden_from_the_client(self) -> None:
 
         def answer(request: object) -> Response:
             raise KeyError("a secret")
@@ -80,8 +77,7 @@ class ConnectionTests(SynchronousTestCase):
         assert_that(client.value().decode(), not_(contains_string("secret")))
         assert_that(self.flushLoggedErrors(KeyError), has_length(1))
 
-    def test_slow(self) -> None:
-        """Who sends a byte now and then is not waited for."""
+    def test_client_that_trickles_its_request_times_out(self) -> None:
         client = Client(self.site)
         for byte in (GET % b"/")[: int(PATIENCE) - 1]:
             client.send(bytes([byte]))
@@ -91,8 +87,7 @@ class ConnectionTests(SynchronousTestCase):
         assert_that(client.ended, equal_to(True))
         assert_that((len(self.site.connections), self.site.clock.calls), equal_to((0, [])))
 
-    def test_unread(self) -> None:
-        """An answer that nobody reads takes little memory, and that not for long."""
+    def test_unread_response_uses_bounded_memory_and_times_out(self) -> None:
         self.site.answer = lambda request: Response(bytes(10 * PIECE))
         client = Client(self.site)
         write = client.write
@@ -112,8 +107,7 @@ class ConnectionTests(SynchronousTestCase):
         self.site.clock.advance(PATIENCE)
         assert_that(client.disconnected, equal_to(True))
 
-    def test_lost(self) -> None:
-        """Who leaves in the middle of an answer leaves nothing behind."""
+    def test_disconnect_during_a_response_leaves_nothing_behind(self) -> None:
         self.site.answer = lambda request: Response(bytes(10 * PIECE))
         client = Client(self.site)
         write = client.write
@@ -127,15 +121,13 @@ class ConnectionTests(SynchronousTestCase):
         client.abortConnection()
         assert_that((len(self.site.connections), self.site.clock.calls), equal_to((0, [])))
 
-    def test_long_head(self) -> None:
-        """A request has an end."""
+    def test_oversized_request_head_closes_the_connection(self) -> None:
         for begin in (b"GET /", b"GET / HTTP/1.1\r\nA: "):
             client = Client(self.site)
             client.send(begin + b"x" * (LONGEST_HEAD + 1) + b"\r\n")
             assert_that(client.ended, equal_to(True))
 
-    def test_body(self) -> None:
-        """A short body is passed over, a long one ends the connection."""
+    def test_short_body_is_ignored_and_a_long_one_closes_the_connection(self) -> None:
         for length, answered in ((10, True), (LONGEST_BODY + 1, False)):
             client = Client(self.site)
             head = f"GET / HTTP/1.1\r\nHost: a\r\nContent-Length: {length + 1}\r\n\r\n"
@@ -145,8 +137,7 @@ class ConnectionTests(SynchronousTestCase):
                 client.send(b"x")
                 assert_that(client.answer().code, equal_to(200))
 
-    def test_many(self) -> None:
-        """A new client is heard, however many others wait: the greedy one pays for it."""
+    def test_connection_limit_evicts_the_host_with_most_connections(self) -> None:
         patient = Client(self.site, "10.0.0.1")
         greedy = [Client(self.site, "10.0.0.2") for _ in range(3 * MOST_CONNECTIONS)]
         assert_that(len(self.site.connections), equal_to(MOST_CONNECTIONS))
@@ -154,8 +145,7 @@ class ConnectionTests(SynchronousTestCase):
         patient.send(GET % b"/")
         assert_that(patient.answer().code, equal_to(200))
 
-    def test_close(self) -> None:
-        """When nothing is served any more, nobody is left waiting."""
+    def test_close_disconnects_all_waiting_clients(self) -> None:
         clients = [Client(self.site) for _ in range(3)]
         self.site.connections.close()
         assert_that([one.ended for one in clients], equal_to([True] * 3))

@@ -1,4 +1,4 @@
-"""Tests for `flip.web.events`: history, and what happens from now on."""
+"""Tests for `flip.web.events`: the event history and the live stream."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from flip.web.connection import MOST_STREAMS, PATIENCE
 from flip.web.events import BEAT
 from flip.web.site import Site
 from tests.reconciler.fakes import open_journal
-from tests.web.asking import Answered, Client, get
+from tests.web.client import Client, ParsedResponse, get
 
 
 class EventsTests(SynchronousTestCase):
@@ -38,7 +38,7 @@ class EventsTests(SynchronousTestCase):
         self.clock.advance(0)
 
     def follow(self, last: int | None = None, path: str = "/v1/events") -> Client:
-        """A browser's EventSource."""
+        """Open a stream as a browser's EventSource does."""
         client = Client(self.site)
         resume = "" if last is None else f"Last-Event-ID: {last}\r\n"
         head = f"GET {path} HTTP/1.0\r\nHost: localhost\r\nAccept: text/event-stream\r\n{resume}"
@@ -46,19 +46,18 @@ class EventsTests(SynchronousTestCase):
         self.clock.advance(0)
         return client
 
-    def told(self, client: Client) -> list[str]:
-        """The texts of the events that a client has got."""
+    def received(self, client: Client) -> list[str]:
+        """Return the texts of the events that a client has received."""
         return [one["text"] for one in self.data(client)]
 
     def data(self, client: Client) -> list[Any]:
         lines = client.answer().body.decode().splitlines()
         return [json.loads(line[6:]) for line in lines if line.startswith("data: ")]
 
-    def texts(self, answer: Answered) -> list[str]:
+    def texts(self, answer: ParsedResponse) -> list[str]:
         return [one["text"] for one in answer.json["events"]]
 
-    def test_history(self) -> None:
-        """All of it, page by page; and from a time on."""
+    def test_history_is_paged_and_can_be_filtered(self) -> None:
         self.note(*map(str, range(PAGE + 5)))
         first = get(self.site, "/v1/events?after=0")
         rest = get(self.site, f"/v1/events?after={first.json['after']}")
@@ -67,8 +66,7 @@ class EventsTests(SynchronousTestCase):
         assert_that(self.texts(get(self.site, "/v1/events")), has_length(PAGE))
         assert_that(self.texts(get(self.site, "/v1/events?since=9e9")), empty())
 
-    def test_bad_request(self) -> None:
-        """What cannot be understood is told."""
+    def test_invalid_query_gets_400_with_an_explanation(self) -> None:
         for path, words in (
             ("after=x", "after must be a whole number from 0 to 9223372036854775807, not 'x'"),
             ("after=-1", "after must be a whole number"),
@@ -84,39 +82,36 @@ class EventsTests(SynchronousTestCase):
             assert_that(answer.code, equal_to(400))
             assert_that(answer.json["error"], contains_string(words))
 
-    def test_far_away(self) -> None:
-        """Nothing has happened yet that late; but it may be asked for."""
+    def test_largest_id_and_time_are_accepted_and_match_nothing(self) -> None:
         self.note("a")
         for path in (f"after={LARGEST}", f"since={LARGEST}", "since=1.5e18"):
             assert_that(self.texts(get(self.site, f"/v1/events?{path}")), empty())
 
-    def test_bad_resume(self) -> None:
-        """A stream goes on after an event that there could be, or not at all."""
+    def test_out_of_range_last_event_id_gets_400(self) -> None:
         for last in (2**63, -1):
             assert_that(self.follow(last).answer().code, equal_to(400))
 
-    def test_live(self) -> None:
-        """What happens is told at once, and only that."""
+    def test_stream_delivers_only_new_events_and_stays_open(self) -> None:
         self.note("before")
         client = self.follow()
         assert_that(client.answer().headers["Content-Type"], equal_to("text/event-stream"))
         self.note("a", "b\n<c>")
-        assert_that(self.told(client), equal_to(["a", "b\n<c>"]))
+        assert_that(self.received(client), equal_to(["a", "b\n<c>"]))
         self.clock.pump([PATIENCE] * 3)
         assert_that(client.ended, equal_to(False))
 
-    def test_resume(self) -> None:
-        """Who was away for a while misses nothing and hears nothing twice."""
+    def test_resumed_stream_has_no_gaps_or_duplicates(self) -> None:
         client = self.follow()
         self.note("a")
         client.abortConnection()
         self.note("b", "c")
         last = self.data(client)[-1]["id"]
-        assert_that(self.told(self.follow(last)), equal_to(["b", "c"]))
-        assert_that(self.told(self.follow(path=f"/v1/events?after={last}")), equal_to(["b", "c"]))
+        assert_that(self.received(self.follow(last)), equal_to(["b", "c"]))
+        assert_that(
+            self.received(self.follow(path=f"/v1/events?after={last}")), equal_to(["b", "c"])
+        )
 
-    def test_stream_start(self):
-        """A stream starts with the events that its query selects, unless it is resumed."""
+    def test_stream_starts_with_the_queried_events_unless_resumed(self):
         for text in "abc":
             self.clock.advance(10)
             self.note(text)
@@ -129,39 +124,36 @@ class EventsTests(SynchronousTestCase):
             ("last=3", second.id, "c"),
         ):
             client = self.follow(last, f"/v1/events?{query}")
-            assert_that(self.told(client), equal_to([*expected]), query)
+            assert_that(self.received(client), equal_to([*expected]), query)
 
-    def test_silence(self) -> None:
-        """Now and then a sign of life goes out, which is no event."""
+    def test_idle_stream_sends_a_heartbeat_comment(self) -> None:
         client = self.follow()
         before = len(client.value())
         self.clock.advance(BEAT)
         assert_that(client.value()[before:], equal_to(b":\n\n"))
 
-    def test_slow(self) -> None:
-        """What a client does not read waits in the journal; without end it is not waited for."""
+    def test_paused_stream_catches_up_or_times_out(self) -> None:
+        """Unread events stay in the state database, not in a buffer."""
         client = self.follow()
         client.connection.pauseProducing()  # as a transport does whose buffer is full
         self.note("a", "b")
-        assert_that(self.told(client), empty())
+        assert_that(self.received(client), empty())
         client.connection.resumeProducing()
         self.clock.advance(0)
-        assert_that(self.told(client), equal_to(["a", "b"]))
+        assert_that(self.received(client), equal_to(["a", "b"]))
         client.connection.pauseProducing()
         self.clock.advance(PATIENCE)
         assert_that(client.disconnected, equal_to(True))
         assert_that(self.clock.calls, empty())
 
-    def test_many(self) -> None:
-        """Those who follow keep nobody from asking, and are not too many."""
+    def test_streams_are_limited_separately_from_connections(self) -> None:
         clients = [self.follow() for _ in range(MOST_STREAMS + 1)]
         assert_that([clients[0].ended, clients[1].ended], equal_to([True, False]))
         assert_that(len(self.site.connections), equal_to(0))
         self.site.close()
         assert_that((clients[-1].ended, self.clock.calls), equal_to((True, [])))
 
-    def test_head(self) -> None:
-        """Nobody follows with HEAD."""
+    def test_head_request_does_not_open_a_stream(self) -> None:
         client = Client(self.site)
         client.send(
             b"HEAD /v1/events HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n"

@@ -18,12 +18,12 @@ from flip.simulation.world import World
 from flip.web.site import Site
 from tests.cluster.case import ONE, ClusterTestCase
 from tests.matchers import has_entries
-from tests.web.asking import get
+from tests.web.client import get
 from tests.web.test_site import site_of
 
 
-def figures(world: World, id: str, site: Site | None = None) -> dict[str, float]:
-    """What Prometheus reads of one node."""
+def scrape(world: World, id: str, site: Site | None = None) -> dict[str, float]:
+    """Return the samples that Prometheus would scrape from a node."""
     if find_spec("prometheus_client") is None:
         raise SkipTest("prometheus_client is not installed: 'make test' does that")
     answer = get(site or site_of(world, id), "/metrics")
@@ -33,11 +33,10 @@ def figures(world: World, id: str, site: Site | None = None) -> dict[str, float]
 
 
 class MetricsTests(ClusterTestCase):
-    """The figures of a node."""
+    """The metrics of a node."""
 
-    def test_well(self) -> None:
-        """All is well."""
-        found = figures(self.story(), "flip")
+    def test_healthy_cluster_reports_no_alarms_or_unserved_resources(self) -> None:
+        found = scrape(self.story(), "flip")
         expected = {
             "flip_in_touch": 1,
             "flip_settled": 1,
@@ -53,13 +52,12 @@ class MetricsTests(ClusterTestCase):
         }
         assert_that(found, has_entries(expected))
 
-    def test_down(self) -> None:
-        """Votes, hooks and packets are counted where they are."""
+    def test_failover_updates_member_hook_and_datagram_metrics(self) -> None:
         world = self.story()
-        before = figures(world, "flip")
+        before = scrape(world, "flip")
         world["flip1"].kill()
         world.run(10)
-        found = figures(world, "flip")
+        found = scrape(world, "flip")
         expected = {
             'flip_members{state="down"}': 1,
             'flip_member_votes{member="flip1"}': 2,
@@ -78,17 +76,15 @@ class MetricsTests(ClusterTestCase):
             assert_that(found[name], greater_than(before[name]), name)
         assert_that(found["flip_event_loop_lag_seconds_sum"], close_to(0, 0.001))
 
-    def test_failed_hooks(self) -> None:
-        """Hooks that fail are apart from those that do not."""
+    def test_failed_hooks_are_counted_separately(self) -> None:
         world = self.story()
         world["flip1"].failing |= {("alive", ONE)}
         world["flip"].kill()
         world.run(10)
         name = 'flip_hook_duration_seconds_count{event="alive",result="failed",system="ip"}'
-        assert_that(figures(world, "flip1")[name], greater_than(0))
+        assert_that(scrape(world, "flip1")[name], greater_than(0))
 
-    def test_moves(self) -> None:
-        """Each data point that moves is counted, with its cause and its time without an owner."""
+    def test_moves_are_counted_with_their_cause_and_unserved_time(self) -> None:
         world = self.story()
         parts = world["flip"].running_node.parts
         site = site_of(world, "flip")
@@ -97,7 +93,7 @@ class MetricsTests(ClusterTestCase):
         for kind in ("taken", "unserved"):
             parts.journal.note_event(kind, "", about)
         world.run(1)
-        found = figures(world, "flip", site)
+        found = scrape(world, "flip", site)
         assert_that(found['flip_moves_total{reason="down",system="ip"}'], equal_to(2))
         assert_that(found['flip_unserved_seconds_total{system="ip"}'], equal_to(3))
         site.close()
@@ -113,10 +109,9 @@ class MetricsTests(ClusterTestCase):
             'flip_hook_duration_seconds_count{event="down",result="failed",system="ip"}',
             'flip_datagrams_dropped_total{reason="unauthentic_packet"}',
         )
-        assert_that(figures(self.story(), "flip"), has_entries(dict.fromkeys(names, 0)))
+        assert_that(scrape(self.story(), "flip"), has_entries(dict.fromkeys(names, 0)))
 
-    def test_missing(self) -> None:
-        """Without the library the rest can be read, and it is said what to install."""
+    def test_missing_library_gets_501_with_the_install_command(self) -> None:
         missing = mock.patch.dict(sys.modules, {"prometheus_client": None})
         missing.start()
         self.addCleanup(missing.stop)
@@ -130,8 +125,7 @@ class MetricsTests(ClusterTestCase):
 class DurationsTests(ClusterTestCase):
     """`flip.durations`."""
 
-    def test_add(self) -> None:
-        """Each counts where it belongs, a limit itself below it."""
+    def test_duration_is_counted_in_its_bucket_including_the_upper_bound(self) -> None:
         took = Durations()
         for seconds in (0.0, BOUNDS[0], BOUNDS[1], 100.0):
             took.add(seconds)

@@ -1,4 +1,4 @@
-"""Tests for `flip.web.openapi`: what the document says is so."""
+"""Tests for `flip.web.openapi`: the document matches the API."""
 
 from __future__ import annotations
 
@@ -9,22 +9,22 @@ from jsonschema import Draft202012Validator
 
 from flip.alarms import AlarmCode
 from tests.cluster.case import ClusterTestCase
-from tests.web.asking import Answered, get
+from tests.web.client import ParsedResponse, get
 from tests.web.test_site import site_of
 
 WHERE = "/v1/where?what=192.168.0.2"
 
 
 class OpenApiTests(ClusterTestCase):
-    """The document of a node, and its answers."""
+    """A node's OpenAPI document, compared with its responses."""
 
     def setUp(self) -> None:
         self.world = self.story()
         self.site = site_of(self.world, "flip")
         self.document: dict[str, Any] = get(self.site, "/v1/openapi.json").json
 
-    def check(self, path: str) -> Answered:
-        """An answer is as the document has it."""
+    def check(self, path: str) -> ParsedResponse:
+        """Request a path, validate the response against its schema, and return it."""
         answer = get(self.site, path)
         responses = self.document["paths"][path.partition("?")[0]]["get"]["responses"]
         content = responses.get(str(answer.code), responses["default"])["content"]
@@ -32,13 +32,11 @@ class OpenApiTests(ClusterTestCase):
         Draft202012Validator(schema).validate(answer.json)
         return answer
 
-    def test_paths(self) -> None:
-        """It has all that there is, and nothing else."""
+    def test_document_lists_exactly_the_served_paths(self) -> None:
         known = {path.decode() for path in self.site.paths}
         assert_that(self.document["paths"].keys(), equal_to(known))
 
-    def test_alarm_fields(self):
-        """Every field of an alarm is described: in the status, the troubles and the events."""
+    def test_every_alarm_field_is_described_in_each_schema(self):
         self.world["flip"].running_node.parts.alarms.set(AlarmCode.HOOK_FAILED, "failed", "ip")
         self.world.run(10)
         status, events = self.check("/v1/status").json, self.check("/v1/events").json["events"]
@@ -52,8 +50,7 @@ class OpenApiTests(ClusterTestCase):
             [alarm] = [one for one in found if one.get("code") == "hook-failed"]
             assert_that(alarm.keys() - schemas[name]["properties"], equal_to(set()), name)
 
-    def test_answers(self) -> None:
-        """While all is well, and when nothing is."""
+    def test_responses_match_their_schemas_in_health_and_failure(self) -> None:
         paths = ("/v1/status", "/v1/health", "/v1/ready", "/v1/events", WHERE)
         assert_that({self.check(path).code for path in paths}, equal_to({200}))
         self.world["flip1"].kill()

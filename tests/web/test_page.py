@@ -1,4 +1,4 @@
-"""Tests for flip/web/page: what people see, and that it cannot be made to do anything else."""
+"""Tests for flip/web/page: the page is complete and safe against injection."""
 
 from __future__ import annotations
 
@@ -10,26 +10,25 @@ from hamcrest import assert_that, contains_string, empty, equal_to, greater_than
 import flip.web
 from tests.cluster.case import ClusterTestCase
 from tests.matchers import not_
-from tests.web.asking import get
+from tests.web.client import get
 from tests.web.test_site import site_of
 
 FOLDER = Path(flip.web.__file__).parent / "page"
-# What makes markup or code of a text.
+# APIs that turn a string into markup or code.
 DANGEROUS = re.compile(
     r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\b|Function\("
 )
 
 
 def scripts() -> str:
-    """All that runs in the page."""
+    """Return the source of all the page's scripts."""
     return "\n".join(file.read_text() for file in sorted(FOLDER.glob("*.js")))
 
 
 class PageTests(ClusterTestCase):
     """The page at /."""
 
-    def test_complete(self) -> None:
-        """Everything that it names is there, and of the type that a browser insists on."""
+    def test_every_referenced_file_is_served_with_the_right_type(self) -> None:
         site = site_of(self.story(), "flip")
         page = get(site, "/")
         assert_that(page.headers["Content-Type"], contains_string("text/html"))
@@ -42,8 +41,8 @@ class PageTests(ClusterTestCase):
                 expected = {"css": "text/css", "js": "text/javascript"}[name.rpartition(".")[2]]
                 assert_that(answer.headers["Content-Type"], contains_string(expected))
 
-    def test_only_text(self) -> None:
-        """No name of a data point can become markup or code; browsers see to it, too."""
+    def test_scripts_and_security_policy_prevent_injection(self) -> None:
+        """No data point name can become markup or code."""
         script = scripts()
         assert_that(DANGEROUS.findall(script), empty())
         policy = get(site_of(self.story(), "flip"), "/").headers["Content-Security-Policy"]
@@ -51,13 +50,11 @@ class PageTests(ClusterTestCase):
         assert_that(policy, contains_string("require-trusted-types-for 'script'"))
         assert_that(policy, not_(contains_string("unsafe")))
 
-    def test_nothing_from_elsewhere(self) -> None:
-        """It asks no other host for anything."""
+    def test_page_references_no_other_host(self) -> None:
         for file in FOLDER.iterdir():
             assert_that(re.findall(r"\b(?:https?:)?//[\w.]+\.\w+", file.read_text()), empty())
 
-    def test_elements(self) -> None:
-        """The script finds what it looks for."""
+    def test_every_element_that_the_script_uses_exists(self) -> None:
         script, page = scripts(), (FOLDER / "index.html").read_text()
         looked_for = set(re.findall(r'\$\("(\w+)"\)', script))
         assert_that(len(looked_for), greater_than(5))

@@ -1,4 +1,4 @@
-"""Tests for etc/prometheus: alerts come when they should, and everything shown exists."""
+"""Tests for etc/prometheus: alerts fire when they should, and every metric used exists."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from flip.alarms import AlarmCode
 from tests.cluster.case import ClusterTestCase
 from tests.required import require
 from tests.samples import sampled
-from tests.web.test_metrics import figures
+from tests.web.test_metrics import scrape
 
 FOLDER = Path(__file__).parent.parent.parent / "etc" / "prometheus"
 NAME = re.compile(r"\bflip_[a-z_]+")
@@ -23,12 +23,11 @@ NAME = re.compile(r"\bflip_[a-z_]+")
 class PrometheusTests(ClusterTestCase):
     """The alert rules and the dashboard."""
 
-    def test_names(self) -> None:
-        """Each metric that they use is one of a node."""
+    def test_rules_and_dashboard_use_only_exported_metrics(self) -> None:
         world = self.story()
         world["flip1"].kill()  # for an alarm
         world.run(10)
-        known = {name.partition("{")[0] for name in figures(world, "flip")}
+        known = {name.partition("{")[0] for name in scrape(world, "flip")}
         dashboard = json.loads((FOLDER / "grafana.json").read_text())
         shown = [one["expr"] for panel in dashboard["panels"] for one in panel["targets"]]
         rules = (FOLDER / "flip.rules.yml").read_text()
@@ -36,8 +35,7 @@ class PrometheusTests(ClusterTestCase):
         assert_that(len(used), greater_than(10))
         assert_that(used - known, empty())
 
-    def test_codes(self):
-        """The alarm codes that the rules name exist."""
+    def test_rules_name_only_existing_alarm_codes(self):
         [codes] = re.findall(r'code!~"(.*?)"', (FOLDER / "flip.rules.yml").read_text())
         assert_that({*codes.split("|")} - {*AlarmCode}, empty())
 
@@ -47,8 +45,7 @@ class PrometheusTests(ClusterTestCase):
         assert_that(ended.returncode, equal_to(0), ended.stdout + ended.stderr)
 
     @sampled(True, small=False)
-    def test_rules(self, hours) -> None:
-        """Prometheus understands them, and they do what flip.test.yml says."""
+    def test_alert_rules_pass_their_promtool_tests(self, hours) -> None:
         file = FOLDER / "flip.test.yml"
         if not hours:  # promtool needs several seconds to evaluate a day
             checks = re.split(r"(?m)^(?= {0,6}- )", file.read_text())
@@ -57,7 +54,7 @@ class PrometheusTests(ClusterTestCase):
             file.write_text(short)
         self.promtool(file)
 
-    def test_dashboard_in_an_outage(self):
+    def test_dashboard_sums_all_clusters_in_an_outage(self):
         """The top row adds up all clusters, with or without a quorum, and keeps no old value."""
         metrics = ("flip_in_touch", "flip_unserved", "flip_members", "flip_alarms", "up")
         nodes = {

@@ -1,4 +1,4 @@
-"""Tests for `flip.web.service`: where a node listens, and where not."""
+"""Tests for `flip.web.service`: opening, moving and closing the HTTP port."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ from flip.config.values import Http, Tls
 from flip.errors import CannotListen
 from flip.web.service import MOST_NEW, REST, RETRY, WINDOW, WebService
 from tests.alarms import Alarms
-from tests.web.asking import Client, get
 from tests.web.certificates import write_pem
+from tests.web.client import Client, get
 
 ROOT = Path(__file__).parent.parent.parent
 HERE, THERE = Http("127.0.0.1", 2280), Http("::1", 2281)
 
 
 class PortReactor(MemoryReactorClock):
-    """Knows which ports are open, and which somebody else has."""
+    """Tracks the open ports, and those that other processes have taken."""
 
     def __init__(self) -> None:
         super().__init__()
         self.open: dict[tuple[str, int], Any] = {}
         self.taken: set[tuple[str, int]] = set()
-        self.resting: set[tuple[str, int]] = set()
+        self.paused: set[tuple[str, int]] = set()
 
     def listenTCP(self, port: int, factory: Any, backlog: int = 50, interface: str = "") -> Any:
         place = (interface, port)
@@ -42,8 +42,8 @@ class PortReactor(MemoryReactorClock):
             socket=mock.Mock(),
             backlog=backlog,
             stopListening=lambda: self.open.pop(place) and None,
-            stopReading=lambda: self.resting.add(place),
-            startReading=lambda: self.resting.remove(place),
+            stopReading=lambda: self.paused.add(place),
+            startReading=lambda: self.paused.remove(place),
         )
 
 
@@ -61,7 +61,7 @@ class WebServiceTests(SynchronousTestCase):
         self.parts.membership.in_touch = self.parts.membership.settled = True
 
     def follow(self, observer: object) -> SimpleNamespace:
-        """As `EventLog.follow`."""
+        """Stand in for `EventLog.follow`."""
         self.following.append(observer)
         return SimpleNamespace(stop=lambda: self.following.remove(observer))
 
@@ -71,18 +71,16 @@ class WebServiceTests(SynchronousTestCase):
         return service
 
     def code(self, http: Http, name: str = "localhost") -> int:
-        """How a request is answered there."""
+        """Return the status code of a readiness request to this address."""
         return get(self.reactor.open[http.place], "/v1/ready", host=name).code
 
-    def test_open(self) -> None:
-        """It listens as long as the service runs."""
+    def test_port_is_open_while_the_service_runs(self) -> None:
         service = self.service(HERE)
         assert_that(self.code(HERE), equal_to(200))
         self.successResultOf(service.stopService())
         assert_that(self.reactor.open, empty())
 
-    def test_taken(self) -> None:
-        """Somebody else has the port: the node runs on, tells it once, and tries again."""
+    def test_port_in_use_raises_an_alarm_and_is_retried(self) -> None:
         self.reactor.taken.add(HERE.place)
         self.service(HERE)
         self.reactor.pump([RETRY] * 3)
@@ -92,8 +90,7 @@ class WebServiceTests(SynchronousTestCase):
         assert_that(self.alarms, empty())
         assert_that(self.code(HERE), equal_to(200))
 
-    def test_moving(self) -> None:
-        """Another configuration opens, moves and closes it; what is open now is always there."""
+    def test_reconfiguration_opens_the_new_port_before_closing_the_old(self) -> None:
         service = self.service(None)
         for before, after in ((None, HERE), (HERE, THERE), (THERE, None), (None, None)):
             with service.moving(after):
@@ -103,45 +100,42 @@ class WebServiceTests(SynchronousTestCase):
             assert_that([*self.reactor.open], equal_to([] if after is None else [after.place]))
         assert_that(self.following, empty())
 
-    def test_greedy(self) -> None:
-        """Who has many connections and opens more and more is sent away; others are heard."""
+    def test_host_that_floods_connections_is_refused_but_others_are_not(self) -> None:
         service = self.service(HERE)
-        door = self.reactor.open[HERE.place]
+        factory = self.reactor.open[HERE.place]
         for _ in range(MOST_NEW):
-            Client(door, "10.0.0.1")
+            Client(factory, "10.0.0.1")
         greedy, patient = (IPv4Address("TCP", f"10.0.0.{n}", 40000) for n in (1, 2))
-        assert_that(self.reactor.resting, empty())
-        assert_that(door.buildProtocol(greedy), none())
-        assert_that(self.reactor.resting, equal_to({HERE.place}))
-        assert_that(door.buildProtocol(patient), not_none())
+        assert_that(self.reactor.paused, empty())
+        assert_that(factory.buildProtocol(greedy), none())
+        assert_that(self.reactor.paused, equal_to({HERE.place}))
+        assert_that(factory.buildProtocol(patient), not_none())
         self.reactor.advance(REST)
-        assert_that(self.reactor.resting, empty())
+        assert_that(self.reactor.paused, empty())
         self.reactor.advance(WINDOW)
-        assert_that(door.buildProtocol(greedy), not_none())
+        assert_that(factory.buildProtocol(greedy), not_none())
         self.successResultOf(service.stopService())
         assert_that(self.reactor.getDelayedCalls(), empty())
 
-    def test_busy(self) -> None:
-        """Who asks one thing after the other is always heard, but has to wait at times."""
+    def test_sequential_client_is_throttled_but_never_refused(self) -> None:
         self.service(HERE)
         waited = 0
         for _ in range(MOST_NEW + 3):
             Client(self.reactor.open[HERE.place]).abortConnection()
-            if self.reactor.resting:
+            if self.reactor.paused:
                 waited += 1
                 self.reactor.advance(REST)
         assert_that(waited, equal_to(3))
 
-    def test_other_names(self) -> None:
-        """With another setting it stays where it is."""
+    def test_new_host_names_apply_on_the_same_port(self) -> None:
         service = self.service(HERE)
         assert_that(self.code(HERE, "web.example"), equal_to(421))
         with service.moving(Http(*HERE.place, names=("web.example",))):
             assert_that(self.code(HERE, "web.example"), equal_to(421))
         assert_that(self.code(HERE, "web.example"), equal_to(200))
 
-    def test_cannot_move(self) -> None:
-        """All stays as it was if it cannot listen there, or the rest of the change fails."""
+    def test_failed_move_keeps_the_previous_port(self) -> None:
+        """The move fails if the new port is taken, or if the rest of the change fails."""
         service = self.service(HERE)
         self.reactor.taken.add(THERE.place)
         self.assertRaises(CannotListen, service.moving(THERE).__enter__)
@@ -155,8 +149,7 @@ class WebServiceTests(SynchronousTestCase):
         assert_that([*self.reactor.open], equal_to([HERE.place]))
         assert_that(self.code(HERE), equal_to(200))
 
-    def test_gives_up(self) -> None:
-        """Who takes the setting out again has no alarm and no timer left."""
+    def test_removing_the_setting_clears_the_alarm_and_the_retry(self) -> None:
         self.reactor.taken.add(HERE.place)
         service = self.service(HERE)
         with service.moving(None):
@@ -164,14 +157,12 @@ class WebServiceTests(SynchronousTestCase):
         assert_that((self.alarms, self.reactor.getDelayedCalls()), equal_to(({}, [])))
 
     def test_ready_needs_quorum_and_sync(self):
-        """A node with a quorum is not ready until it has settled."""
         self.service(HERE)
         for in_touch, settled, code in ((True, False, 503), (False, True, 503), (True, True, 200)):
             self.parts.membership = SimpleNamespace(in_touch=in_touch, settled=settled)
             assert_that(self.code(HERE), equal_to(code))
 
-    def test_port_lost_during_rollback(self):
-        """If the previous address cannot be restored, there is an alarm until it can."""
+    def test_port_lost_during_rollback_raises_an_alarm_until_restored(self):
         service, wildcard = self.service(HERE), Http("0.0.0.0", HERE.port)
         self.reactor.taken |= {HERE.place, wildcard.place}
         self.reactor.open[HERE.place].port.socket.listen.side_effect = OSError
@@ -181,14 +172,14 @@ class WebServiceTests(SynchronousTestCase):
         self.reactor.advance(RETRY)
         assert_that((self.code(HERE), self.alarms), equal_to((200, {})))
 
-    def test_tls_alarm(self):
-        """Unusable TLS files are an alarm until they are fixed, even if no client connects."""
+    def test_unusable_tls_files_raise_an_alarm_until_fixed(self):
+        """The alarm does not depend on a client connecting."""
         file = Path(self.mktemp())
         service = self.service(Http(*HERE.place, tls=Tls(file, file, None)))
         for damage, words in (
-            (file.touch, "the HTTPS API is unavailable"),
+            (file.touch, "unavailable"),
             (file.unlink, "renewal failed"),
-            (lambda: write_pem(file, "expired", days=(-2, -1)), "is valid only from"),
+            (lambda: write_pem(file, "expired", days=(-2, -1)), "valid only"),
         ):
             damage()
             self.reactor.advance(RETRY)

@@ -19,20 +19,19 @@ from flip.web.response import BRIEF, SHARE, AnswerQueue, Response, TimedCache
 from flip.web.site import Site
 from tests.cluster.case import ClusterTestCase
 from tests.matchers import has_entries
-from tests.web.asking import Client, get
+from tests.web.client import Client, get
 
 
 def site_of(world: World, id: str, *names: str) -> Site:
-    """What is read of one node."""
+    """Return the HTTP site of a node."""
     parts = world[id].running_node.parts
     return Site(parts.clock, Http("127.0.0.1", 2280, names), lambda: parts)
 
 
 class SiteTests(ClusterTestCase):
-    """What can be read of a node."""
+    """The endpoints of a node."""
 
-    def test_status(self) -> None:
-        """It is what ``flip status --json`` has."""
+    def test_status_equals_the_json_output_of_flip_status(self) -> None:
         world = self.story()
         answer = get(site_of(world, "flip"), "/v1/status")
         assert_that(answer.code, equal_to(200))
@@ -40,8 +39,7 @@ class SiteTests(ClusterTestCase):
         expected = json.loads(json.dumps(status(world["flip"].running_node.parts)))
         assert_that(answer.json, equal_to(expected))
 
-    def test_ready(self) -> None:
-        """A node is ready while it is in touch and goes by the plan."""
+    def test_ready_is_503_without_quorum_and_200_with_it(self) -> None:
         world = self.cluster()
         world.start("flip")
         world.run(0.1)
@@ -61,8 +59,7 @@ class SiteTests(ClusterTestCase):
         assert_that(world["flip"].running_node.parts.membership.settled, equal_to(False))
         assert_that(get(site_of(world, "flip"), "/v1/ready").code, equal_to(503))
 
-    def test_health(self) -> None:
-        """All is well, or it is said what is not."""
+    def test_health_is_503_with_the_problems_when_a_node_is_down(self) -> None:
         world = self.story()
         world.run(10)
         site = site_of(world, "flip")
@@ -76,8 +73,7 @@ class SiteTests(ClusterTestCase):
         assert_that(trouble, has_entries(kind="down", severity="warning"))
         assert_that(trouble["cure"], contains_string("flip1"))
 
-    def test_where(self) -> None:
-        """It is what ``flip status WHAT --json`` has: who has a data point, and who is next."""
+    def test_where_returns_the_owner_and_next_owner_and_checks_its_query(self) -> None:
         site = site_of(self.story(), "flip2")
         answer = get(site, "/v1/where?what=192.168.0.2")
         (point,) = answer.json["points"]
@@ -87,16 +83,15 @@ class SiteTests(ClusterTestCase):
             answer = get(site_of(self.story(), "flip2"), f"/v1/where{query}")
             assert_that(answer.code, equal_to(200 if query == "?what=" else 400), query)
 
-    def test_refused(self) -> None:
-        """What cannot be read has the right status, and says what can."""
+    def test_unknown_path_or_method_gets_the_valid_alternatives(self) -> None:
         site = site_of(self.story(), "flip")
         assert_that(get(site, "/v2").code, equal_to(404))
         assert_that(get(site, "/v2").json["error"], contains_string("/v1/status"))
         answer = get(site, "/v1/status", method="POST")
         assert_that((answer.code, answer.headers["Allow"]), equal_to((405, "GET, HEAD")))
 
-    def test_load_balancer(self):
-        """HTTP/1.0 needs no Host header, but one that is present is checked."""
+    def test_http_1_0_needs_no_host_header_but_a_given_one_is_checked(self):
+        """Load balancers send such requests."""
         site = site_of(self.story(), "flip")
         for head, code in (
             (b"GET /v1/ready HTTP/1.0", 200),
@@ -107,8 +102,8 @@ class SiteTests(ClusterTestCase):
             client.send(head + b"\r\n\r\n")
             assert_that(client.answer().code, equal_to(code), head.decode())
 
-    def test_names(self) -> None:
-        """No web page can have a browser read a node under the name of its own site."""
+    def test_unknown_host_header_gets_421(self) -> None:
+        """This prevents DNS rebinding attacks from a web page."""
         site = site_of(self.story(), "flip", "web.example")
         for host, code in (
             ("localhost", 200),
@@ -126,11 +121,10 @@ class SiteTests(ClusterTestCase):
             assert_that(get(site, "/v1/ready", host=host).code, equal_to(code), str(host))
 
 
-class SparingTests(ClusterTestCase):
-    """Who asks all the time."""
+class TimedCacheTests(ClusterTestCase):
+    """Clients that poll continuously."""
 
-    def test_greedy(self) -> None:
-        """An answer that takes long is given again, so that the node has time for its work."""
+    def test_slow_response_is_cached_in_proportion_to_its_cost(self) -> None:
         clock, made = Clock(), []
 
         def make() -> Response:
@@ -147,8 +141,7 @@ class SparingTests(ClusterTestCase):
         page()
         assert_that(made, has_length(2))
 
-    def test_fresh(self) -> None:
-        """Another answer is as new as people can tell."""
+    def test_fast_response_is_cached_only_briefly(self) -> None:
         clock = Clock()
         page = TimedCache(clock, lambda: Response(str(clock.seconds()).encode()))
         page()
@@ -159,11 +152,10 @@ class SparingTests(ClusterTestCase):
 
 
 class AnswerQueueTests(ClusterTestCase):
-    """Many who ask, each for something else."""
+    """Many clients with different requests."""
 
-    def test_one_by_one(self) -> None:
-        """The node has most of its time for itself, and who has left costs nothing."""
-        clock, made, told = Clock(), [], []
+    def test_responses_are_paced_and_abandoned_requests_are_skipped(self) -> None:
+        clock, made, delivered = Clock(), [], []
         queue = AnswerQueue(clock)
 
         def make() -> Response:
@@ -174,16 +166,15 @@ class AnswerQueueTests(ClusterTestCase):
         requests = [Deferred[None]() for _ in range(4)]
         for request in requests:
             asked: Any = SimpleNamespace(notifyFinish=lambda request=request: request)
-            queue.answer(asked, make).addCallback(told.append)
-        assert_that((len(made), len(told)), equal_to((1, 1)))
+            queue.answer(asked, make).addCallback(delivered.append)
+        assert_that((len(made), len(delivered)), equal_to((1, 1)))
         requests[1].errback(ConnectionDone())
         clock.pump([0.05] * 100)
-        assert_that(told, has_length(3))
+        assert_that(delivered, has_length(3))
         pauses = [later - sooner for sooner, later in pairwise(made)]
         assert_that(min(pauses), greater_than(SHARE * 0.1))
 
-    def test_bug(self) -> None:
-        """What fails is told, and the next one has its turn."""
+    def test_failed_response_does_not_block_the_next(self) -> None:
         clock = Clock()
         queue = AnswerQueue(clock)
         asked: Any = SimpleNamespace(notifyFinish=Deferred)

@@ -1,4 +1,4 @@
-"""Tests for `flip.web.tls`: who can read a node over https, in memory."""
+"""Tests for `flip.web.tls`: access to a node over HTTPS, in memory."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from zope.interface import implementer
 from flip.config.values import Tls
 from flip.errors import CannotListen
 from tests.cli.case import CommandCase
-from tests.web.asking import GET
 from tests.web.certificates import write_pem
-from tests.web.test_connection import Behind
+from tests.web.client import GET
+from tests.web.test_connection import FixedSite
 
 
 class Reader(Protocol):
-    """Asks, and keeps what comes back."""
+    """Sends one request and records the response."""
 
     def __init__(self) -> None:
         self.received = b""
@@ -53,11 +53,11 @@ class TlsTests(SynchronousTestCase):
         from flip.web.tls import secured
 
         file = self.folder / certificate
-        self.site = Behind()
+        self.site = FixedSite()
         return secured(self.site, Tls(file, file, clients and self.folder / clients))
 
-    def ask(self, entrance: Any, certificate: str | None = None) -> tuple[str, str]:
-        """What a client reads, and whose certificate it is shown."""
+    def ask(self, tls_factory: Any, certificate: str | None = None) -> tuple[str, str]:
+        """Return the response, and the common name of the server's certificate."""
         from OpenSSL import SSL
         from twisted.internet.ssl import CertificateOptions
         from twisted.protocols.tls import TLSMemoryBIOFactory
@@ -66,11 +66,11 @@ class TlsTests(SynchronousTestCase):
         context.set_alpn_protos([b"h2", b"http/1.1"])  # as ordinary clients do
         shown: list[str] = []
 
-        def look(connection: Any, certificate: Any, *others: int) -> bool:
+        def verify(connection: Any, certificate: Any, *others: int) -> bool:
             shown.append(certificate.get_subject().CN)
             return True
 
-        context.set_verify(SSL.VERIFY_PEER, look)
+        context.set_verify(SSL.VERIFY_PEER, verify)
         if certificate is not None:
             context.use_certificate_chain_file(str(self.folder / certificate))
             context.use_privatekey_file(str(self.folder / certificate))
@@ -84,39 +84,35 @@ class TlsTests(SynchronousTestCase):
         factory = Factory.forProtocol(lambda: reader)  # type: ignore[arg-type]
         clock = self.site.clock
         client = TLSMemoryBIOFactory(Options(), True, factory, clock).buildProtocol(None)
-        server = entrance.buildProtocol(None)
+        server = tls_factory.buildProtocol(None)
         pump = connect(server, FakeTransport(server, True), client, FakeTransport(client, False))
         for _ in range(4):
             pump.flush()
-            clock.advance(0)  # what is small is gathered until the next turn
+            clock.advance(0)  # small writes are buffered until the next iteration
         return reader.received.decode(), shown[-1]
 
-    def test_answer(self) -> None:
-        """It is the same as without."""
+    def test_request_over_tls_is_served_with_the_configured_certificate(self) -> None:
         received, shown = self.ask(self.secured())
         assert_that(received, starts_with("HTTP/1.1 200 OK"))
         assert_that(shown, equal_to("server"))
 
-    def test_clients(self) -> None:
-        """Where clients need a certificate nobody else reads anything."""
-        entrance = self.secured(clients="client")
-        assert_that(self.ask(entrance, "client")[0], starts_with("HTTP/1.1 200 OK"))
+    def test_only_clients_with_a_trusted_certificate_are_served(self) -> None:
+        tls_factory = self.secured(clients="client")
+        assert_that(self.ask(tls_factory, "client")[0], starts_with("HTTP/1.1 200 OK"))
         for certificate in (None, "stranger"):
-            assert_that(self.ask(entrance, certificate)[0], equal_to(""))
+            assert_that(self.ask(tls_factory, certificate)[0], equal_to(""))
 
-    def test_renewed(self) -> None:
-        """A new certificate is taken without a restart, and one that is broken is not."""
-        entrance, file = self.secured(), self.folder / "server"
+    def test_renewed_certificate_is_loaded_and_a_broken_one_ignored(self) -> None:
+        tls_factory, file = self.secured(), self.folder / "server"
         os.replace(self.folder / "stranger", file)
-        assert_that(self.ask(entrance)[1], equal_to("stranger"))
+        assert_that(self.ask(tls_factory)[1], equal_to("stranger"))
         file.write_text("half a certif")
         os.utime(file, (1, 1))
-        assert_that(self.ask(entrance)[1], equal_to("stranger"))
+        assert_that(self.ask(tls_factory)[1], equal_to("stranger"))
         file.unlink()
-        assert_that(self.ask(entrance)[1], equal_to("stranger"))
+        assert_that(self.ask(tls_factory)[1], equal_to("stranger"))
 
-    def test_unusable(self) -> None:
-        """What is wrong with the files is said."""
+    def test_unusable_certificate_file_is_named_with_the_reason(self) -> None:
         (self.folder / "empty").write_text("")
         for name, why in (("nowhere", ": No such file"), ("empty", " has no certificate")):
             error = self.assertRaises(CannotListen, self.secured, certificate=name)
@@ -136,31 +132,30 @@ class CheckTests(CommandCase):
         assert_that(self.flip("check", "-c", self.write()), equal_to(code))
         assert_that(self.out.getvalue() + self.err.getvalue(), contains_string(words))
 
-    def test_valid(self):
+    def test_valid_certificate_passes_without_a_warning(self):
         self.expect(0, "is valid for node flip")
         self.assertNotIn("http.", self.out.getvalue())
 
-    def test_wrong_key(self):
-        """A key that does not match is an error, whether or not its type matches."""
+    def test_mismatched_key_is_an_error_whatever_its_type(self):
         self.description["http"]["private_key"] = str(self.key)
         for key in (None, rsa.generate_private_key(65537, 2048)):
             write_pem(self.key, "other", key=key)
             self.expect(2, f"http.private_key: {self.key} has no private key for {self.pem}")
 
-    def test_encrypted_key(self):
+    def test_encrypted_key_is_an_error(self):
         for encoding in (PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL):
             write_pem(self.pem, "server", encrypted=encoding)
             self.expect(2, "is encrypted")
 
-    def test_fifo_does_not_block(self):
+    def test_fifo_is_rejected_without_blocking(self):
         os.mkfifo(self.key)
         self.description["http"]["clients"] = str(self.key)
         self.expect(2, f"http.clients: {self.key} is not a regular file")
 
-    def test_missing_is_a_warning(self):
+    def test_missing_certificate_is_a_warning(self):
         self.pem.unlink()
         self.expect(0, "warning: http.certificate: cannot be read here")
 
-    def test_not_yet_valid_is_a_warning(self):
+    def test_certificate_not_yet_valid_is_a_warning(self):
         write_pem(self.pem, "server", days=(1, 2))
         self.expect(0, "is valid only from")

@@ -1,4 +1,4 @@
-"""A client of HTTP in memory."""
+"""An in-memory HTTP client."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from flip.web.connection import Connection
 GET = b"GET %s HTTP/1.1\r\nHost: localhost:2280\r\n\r\n"
 
 
-class Answered(NamedTuple):
-    """What came back."""
+class ParsedResponse(NamedTuple):
+    """A parsed HTTP response."""
 
     code: int
     headers: dict[str, str]
@@ -28,7 +28,7 @@ class Answered(NamedTuple):
 
 
 class Client(StringTransport):
-    """One connection to a site, from the client's side of it."""
+    """The client side of one connection to a site."""
 
     def __init__(self, site: Any, host: str = "127.0.0.1") -> None:
         super().__init__(peerAddress=IPv4Address("TCP", host, 40000), lenient=True)
@@ -37,7 +37,7 @@ class Client(StringTransport):
 
     @property
     def ended(self) -> bool:
-        """Whether the server has ended the connection."""
+        """Whether the server has closed the connection."""
         return self.disconnecting
 
     def abortConnection(self) -> None:
@@ -48,16 +48,18 @@ class Client(StringTransport):
     def send(self, data: bytes) -> None:
         self.connection.dataReceived(data)
 
-    def answer(self) -> Answered:
-        """All that has been said so far."""
+    def answer(self) -> ParsedResponse:
+        """Parse everything that was received so far."""
         head, _, body = self.value().partition(b"\r\n\r\n")
         first, *lines = head.decode().split("\r\n")
         headers = dict(line.split(": ", 1) for line in lines)
-        return Answered(int(first.split()[1]), headers, body)
+        return ParsedResponse(int(first.split()[1]), headers, body)
 
 
-def get(site: Any, path: str, *, method: str = "GET", host: str | None = "localhost") -> Answered:
-    """Ask for one thing."""
+def get(
+    site: Any, path: str, *, method: str = "GET", host: str | None = "localhost"
+) -> ParsedResponse:
+    """Send one request and return the response."""
     client = Client(site)
     named = "" if host is None else f"Host: {host}\r\n"
     client.send(f"{method} {path} HTTP/1.1\r\n{named}\r\n".encode())
