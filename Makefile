@@ -23,17 +23,17 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 .PHONY: test-kernel
 .PHONY: schedules fuzz quiet models lint types format bench failover clean
 
-help:            ## what there is to make
+help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' Makefile | sed -E 's/:.*## */\t/' | sort
 
-demo: $(STAMP)   ## the README's story with real processes, sockets and hooks
+demo: $(STAMP)   ## a failover demo with real processes, sockets and hooks
 	$(BIN)/flip demo
 
 test: $(STAMP)   ## unit and cluster tests and a real failover, in WORKERS processes
 	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # once, not in each worker
 	FLIP_TEST_SAMPLES=small PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests.suites.quick
 
-test-slow: $(STAMP)  ## the tests that `make test` leaves out, and the whole samples
+test-slow: $(STAMP)  ## the tests that `make test` leaves out, and the full samples
 	PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests.suites.slow
 
 test-all: $(STAMP)  ## all tests
@@ -89,13 +89,13 @@ format: $(CHECKERS)  ## rewrite the code in the project's format
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
-bench: $(STAMP)  ## every performance promise, as tables
+bench: $(STAMP)  ## check every performance target, and print tables
 	@for bench in benchmarks/bench_*.py; do PYTHONPATH=. $(BIN)/python $$bench || exit 1; done
 
-failover: $(STAMP)  ## flip beside keepalived and serf (root; apt install keepalived serf ...)
+failover: $(STAMP)  ## flip compared with keepalived and serf (root; apt install keepalived serf ...)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover --parallel $(PARALLEL)
 
-clean:           ## remove what was made
+clean:           ## remove all generated files
 	rm -rf $(VENV) build dist *.egg-info _trial_temp* .hypothesis .mypy_cache .ruff_cache
 
 $(STAMP): setup.py pyproject.toml
@@ -108,12 +108,12 @@ $(STAMP): setup.py pyproject.toml
 		exit 1; }
 	$(PYTHON) -m venv $(VENV)
 	$(BIN)/pip install --quiet --disable-pip-version-check --no-compile -e '.[test]'
-	@# Unlike pip, use every processor, and skip Twisted's own tests.
+	@# Unlike pip, use every CPU, and skip Twisted's own tests.
 	@$(BIN)/python -m compileall -q -j 0 -x '/twisted/(.*/)?test/' flip $(VENV)/lib > /dev/null || true
-	@$(BIN)/twistd --help > /dev/null  # lets Twisted cache where its plugins are
+	@$(BIN)/twistd --help > /dev/null  # creates Twisted's plugin cache
 	@touch $(STAMP)
 
-# Apart from the rest, so that a new user does not wait for them.
+# Installed separately, so that a new user does not wait for them.
 $(CHECKERS): $(STAMP)
 	$(BIN)/pip install --quiet --disable-pip-version-check -e '.[dev]'
 	@touch $(CHECKERS)

@@ -1,15 +1,15 @@
-"""How long it takes to add, announce and remove 1,000 addresses, and what the reactor feels of it.
+"""The time to add, announce and remove 1,000 addresses, and its effect on the reactor.
 
-The promises are about IPv4: everything in 150 ms, and no turn of the reactor is longer than
-20 ms. They are judged by the processor time of the median run, the kernel's part included, so
-that they hold on a busy machine, too; the wall clock's time stands beside it. Beside flip stand
-the same additions and removals by one ``ip -batch``, by one ``ip`` per address as hooks do it (8
-at a time, measured with fewer addresses), and by pyroute2 where that is installed.
+The targets for IPv4 are 150 ms in total, and no reactor iteration longer than 20 ms. They apply to
+the CPU time of the median run, including the kernel's, so that they also hold on a busy host;
+wall-clock time is shown too. For comparison, the same changes are made by one ``ip -batch``, by one
+``ip`` per address as hooks do (8 at a time, measured with fewer addresses), and by pyroute2 if it
+is installed.
 
-IPv6 costs the kernel itself more the more addresses an interface has: the table shows it
-that beside ``ip -batch``, and the promise is about the reactor only.
+For IPv6, the kernel's own cost grows with the number of addresses on an interface. The table
+compares it with ``ip -batch``, and only the reactor target applies.
 
-Everything happens in a network namespace of its own: needs root, or user namespaces.
+The benchmark runs in its own network namespace, so it requires root or user namespaces.
 """
 
 from __future__ import annotations
@@ -32,24 +32,24 @@ from twisted.internet.task import deferLater, react
 from flip.kernel.interface import AddAddress, Address, RemoveAddress
 from flip.kernel.linux import LinuxKernel
 
-PROMISE, LONGEST_TURN = 0.150, 0.020  # seconds
+TARGET, LONGEST_TURN = 0.150, 0.020  # seconds
 COUNT, RUNS = 1000, 5
-PROCESSES = 50  # addresses of the slow ways, which are then counted as if they were COUNT
+PROCESSES = 50  # addresses for the slow methods, whose times are extrapolated to COUNT
 INTERFACE = "flip0"
 
 
 def addresses(version: int, count: int = COUNT) -> list[Address]:
-    """As many as wanted, each a network of its own."""
+    """Return `count` addresses, each with a host prefix."""
     if version == 4:
         return [Address(INTERFACE, f"10.9.{n >> 8}.{n & 255}", 32) for n in range(count)]
     return [Address(INTERFACE, f"fd09::{n + 1:x}", 128) for n in range(count)]
 
 
 class Turns:
-    """Measures the longest turn of the reactor, by a call that is always due.
+    """Measures the longest reactor iteration with a call that is always due.
 
-    :ivar longest: in seconds of the wall clock.
-    :ivar busiest: in seconds of the processor.
+    :ivar longest: in wall-clock seconds.
+    :ivar busiest: in CPU seconds.
     """
 
     def __init__(self, reactor: Any) -> None:
@@ -59,7 +59,7 @@ class Turns:
 
     @contextmanager
     def measured(self) -> Iterator[None]:
-        """Measure."""
+        """Measure while the block runs."""
         self._last, self._last_busy = time.perf_counter(), time.process_time()
         call = self._reactor.callLater(0, self._tick)
         self._running = True
@@ -83,7 +83,7 @@ class Turns:
 
 
 async def flip(reactor: Any, version: int) -> dict[str, float]:
-    """The seconds of one run of flip's, part by part, and of its longest turn."""
+    """Return the seconds of each step of one flip run, and of its longest iteration."""
     kernel = LinuxKernel(reactor)
     await kernel.start()
     turns = Turns(reactor)
@@ -100,7 +100,7 @@ async def flip(reactor: Any, version: int) -> dict[str, float]:
         began = time.perf_counter()
         results += await kernel.apply([RemoveAddress(address) for address in data])
         times["remove"] = time.perf_counter() - began
-        # What is told to observers, and what the reactor has put off, belongs to it.
+        # Include the observers' notifications and the reactor's deferred work.
         await deferLater(reactor, 0)
         times["all, CPU"] = time.process_time() - busy
     assert not any(results), f"refused: {next(filter(None, results))}"
@@ -108,8 +108,8 @@ async def flip(reactor: Any, version: int) -> dict[str, float]:
     return times | {"turn": turns.longest, "turn, CPU": turns.busiest}
 
 
-def words(verb: str, address: Address) -> list[str]:
-    """The command of iproute2's that does the same."""
+def ip_arguments(verb: str, address: Address) -> list[str]:
+    """Return the equivalent arguments for ``ip``."""
     command = ["addr", verb, f"{address.ip}/{address.prefix}", "dev", address.interface]
     if verb == "del":
         return command
@@ -119,18 +119,18 @@ def words(verb: str, address: Address) -> list[str]:
 
 
 def batch(version: int, verb: str) -> float:
-    """The seconds that one ``ip -batch`` takes."""
-    text = "".join(f"{' '.join(words(verb, address))}\n" for address in addresses(version))
+    """Return the seconds that one ``ip -batch`` takes."""
+    text = "".join(f"{' '.join(ip_arguments(verb, address))}\n" for address in addresses(version))
     began = time.perf_counter()
     subprocess.run(["ip", "-batch", "-"], input=text, text=True, check=True)
     return time.perf_counter() - began
 
 
 def processes(version: int, verb: str) -> float:
-    """The seconds that a process per address takes, 8 at a time."""
+    """Return the seconds that one process per address takes, 8 at a time."""
 
     def run(address: Address) -> None:
-        subprocess.run(["ip", *words(verb, address)], check=True)
+        subprocess.run(["ip", *ip_arguments(verb, address)], check=True)
 
     began = time.perf_counter()
     with ThreadPoolExecutor(8) as pool:
@@ -139,7 +139,7 @@ def processes(version: int, verb: str) -> float:
 
 
 def pyroute2(version: int, verb: str) -> float:
-    """The seconds that pyroute2's IPRoute takes, one request after another."""
+    """Return the seconds that pyroute2's IPRoute takes with sequential requests."""
     library = importlib.import_module("pyroute2")
     with library.IPRoute() as route:
         (number,) = route.link_lookup(ifname=INTERFACE)
@@ -149,10 +149,10 @@ def pyroute2(version: int, verb: str) -> float:
         return (time.perf_counter() - began) * COUNT / PROCESSES
 
 
-def other_ways(version: int) -> dict[str, Callable[[int, str], float]]:
-    """How else it can be done here.
+def alternatives(version: int) -> dict[str, Callable[[int, str], float]]:
+    """Return the other methods that are available here.
 
-    For IPv6 the slow ways are left out: few addresses do not tell what many cost.
+    The slow ones are omitted for IPv6, where the cost of a few addresses does not extrapolate.
     """
     ways: dict[str, Callable[[int, str], float]] = {"ip -batch": batch}
     if version == 6:
@@ -164,8 +164,8 @@ def other_ways(version: int) -> dict[str, Callable[[int, str], float]]:
 
 
 async def bench(reactor: Any) -> None:
-    """Print the table; exit 1 if a promise is broken."""
-    broken = False
+    """Print the table; exit with 1 if a target is missed."""
+    missed_target = False
     columns = ("add", "announce", "remove", "all", "all, CPU", "turn", "turn, CPU")
     print(f"{f'{COUNT} addresses, ms':<20}" + "".join(f"{column:>10}" for column in columns))
     for version in (4, 6):
@@ -175,19 +175,19 @@ async def bench(reactor: Any) -> None:
         cells = "".join(f"{times[column] * 1e3:>10.1f}" for column in columns)
         print(f"IPv{version} {'flip':<15}{cells}")
         changes = times["add"] + times["remove"]
-        for name, way in other_ways(version).items():
+        for name, way in alternatives(version).items():
             taken = [(way(version, "add"), way(version, "del")) for _ in range(RUNS)]
             add, remove = (statistics.median(column) for column in zip(*taken, strict=True))
             row = f"IPv{version} {name:<15}{add * 1e3:>10.1f}{'-':>10}{remove * 1e3:>10.1f}"
             print(f"{row}   flip adds and removes in {changes / (add + remove):.2f} of its time")
-        broken = broken or times["turn, CPU"] > LONGEST_TURN
-        broken = broken or (version == 4 and times["all, CPU"] > PROMISE)
-    print(f"the promise: IPv4 in {PROMISE * 1e3:.0f} ms, no turn over {LONGEST_TURN * 1e3:.0f} ms")
-    sys.exit(int(broken))
+        missed_target = missed_target or times["turn, CPU"] > LONGEST_TURN
+        missed_target = missed_target or (version == 4 and times["all, CPU"] > TARGET)
+    print(f"target: IPv4 in {TARGET * 1e3:.0f} ms, no turn over {LONGEST_TURN * 1e3:.0f} ms")
+    sys.exit(int(missed_target))
 
 
 def main() -> int:
-    """Enter a namespace, or measure in it."""
+    """Re-execute in a new namespace, or run the benchmark if already inside."""
     if sys.argv[1:] == ["--inside"]:
         for command in (
             ["link", "add", INTERFACE, "type", "veth", "peer", "name", "flip1"],
@@ -202,7 +202,7 @@ def main() -> int:
         print("skipped: needs Linux with unshare (util-linux) and ip (iproute2)")
         return 0
     if subprocess.run([*enter, "ip", "link", "add", "v", "type", "veth"], check=False).returncode:
-        print("skipped: no network namespace can be made here")
+        print("skipped: cannot create a network namespace here")
         return 0
     return subprocess.run([*enter, sys.executable, __file__, "--inside"], check=False).returncode
 

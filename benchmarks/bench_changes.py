@@ -1,17 +1,17 @@
-"""What a client notices when a running cluster gets another configuration.
+"""The effect of configuration changes on the clients of a running cluster.
 
-Five servers, in network namespaces, keep 50 addresses, and a client asks each of them
-every 5 ms, while one change after the other is made: by `flip apply`, and in a cluster of
-its own by `flip reload`, one server after the other. For every change:
+Five servers in network namespaces hold 50 addresses, and a client probes each address every 5 ms.
+A series of changes is made with `flip apply`, and in a separate cluster with `flip reload` on one
+server after another. The columns for each change are:
 
-- stay: the longest silence of an address that it does not concern: one with the same server
-  and the same settings afterwards. "none" is no change at all, the noise of this machine;
-- move: that of all others, the median and the longest;
-- moves: how often an address came to a server, beside the fewest that give each an even share;
-- hooks: how often `alive` and `down` ran, on all servers together. (They are flip's own here.)
+- stay: the longest outage of an address whose owner and settings did not change. The row "none"
+  has no change, and shows the noise of this host;
+- move, max: the median and the longest outage of all other addresses;
+- moves, fewest: the number of acquisitions, and the minimum that gives even shares;
+- hooks: the number of `alive` and `down` runs on all servers (here by the address provider).
 
-Beside flip, keepalived is given an address more and one less. Needs root; the last line of
-the output is JSON. `nice -n -18` before the command puts it before most that a machine does.
+For comparison, one address is added to and removed from keepalived. Requires root; the last line
+of the output is JSON. Run it with `nice -n -18` to reduce interference from other processes.
 """
 
 from __future__ import annotations
@@ -31,33 +31,40 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from benchmarks.failover.contest import PROGRAMS
-from benchmarks.failover.course import LIMIT, REST, Course, Found, NotTaken
-from benchmarks.failover.ending import end_in_order
-from benchmarks.failover.flips import KEY, Flip
+from benchmarks.failover.sequence import (
+    LIMIT,
+    MIN_OBSERVATION,
+    ChangeResult,
+    ChangeSequence,
+    NotApplied,
+)
+
+from benchmarks.failover.contenders import PROGRAMS
+from benchmarks.failover.flip_program import KEY, Flip
 from benchmarks.failover.lab import Lab
 from benchmarks.failover.prober import PERIOD
 from benchmarks.failover.programs import missing
+from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.trial import MEMORY
 from flip.control.client import request
 from tests.network.namespaces import unavailable
 
 SERVERS, ADDRESSES = 5, 50
-ANOTHER = "10.78.9.9"  # comes and goes; nobody asks for it
-NEW_KEY = "another key of the lab, which is no secret either"
+EXTRA_ADDRESS = "10.78.9.9"  # added and removed, but never probed
+NEW_KEY = "the lab's second key, which is not a secret"
 CHOICES = ("flip-fast", "flip", "flip-fast-exclusive", "flip-exclusive", "keepalived")
 WAYS = ("apply", "reload")
-GOAL = 0.020  # seconds of silence for what moves, median; for all else: none
+GOAL = 0.020  # median seconds of outage for an address that moves; none for the others
 IDLE = 10.0  # seconds
 _HOOKS = re.compile(r"(?:alive|down) (?:\S+ done in|done for (\d+) data points)")
 
 
 class Cluster:
-    """Nodes of flip, and the file that all of them go by.
+    """flip nodes and their shared configuration.
 
-    :param way: how they are told of another one: "apply" or "reload".
+    :param way: the command that applies a change: "apply" or "reload".
     :param pause: seconds between the reloads of two servers.
-    :ivar document: the file's content.
+    :ivar document: the contents of the configuration file.
     """
 
     def __init__(self, lab: Lab, way: str, pause: float) -> None:
@@ -79,14 +86,14 @@ class Cluster:
         return found
 
     def hooks(self) -> int:
-        """How many have run so far, by the logs."""
+        """Return the number of hook runs so far, from the logs."""
         texts = [path.read_text() for path in self._program.directory.glob("*.log")]
         return sum(int(match[1] or 1) for text in texts for match in _HOOKS.finditer(text))
 
-    def take(self) -> None:
-        """Have all nodes go by the document.
+    def activate(self) -> None:
+        """Apply the document to all nodes.
 
-        :raises RequestRefused: one does not want to.
+        :raises RequestRefused: a node rejects it.
         """
         if self._way == "apply":
             answer = request(self._control(0), "apply", file=self.document, timeout=LIMIT)
@@ -97,59 +104,59 @@ class Cluster:
             for node in self._nodes:
                 request(self._control(node), "reload", timeout=LIMIT)
                 time.sleep(self._pause)
-        self.settle()
+        self.await_ready()
 
-    def settle(self) -> None:
-        """Wait until all go by the same, and hold what they should.
+    def await_ready(self) -> None:
+        """Wait until all nodes run the same configuration and hold their resources.
 
-        :raises NotTaken: that does not come.
+        :raises NotApplied: that does not happen in time.
         """
         deadline = time.monotonic() + LIMIT
         while True:
             found = [request(self._control(node), "status") for node in self._nodes]
-            waiting = [one["id"] for one in found if not _settled(one, self._revision)]
+            waiting = [one["id"] for one in found if not _is_ready(one, self._revision)]
             if not waiting:
                 return
             if time.monotonic() > deadline:
-                raise NotTaken(f"not settled: {', '.join(waiting)}")
+                raise NotApplied(f"not ready: {', '.join(waiting)}")
             time.sleep(0.2)
 
     def add(self) -> None:
-        """List the sixth server, and have the others go by that."""
+        """Add the sixth server to the configuration, and apply it."""
         name, server = self._sixth
         self.document["servers"][name] = server
-        self.take()
+        self.activate()
 
     def remove(self) -> None:
-        """List it no more, and have the others go by that."""
+        """Remove the sixth server from the configuration, and apply it."""
         del self.document["servers"][self._sixth[0]]
         self._nodes = self._nodes[:SERVERS]
-        self.take()
+        self.activate()
 
     def start(self) -> None:
-        """Start it."""
+        """Start the sixth server."""
         self._write()
         self._program.start(SERVERS)
         self._nodes.append(SERVERS)
         while not self._control(SERVERS).exists():
             time.sleep(0.05)
-        self.settle()
+        self.await_ready()
 
     def stop(self) -> None:
-        """Stop it."""
+        """Stop the sixth server."""
         self._nodes = self._nodes[:SERVERS]
         self._program.stop(SERVERS)
 
     def crash(self, node: int) -> None:
-        """A server burns; wait until others have its addresses."""
+        """Crash a server, and wait until its addresses have failed over."""
         self._lab.crash(node)
         self._nodes.remove(node)
-        if not self._lab.calm(REST, LIMIT):
-            raise NotTaken(f"after a crash: {self._lab.describe()}")
-        self.settle()
+        if not self._lab.await_stable(MIN_OBSERVATION, LIMIT):
+            raise NotApplied(f"after a crash: {self._lab.describe()}")
+        self.await_ready()
 
-    def renew(self, node: int) -> None:
-        """The same server runs again, with nothing on its disk."""
+    def restart_empty(self, node: int) -> None:
+        """Restart a server with an empty state directory."""
         name = self._program.name(node)
         shutil.rmtree(self._program.directory / name)
         (self._program.directory / f"{name}.sock").unlink(missing_ok=True)
@@ -158,10 +165,10 @@ class Cluster:
         self._nodes.append(node)
         while not self._control(node).exists():
             time.sleep(0.05)
-        self.settle()
+        self.await_ready()
 
     def replace(self, node: int) -> None:
-        """The sixth server takes the place of one that has burned."""
+        """Replace a crashed server with the sixth one."""
         del self.document["servers"][self._program.name(node)]
         shutil.rmtree(self._program.directory / self._sixth[0])
         self.add()
@@ -174,7 +181,7 @@ class Cluster:
         self._program.file.write_text(json.dumps(self.document, indent=2))
 
 
-def _settled(status: Mapping[str, Any], revision: int) -> bool:
+def _is_ready(status: Mapping[str, Any], revision: int) -> bool:
     members, systems = status["members"].values(), status["systems"].values()
     return (
         status["settled"]
@@ -184,86 +191,90 @@ def _settled(status: Mapping[str, Any], revision: int) -> bool:
     )
 
 
-def flip(lab: Lab, title: str, way: str, pause: float) -> list[Found]:
-    """All changes of a cluster of flip."""
+def flip(lab: Lab, title: str, way: str, pause: float) -> list[ChangeResult]:
+    """Measure every change on a flip cluster."""
     cluster = Cluster(lab, way, pause)
     lab.start(SERVERS)
-    cluster.settle()
-    course, document, data = Course(lab, title, cluster.hooks), cluster.document, lab.addresses
+    cluster.await_ready()
+    sequence, document, data = (
+        ChangeSequence(lab, title, cluster.hooks),
+        cluster.document,
+        lab.addresses,
+    )
     five, six, half = range(SERVERS), range(SERVERS + 1), len(lab.addresses) // 2
-    with course.watched("none", five):
+    with sequence.observe("none", five):
         time.sleep(IDLE)
     for change, listed in (
-        ("an address more", [*data, ANOTHER]),
-        ("an address less", data),
-        ("an address more, in the middle of the list", [*data[:half], ANOTHER, *data[half:]]),
-        ("an address less, in the middle of the list", data),
+        ("add an address", [*data, EXTRA_ADDRESS]),
+        ("remove an address", data),
+        ("add an address in the middle of the list", [*data[:half], EXTRA_ADDRESS, *data[half:]]),
+        ("remove an address in the middle of the list", data),
     ):
-        with course.watched(change, five):
+        with sequence.observe(change, five):
             cluster.system["data"] = listed
-            cluster.take()
-    with course.watched("another label for one address", five, data[:1]):
+            cluster.activate()
+    with sequence.observe("change the label of one address", five, data[:1]):
         one = {"id": data[0], "config": {"label": "first"}}
         cluster.system["data"] = [one, *data[1:]]
-        cluster.take()
-    with course.watched("other announcements, for all", five):
+        cluster.activate()
+    with sequence.observe("change the announcements of all", five):
         cluster.system["config"]["announce"] = {"count": 2}
-        cluster.take()
+        cluster.activate()
     if "kernel_lease" in cluster.system["config"]:
-        with course.watched("another kernel_lease, for all", five):
+        with sequence.observe("change the kernel_lease of all", five):
             cluster.system["config"]["kernel_lease"] += 1000
-            cluster.take()
-    with course.watched("other times", five):
+            cluster.activate()
+    with sequence.observe("change the timers", five):
         for setting in ("gossip_interval", "ping_timeout"):
             document[setting] = document[setting] * 3 // 2
-        cluster.take()
+        cluster.activate()
     steps = (NEW_KEY,) if way == "apply" else ([KEY, NEW_KEY], [NEW_KEY, KEY], NEW_KEY)
-    with course.watched("another key", five):
+    with sequence.observe("change the key", five):
         for keys in steps:
             document["key"] = keys
-            cluster.take()
-    with course.watched("a server more: in the file", five):
+            cluster.activate()
+    with sequence.observe("add a server: in the file", five):
         cluster.add()
-    with course.watched("a server more: started", six):
+    with sequence.observe("add a server: started", six):
         cluster.start()
     leave = [("stopped", cluster.stop), ("not in the file", cluster.remove)]
-    for step, take in reversed(leave) if way == "apply" else leave:
-        with course.watched(f"a server less: {step}", five):
-            take()
+    for step, action in reversed(leave) if way == "apply" else leave:
+        with sequence.observe(f"remove a server: {step}", five):
+            action()
     if way == "apply":
         last = SERVERS - 1
         cluster.crash(last)
-        with course.watched("a dead server: back with an empty disk", five):
-            cluster.renew(last)
+        with sequence.observe("a dead server: returns with an empty disk", five):
+            cluster.restart_empty(last)
         cluster.crash(last)
-        with course.watched("a dead server: another in its place", {*six} - {last}):
+        with sequence.observe("a dead server: replaced by a new one", {*six} - {last}):
             cluster.replace(last)
-    return course.finish()
+    return sequence.finish()
 
 
-def keepalived(lab: Lab, title: str, pause: float) -> list[Found]:
-    """An address more and one less for keepalived."""
+def keepalived(lab: Lab, title: str, pause: float) -> list[ChangeResult]:
+    """Measure adding and removing an address with keepalived."""
     lab.start()
-    course, five = Course(lab, title), range(SERVERS)
+    sequence, five = ChangeSequence(lab, title), range(SERVERS)
     files = [lab.program.directory / f"{lab.program.name(node)}.conf" for node in five]
     texts = [path.read_text() for path in files]
     block = "virtual_ipaddress {\n"
-    more = [text.replace(block, f"{block}        {ANOTHER}/32\n", 1) for text in texts]
-    with course.watched("none", five):
+    more = [text.replace(block, f"{block}        {EXTRA_ADDRESS}/32\n", 1) for text in texts]
+    with sequence.observe("none", five):
         time.sleep(IDLE)
-    for change, wanted in (("an address more", more), ("an address less", texts)):
-        with course.watched(change, five):
+    for change, wanted in (("add an address", more), ("remove an address", texts)):
+        with sequence.observe(change, five):
             for node in five:
                 files[node].write_text(wanted[node])
                 os.kill(lab.program.pid(node), signal.SIGHUP)
                 time.sleep(pause)
-    return course.finish()
+    return sequence.finish()
 
 
-def measure(name: str, way: str, pause: float) -> list[Found]:
-    """All changes of one program, in a lab of its own.
+def measure(name: str, way: str, pause: float) -> list[ChangeResult]:
+    """Measure every change for one program, in its own lab.
 
-    :param way: of flip to be told of a change: "apply" or "reload".
+    :param way: the command that applies a change to flip: "apply" or "reload".
     """
     entry, nodes = PROGRAMS[name], SERVERS + bool(way)
     memory = MEMORY if os.access(MEMORY, os.W_OK) else None
@@ -276,9 +287,9 @@ def measure(name: str, way: str, pause: float) -> list[Found]:
         return keepalived(lab, entry.title, pause)
 
 
-def show(found: Sequence[Found]) -> bool:
-    """Print the table of all rounds; whether flip has reached its goals."""
-    rows: dict[tuple[str, str], list[Found]] = {}
+def show(found: Sequence[ChangeResult]) -> bool:
+    """Print the table of all rounds, and return whether flip met its goals."""
+    rows: dict[tuple[str, str], list[ChangeResult]] = {}
     for one in found:
         rows.setdefault((one.program, one.change), []).append(one)
     shown, noise, good = "", 0.0, True
@@ -287,7 +298,7 @@ def show(found: Sequence[Found]) -> bool:
         moved = [silent for one in rounds for silent in one.moved] or [0.0]
         if program != shown:
             shown, noise = program, stay
-            print(f"\n{program:<44} {'stay':>5} {'move':>5} {'most':>5}", end="")
+            print(f"\n{program:<44} {'stay':>5} {'move':>5} {'max':>5}", end="")
             print(f" {'moves':>6} {'fewest':>6} {'hooks':>6}")
         hooks = [one.hooks for one in rounds if one.hooks is not None]
         print(f"{change:<44} {stay * 1e3:>5.0f} {median(moved) * 1e3:>5.0f}", end="")
@@ -299,7 +310,7 @@ def show(found: Sequence[Found]) -> bool:
 
 
 def main() -> int:
-    """Print the table and the JSON; 1 if flip misses a goal."""
+    """Print the table and the JSON; return 1 if flip misses a goal."""
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -311,10 +322,10 @@ def main() -> int:
         metavar="PROGRAM",
         help=f"{', '.join(CHOICES)} (flip-fast keepalived)",
     )
-    parser.add_argument("--rounds", type=int, default=1, help="clusters of each (1)")
+    parser.add_argument("--rounds", type=int, default=1, help="clusters per program (1)")
     parser.add_argument("--pause", type=float, default=0.0, help="seconds between servers (0)")
     args = parser.parse_args()
-    end_in_order()
+    install_signal_handlers()
     needed = [tool for name in args.programs for tool in PROGRAMS[name].needs]
     if lacking := missing(["ip", "bridge", "nft", *needed]) or unavailable():
         print(f"not measured: {lacking}")
@@ -326,7 +337,7 @@ def main() -> int:
         for _ in range(args.rounds)
         for one in measure(name, way, args.pause)
     ]
-    print("the longest silence after another configuration, milliseconds")
+    print("the longest silence after a configuration change, milliseconds")
     good = show(found)
     print(f"\ngoals: stay as with none, move {GOAL * 1e3:.0f}; load {os.getloadavg()[0]:.1f}")
     print(json.dumps([asdict(one) for one in found]))

@@ -1,16 +1,13 @@
-"""How many pings a node answers per second: unseal, replay check, decode, merge, encode, seal.
+"""Pings answered per second: decrypt, replay check, decode, merge, encode and encrypt.
 
-A real node's membership listens on a loopback socket in this process; another
-process plays one of the other members and floods it with pings that were sealed
-beforehand. The promise is 20,000 answers per second of one core. It is judged by
-the processor time that the node spent, so that it holds on a busy machine too;
-the answers per second of the wall clock stand beside it.
+A real node's membership layer listens on a loopback socket in this process. A second process acts
+as a peer and floods it with pings that were encrypted in advance. The target is 20,000 answers per
+second of CPU time, so that it also holds on a busy host; the wall-clock rate is shown too.
 
-- idle: the pings carry no updates and show the digest that the node has.
-- known: six updates that the node has heard before, as most gossip is.
-- new: six updates, each of which changes a member's record and is told on with
-  the ack. No cluster changes that often; the row shows what a change costs, and
-  the promise is not about it.
+- idle: the pings carry no updates, and the same digest as the node's.
+- known: each carries six updates that the node already has, like most gossip.
+- new: each carries six updates that change a member's record and are gossiped on with the ack.
+  No cluster changes that often, so the target does not apply; the row shows the cost of a change.
 """
 
 from __future__ import annotations
@@ -35,11 +32,11 @@ from flip.membership.service import Membership
 from flip.wire.messages import Ack, Gossip, Ping, Record, Status, Update, decode_datagram, encode
 from flip.wire.seal import Seal, Transport
 
-PROMISE = 20_000  # answers per second of one core
+TARGET = 20_000  # answers per second of one core
 PINGS = 20_000
 RUNS = 5
-WINDOW = 64  # pings on their way; fewer than the smallest socket buffer holds
-VARIANTS = {"idle": True, "known": True, "new": False}  # and whether the promise covers it
+WINDOW = 64  # pings in flight; fewer than the smallest socket buffer holds
+VARIANTS = {"idle": True, "known": True, "new": False}  # and whether the target applies
 SERVERS = 8
 NODE, SENDER = "node0", "node1"
 KEY = bytes(32)
@@ -68,7 +65,7 @@ def configuration(folder: Path, ports: Iterable[int]) -> Config:
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports of the loopback that nobody listens on."""
+    """Return unused loopback ports."""
     sockets = [socket.socket(socket.AF_INET, socket.SOCK_DGRAM) for _ in range(count)]
     for sock in sockets:
         sock.bind(("127.0.0.1", 0))
@@ -79,7 +76,7 @@ def free_ports(count: int) -> list[int]:
 
 
 class Sender:
-    """The process that plays `SENDER`: prepares pings, waits for the word, floods, counts."""
+    """The process that acts as `SENDER`: prepares pings, floods on command, and counts answers."""
 
     def __init__(self, port: int, own_port: int, boot: int) -> None:
         self.rng = random.Random(boot)
@@ -91,17 +88,17 @@ class Sender:
         self.socket.settimeout(5)
 
     def record(self, id: str, version: int) -> Update:
-        """What a node tells of a member that claims nothing and that nobody accuses."""
+        """Return an update about a member without claims or failure votes."""
         birth = self.birth
         record = Record(id, birth, version, Status.ACTIVE, birth, 7, bytes(8))
         return Update(id, record, b"", accused=birth)
 
     def others(self, version: int) -> tuple[Update, ...]:
-        """The records of six members."""
+        """Return the records of six members."""
         return tuple(self.record(f"node{n}", version) for n in range(2, SERVERS))
 
     def send(self, message: Any) -> None:
-        """One datagram to the node."""
+        """Send one datagram to the node."""
         self.socket.send(self.seal.seal(encode(message), Transport.UDP, NODE))
 
     def ask(self) -> Ack:
@@ -116,10 +113,10 @@ class Sender:
                 return message
 
     def run(self, variant: str) -> dict[str, float]:
-        """Flood the node; returns how many pings it answered in how many seconds."""
+        """Flood the node; return the number of answered pings and the elapsed seconds."""
         self.send(Gossip(self.birth, 0, (self.record(SENDER, 0),)))
         self.send(Gossip(self.birth, 0, self.others(0)))
-        # The news of these records is told so many times, then the node has no more.
+        # Use up the retransmissions of these records, so that the node has no updates left.
         digest = [self.ask().digest for _ in range(50)][-1]
         nonces = [self.rng.getrandbits(63) for _ in range(PINGS)]
         known = self.others(0) if variant == "known" else ()
@@ -143,7 +140,7 @@ class Sender:
         started = time.perf_counter()
         received = self.flood(pings)
         seconds = time.perf_counter() - started
-        received += self.rest()
+        received += self.drain()
         answered = {
             message.nonce
             for datagram in received
@@ -168,8 +165,8 @@ class Sender:
                 break
         return received
 
-    def rest(self) -> list[bytes]:
-        """The answers that are still on their way: probes of the node came in between."""
+    def drain(self) -> list[bytes]:
+        """Receive the remaining answers; the node's own probes were counted in their place."""
         self.socket.settimeout(0.2)
         received: list[bytes] = []
         try:
@@ -179,8 +176,8 @@ class Sender:
             return received
 
 
-class Conversation(ProcessProtocol):
-    """The node's end of the pipe to a sender: measures processor time from begin to end."""
+class SenderProtocol(ProcessProtocol):
+    """The node's end of the pipe to a sender; measures the CPU time of the flood."""
 
     def __init__(self) -> None:
         self.result: Deferred[dict[str, float]] = Deferred()
@@ -188,7 +185,7 @@ class Conversation(ProcessProtocol):
         self._started = 0.0
 
     def outReceived(self, data: bytes) -> None:
-        """The sender is ready, or done."""
+        """Handle the sender's ready line or its result."""
         self._output += data
         assert self.transport is not None
         if self._output == b"begin\n":
@@ -201,12 +198,12 @@ class Conversation(ProcessProtocol):
             self.result.callback({**result, "spent": spent})
 
     def errReceived(self, data: bytes) -> None:
-        """Let its tracebacks be seen."""
+        """Forward the sender's tracebacks."""
         sys.stderr.write(data.decode())
 
 
 def bare(payload: int = 150) -> float:
-    """The seconds that one unseal and one seal of a packet take, without anything else."""
+    """Return the seconds to decrypt and encrypt one packet, and nothing else."""
     members = [NODE, SENDER]
     sender, node = Seal([KEY], SENDER, 1, members), Seal([KEY], NODE, 2, members)
     packets = [sender.seal(bytes(payload), Transport.UDP, NODE) for _ in range(20_000)]
@@ -217,7 +214,7 @@ def bare(payload: int = 150) -> float:
 
 
 async def measure(reactor: Any, variant: str, folder: Path) -> dict[str, float]:
-    """One run, with a node and a sender of its own."""
+    """Measure one run with a new node and sender."""
     ports = free_ports(SERVERS)
     config = configuration(folder, ports)
     boot = random.getrandbits(40)
@@ -228,37 +225,37 @@ async def measure(reactor: Any, variant: str, folder: Path) -> dict[str, float]:
     )
     membership.listen()
     membership.startService()
-    conversation = Conversation()
+    sender = SenderProtocol()
     arguments = [sys.executable, __file__, "--sender", variant, *map(str, (*ports[:2], boot))]
-    reactor.spawnProcess(conversation, sys.executable, arguments, env=dict(os.environ))
-    result = await conversation.result
+    reactor.spawnProcess(sender, sys.executable, arguments, env=dict(os.environ))
+    result = await sender.result
     await membership.stopService()
     return result
 
 
 async def bench(reactor: Any) -> None:
-    """Print the table; exit 1 if the promise is broken."""
+    """Print the table; exit with 1 if the target is missed."""
     reference = statistics.median(bare() for _ in range(RUNS)) * 1e6
-    broken = False
+    missed_target = False
     titles = ("answered", "CPU us/ping", "per core second", "per second")
     print(f"{'pings':>8} {titles[0]:>9} {titles[1]:>12} {titles[2]:>16} {titles[3]:>11}")
     with tempfile.TemporaryDirectory() as folder:
-        for variant, promised in VARIANTS.items():
+        for variant, has_target in VARIANTS.items():
             runs = [await measure(reactor, variant, Path(folder)) for _ in range(RUNS)]
             answered = min(run["answered"] for run in runs)
             cost = statistics.median(run["spent"] / run["answered"] for run in runs)
             wall = statistics.median(run["answered"] / run["seconds"] for run in runs)
             print(
                 f"{variant:>8} {answered / PINGS:>9.1%} {cost * 1e6:>12.1f} {1 / cost:>16,.0f}"
-                f" {wall:>11,.0f}   {cost * 1e6 / reference:.1f} times bare unseal and seal"
+                f" {wall:>11,.0f}   {cost * 1e6 / reference:.1f} times bare encryption"
             )
-            broken = broken or answered < PINGS or (promised and 1 / cost < PROMISE)
-    print(f"bare unseal and seal: {reference:.1f} us; the promise: {PROMISE:,} per core second")
-    sys.exit(int(broken))
+            missed_target = missed_target or answered < PINGS or (has_target and 1 / cost < TARGET)
+    print(f"bare encryption: {reference:.1f} us; target: {TARGET:,} per core second")
+    sys.exit(int(missed_target))
 
 
 def main() -> None:
-    """The node's process, or with --sender the other one."""
+    """Run the node's process or, with --sender, the sender's."""
     if sys.argv[1:2] == ["--sender"]:
         variant, port, own_port, boot = sys.argv[2:]
         print(json.dumps(Sender(int(port), int(own_port), int(boot)).run(variant)), flush=True)

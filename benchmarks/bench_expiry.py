@@ -71,7 +71,7 @@ def main() -> int:
         nodes = list(run(trials, stack))
         for node in nodes:
             while not node.is_over():
-                time.sleep(node.lease)  # polling would wake the processors, and their timers
+                time.sleep(node.lease)  # polling would wake the CPUs and their timers
         print("lease  family  trials  median late  latest  bound")
         for lease in LEASES:
             for family, ip in VIPS.items():

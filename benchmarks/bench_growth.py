@@ -1,20 +1,19 @@
-"""How flip grows with the number of nodes: whole real nodes on virtual time.
+"""The scaling of flip with the number of nodes: complete real nodes on virtual time.
 
-Clusters at the README's settings, in which everybody knows everybody as after a long
-run (a cold start of a thousand nodes at once is half a million exchanges of states).
-They run for 60 simulated seconds; after 25 of them one node is killed.
+The clusters use the default timers, and all nodes already know each other, because a cold start of
+a thousand nodes is half a million state exchanges. Each runs for 60 simulated seconds, and one
+node is killed after 25.
 
-- suspected, down, all: from the kill until somebody votes the node down, until the
-  first node sees a quorum of votes, and until every node sees it.
-- packets and bytes: per node and second, before the kill and in the ten seconds after
-  it; in brackets those of the busiest node.
-- start, quiet, run: seconds of one core that it took to make the nodes known to one
-  another, to simulate a minute in which nothing happens, and the minute with the death
-  in it. Speed is nodes times simulated seconds per second of a quiet minute. Memory is
-  the process's largest.
+- suspected, down, all: seconds from the kill until the first failure vote, until the first node
+  sees a quorum of votes, and until every node does.
+- packets, bytes: per node and second, before the kill and in the ten seconds after it; the
+  busiest node's are in parentheses.
+- start, quiet, run: CPU seconds to introduce the nodes to each other, to simulate an idle minute,
+  and to simulate the minute with the kill.
+- speed: nodes times simulated seconds per CPU second, in an idle minute. MB is the peak memory.
 
-Each cluster is a process of its own. The first rows are medians of several seeds.
-Three nodes for an hour, the other promise of the simulation, come first.
+Each cluster runs in its own process. The first rows are medians of several seeds. The simulator's
+other target, an hour of three nodes, is measured first.
 """
 
 from __future__ import annotations
@@ -41,13 +40,13 @@ from flip.simulation.world import World
 SIZES = (10, 30, 100, 300)
 FULL = (10, 100, 1000, 3000)
 SERVING = 10  # servers that list the system; the others are arbiters
-SETTLED = 5.0  # seconds after the start until all data points are held and known to be
+WARM_UP = 5.0  # seconds until all data points are held and all nodes know it
 KILL = 25.0
-AFTERMATH = 10.0  # seconds after a death in which its traffic is counted
+AFTERMATH = 10.0  # seconds after the kill over which traffic is measured
 END = 60.0
 HOUR = 20.0  # seconds that an hour of three nodes may take
 MINUTE = 60.0  # seconds that a minute of a thousand nodes may take
-MEMORY = 2048.0  # MB that they may take
+MEMORY = 2048.0  # MB that a thousand nodes may use
 COLUMNS = (
     ("nodes", "5"),
     ("suspected", "9.2f"),
@@ -66,7 +65,7 @@ COLUMNS = (
 
 
 def description(count: int) -> dict[str, Any]:
-    """A configuration of `count` servers, of which some serve."""
+    """Return a configuration of `count` servers, some of which hold resources."""
     servers: dict[str, dict[str, Any]] = {
         f"n{n}": {"ip": f"10.{n >> 16}.{n >> 8 & 255}.{n & 255}", "port": 2200}
         for n in range(1, count + 1)
@@ -85,8 +84,8 @@ def description(count: int) -> dict[str, Any]:
     }
 
 
-class Death(WorldObserver):
-    """When the nodes of a world think what of one of them."""
+class DetectionTimes(WorldObserver):
+    """Records when the victim is first suspected, and when each node declares it down."""
 
     def __init__(self, world: World, victim: str) -> None:
         self._world = world
@@ -111,7 +110,7 @@ class Meter:
         self._counts = self._look()
 
     def read(self) -> dict[str, float]:
-        """The mean of all nodes and that of the busiest."""
+        """Return the mean rates of all nodes, and those of the busiest."""
         seconds, counts = self._world.now - self._since, self._look()
         reading = {}
         for name, new in counts.items():
@@ -127,38 +126,40 @@ class Meter:
 
 
 def measure(count: int, seed: int) -> dict[str, float]:
-    """One cluster's 60 seconds."""
+    """Simulate one cluster for 60 seconds, and return its measurements."""
     set_level("error")
     world = World(description(count), seed)
     began = time.process_time()
     gc.disable()
     world.start_acquainted()
-    # What a start leaves lives as long as the world: looking through it again and
-    # again for garbage would take most of the time.
+    # Objects created at startup live as long as the simulation. Scanning them repeatedly for
+    # garbage would take most of the time.
     gc.collect()
     gc.freeze()
     gc.enable()
     started = time.process_time()
     victim = f"n{count}"
-    death = Death(world, victim)
-    world.observe(death)
+    detection = DetectionTimes(world, victim)
+    world.observe(detection)
     kill = KILL + world.rng.random()
-    world.run(SETTLED)
+    world.run(WARM_UP)
     meter, settled = Meter(world), time.process_time()
     world.run(kill - world.now)
-    idle, quiet = meter.read(), (time.process_time() - settled) / (kill - SETTLED) * END
+    idle, quiet = meter.read(), (time.process_time() - settled) / (kill - WARM_UP) * END
     world[victim].kill()
     world.run(AFTERMATH)
     after = meter.read()
     world.run(END - world.now)
     ran = time.process_time() - started
-    seen = list(death.down.values())
+    seen = list(detection.down.values())
     missing = count - 1 - len(seen)
-    if missing or death.suspected is None:
-        raise SystemExit(f"{missing} of {count} nodes do not know after {END - kill:.0f} s")
+    if missing or detection.suspected is None:
+        raise SystemExit(
+            f"{missing} of {count} nodes have not detected the failure after {END - kill:.0f} s"
+        )
     return {
         "nodes": count,
-        "suspected": death.suspected - kill,
+        "suspected": detection.suspected - kill,
         "down": min(seen) - kill,
         "all": max(seen) - kill,
         **idle,
@@ -172,7 +173,7 @@ def measure(count: int, seed: int) -> dict[str, float]:
 
 
 def hour() -> float:
-    """The seconds that it takes to simulate an hour of three nodes."""
+    """Return the seconds needed to simulate an hour of three nodes."""
     world = World(description(3), 1)
     Invariants(world)
     world.start()
@@ -181,8 +182,8 @@ def hour() -> float:
     return time.process_time() - began
 
 
-def apart(count: int, seed: int) -> dict[str, float]:
-    """`measure` in a process of its own."""
+def measure_in_subprocess(count: int, seed: int) -> dict[str, float]:
+    """Run `measure` in a separate process."""
     command = [sys.executable, __file__, "--one", str(count), "--seed", str(seed)]
     done = subprocess.run(command, stdout=subprocess.PIPE, check=True, env={**os.environ})
     result: dict[str, float] = json.loads(done.stdout)
@@ -190,12 +191,12 @@ def apart(count: int, seed: int) -> dict[str, float]:
 
 
 def exceeds(run: dict[str, float]) -> bool:
-    """Whether a cluster of up to a thousand takes more than was promised for a thousand."""
+    """Return whether a run exceeds the time or memory target for a thousand nodes."""
     return run["quiet"] > MINUTE or run["MB"] > MEMORY
 
 
 def row(runs: list[dict[str, float]]) -> str:
-    """The medians of several runs, as a line of the table."""
+    """Format the medians of several runs as a table row."""
     median = {name: statistics.median(run[name] for run in runs) for name in runs[0]}
     shown: dict[str, object] = {**median, "nodes": int(median["nodes"])}
     shown["after"] = f"{median['after_packets']:.1f} ({median['after_busiest_packets']:.0f})"
@@ -204,10 +205,10 @@ def row(runs: list[dict[str, float]]) -> str:
 
 
 def main() -> int:
-    """Print the table; 1 if a promise is broken."""
+    """Print the table; return 1 if a target is missed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--full", action="store_true", help=f"sizes {FULL} instead of {SIZES}")
-    parser.add_argument("--sizes", type=int, nargs="+", help="these sizes")
+    parser.add_argument("--sizes", type=int, nargs="+", help="the cluster sizes to simulate")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--one", type=int, help=argparse.SUPPRESS)
     args = parser.parse_args()
@@ -216,15 +217,15 @@ def main() -> int:
         return 0
     took = hour()
     print(f"3 nodes for an hour, safety rules checked: {took:.1f} s (at most {HOUR:.0f})")
-    broken = took > HOUR
+    missed_target = took > HOUR
     print("one node of n dies; seconds, and per node and second")
     print(" ".join(f"{name.strip():>{form.split('.')[0]}}" for name, form in COLUMNS))
     for size in args.sizes or (FULL if args.full else SIZES):
         seeds = range(args.seed, args.seed + (7 if size <= 30 else 3 if size <= 100 else 1))
-        runs = [apart(size, seed) for seed in seeds]
+        runs = [measure_in_subprocess(size, seed) for seed in seeds]
         print(row(runs), flush=True)
-        broken = broken or (size <= 1000 and any(map(exceeds, runs)))
-    return int(broken)
+        missed_target = missed_target or (size <= 1000 and any(map(exceeds, runs)))
+    return int(missed_target)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
-"""What flip adds to the time that a thousand hooks take.
+"""flip's overhead in running a thousand hooks.
 
-A killed server had them all. From its heir's first hook to the last, beside `xargs`, which starts
-the same program as often, as many at once, and does nothing else; in turn.
+The owner of all data points is killed. The time from the next owner's first hook to its last is
+compared with `xargs`, which runs the same program as often and with the same concurrency.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from pathlib import Path
 
 from tests.end_to_end.processes import Cluster
 
-COUNT, AT_ONCE = 1000, 4
-OWNER, HEIR = "flip1", "flip"
+COUNT, CONCURRENCY = 1000, 4
+OWNER, NEXT_OWNER = "flip1", "flip"
 PROGRAMS = {"a shell alone": ":", "a shell that runs `ip`": "ip -4 addr show dev lo > /dev/null"}
 LIMIT = 60.0  # seconds
 POLL = 0.005  # seconds
 
 
 def span(marks: Path) -> float:
-    """Seconds from the first hook's mark to the last one's.
+    """Return the seconds from the first hook's mark to the last one's.
 
-    :raises TimeoutError: not all of them come.
+    :raises TimeoutError: not all marks appear in time.
     """
     times, deadline = [], time.monotonic() + LIMIT
     for count in (1, COUNT):
@@ -38,20 +38,20 @@ def span(marks: Path) -> float:
 
 
 def measure(program: str) -> tuple[float, float]:
-    """Seconds with flip, and with `xargs`."""
+    """Return the seconds with flip and with `xargs`."""
     with Cluster() as cluster:
         root, data = cluster.root, [f"d{n}" for n in range(COUNT)]
         hook = cluster.hook("mark", f'{program}; echo >> "{root}/${{FLIP_NODE-xargs}}.$FLIP_EVENT"')
         cluster.system.update(
-            type="failover", data=data, alive=hook, down=hook, hook_concurrency=AT_ONCE
+            type="failover", data=data, alive=hook, down=hook, hook_concurrency=CONCURRENCY
         )
         cluster.start()
         span(root / f"{OWNER}.alive")
         time.sleep(1)
         cluster.kill(OWNER)
-        with_flip = span(root / f"{HEIR}.alive")
+        with_flip = span(root / f"{NEXT_OWNER}.alive")
         (root / "data").write_text("\n".join(data))
-        with subprocess.Popen(["xargs", "-a", root / "data", "-n1", f"-P{AT_ONCE}", hook]):
+        with subprocess.Popen(["xargs", "-a", root / "data", "-n1", f"-P{CONCURRENCY}", hook]):
             return with_flip, span(root / "xargs.")
 
 
@@ -60,7 +60,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=3, help="takeovers with each program (3)")
     args = parser.parse_args()
-    print(f"{COUNT} hooks, {AT_ONCE} at once, seconds; medians of {args.rounds}")
+    print(f"{COUNT} hooks, {CONCURRENCY} at once, seconds; medians of {args.rounds}")
     print(f"{'':24}{'flip':>7}{'xargs':>7}{'ratio':>7}")
     for title, program in PROGRAMS.items():
         rounds = [measure(program) for _ in range(args.rounds)]

@@ -1,8 +1,8 @@
-"""What greedy clients of a node's HTTP listener cost the cluster: round trips of pings, and memory.
+"""The effect of abusive HTTP clients on a node's ping round trips and memory.
 
-Three nodes, one of which is beset by clients for a while, then left alone, and so on in turn: so
-a busy machine blurs both alike. The clients keep 2,000 connections open, whatever the node ends;
-one follows the events and one asks for a large answer, neither reads; one sends a gigabyte.
+One of three nodes alternates between periods with and without such clients, so that a busy host
+affects both alike. One client keeps 2,000 connections open, replacing those that the node closes.
+Two request the event stream and a large response and never read. One sends a gigabyte.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from flip.demo.scenario import ALL_ACTIVE, IDS
 from tests.end_to_end.processes import LOOPBACK, Cluster, tie_to_parent
 from tests.ports import free_ports
 
-BESET = IDS[0]
-OTHER = "127.0.0.2"  # whose client is not greedy
-MOST = 10.0  # milliseconds by which a ping may take longer
-CROWD = 2000  # connections
+LOADED = IDS[0]
+OTHER = "127.0.0.2"  # the source address of the well-behaved client
+MAX_SLOWDOWN = 10.0  # milliseconds by which a ping may take longer
+CONNECTIONS = 2000
 GIGABYTE = 1 << 30
 PIECE = bytes(1 << 16)
 HEAD = b"%s HTTP/1.1\r\nHost: localhost\r\n%s\r\n"
-UNREAD = (  # what is asked for and not read
+UNREAD = (  # requests whose responses are never read
     HEAD % (b"GET /v1/events?after=0", b"Accept: text/event-stream\r\n"),
     HEAD % (b"GET /v1/status", b""),
 )
@@ -44,23 +44,23 @@ LARGE = {
     "type": "shard",
     "data": [f"{n:04000}" for n in range(500)],  # 2 MB
 }
-FIGURE = re.compile(r"^flip_probe_round_trip_seconds_(sum|count) (\S+)", re.M)
+METRIC = re.compile(r"^flip_probe_round_trip_seconds_(sum|count) (\S+)", re.M)
 
 
-def crowd(port: int) -> None:
-    """Keep many connections open, and say nothing."""
+def hold_connections(port: int) -> None:
+    """Keep many idle connections open."""
     with selectors.DefaultSelector() as selector:
-        for _ in range(CROWD):
-            join(selector, port)
+        for _ in range(CONNECTIONS):
+            open_connection(selector, port)
         while True:
-            for key, _ in selector.select():  # the node has ended it, and had nothing to say
+            for key, _ in selector.select():  # the node closed it without a response
                 selector.unregister(key.fileobj)
                 key.data.close()
-                join(selector, port)
+                open_connection(selector, port)
 
 
-def join(selector: selectors.BaseSelector, port: int) -> None:
-    """One more of them."""
+def open_connection(selector: selectors.BaseSelector, port: int) -> None:
+    """Open one more idle connection."""
     connection = socket.socket()
     connection.setblocking(False)
     connection.connect_ex((LOOPBACK, port))
@@ -68,7 +68,7 @@ def join(selector: selectors.BaseSelector, port: int) -> None:
 
 
 def unread(port: int, request: bytes) -> None:
-    """Ask for something, and read none of it until the node has had enough; again and again."""
+    """Repeatedly send a request, and read nothing until the node disconnects."""
     while True:
         with suppress(OSError), socket.socket() as connection:
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -80,7 +80,7 @@ def unread(port: int, request: bytes) -> None:
 
 
 def send(port: int) -> None:
-    """Send a gigabyte, or what the node takes of it; again and again."""
+    """Repeatedly send a gigabyte, or as much as the node accepts."""
     while True:
         with suppress(OSError), socket.create_connection((LOOPBACK, port)) as connection:
             connection.sendall(HEAD % (b"POST /", b"Content-Length: %d\r\n" % GIGABYTE))
@@ -89,15 +89,19 @@ def send(port: int) -> None:
 
 
 def client(work: Callable[..., None], *args: object) -> None:
-    """A process of its own, which ends with this one."""
+    """Run one client in a process that exits with its parent."""
     tie_to_parent()
     work(*args)
 
 
 @contextmanager
-def beset(port: int) -> Iterator[None]:
-    """All of these at once."""
-    works = [(crowd, port), (send, port), *((unread, port, request) for request in UNREAD)]
+def abusive_clients(port: int) -> Iterator[None]:
+    """Run all abusive clients concurrently."""
+    works = [
+        (hold_connections, port),
+        (send, port),
+        *((unread, port, request) for request in UNREAD),
+    ]
     clients = [Process(target=client, args=work, daemon=True) for work in works]
     for one in clients:
         one.start()
@@ -106,82 +110,85 @@ def beset(port: int) -> Iterator[None]:
     finally:
         for one in clients:
             one.kill()
-            one.join()
+            one.open_connection()
 
 
 @dataclass(frozen=True)
-class Spell:
-    """What a while was like for the node.
+class Period:
+    """The node's measurements over one period.
 
-    :ivar round_trip: the mean of its pings, in milliseconds.
-    :ivar processor: percent of a core.
-    :ivar memory: in MB, at the end.
-    :ivar patient: milliseconds until a client on another host had the node's metrics, at the end.
+    :ivar round_trip: the mean ping round trip, in milliseconds.
+    :ivar cpu_percent: percent of a core.
+    :ivar memory: MB at the end.
+    :ivar scrape_time: milliseconds for a client on a different host to get the metrics.
     """
 
     round_trip: float
-    processor: float
+    cpu_percent: float
     memory: float
-    patient: float
+    scrape_time: float
 
 
 def round_trips(port: int) -> tuple[float, float]:
-    """How many pings were answered so far, and their seconds, added up."""
+    """Return the number of answered pings so far, and the sum of their round trips."""
     while True:
         with suppress(OSError):
             connection = HTTPConnection(LOOPBACK, port, timeout=60, source_address=(OTHER, 0))
             connection.request("GET", "/metrics")
-            found = dict(FIGURE.findall(connection.getresponse().read().decode()))
+            found = dict(METRIC.findall(connection.getresponse().read().decode()))
             return float(found["count"]), float(found["sum"])
 
 
-def watch(port: int, pid: int, seconds: float) -> Spell:
-    """Look at a node for a while."""
+def watch(port: int, pid: int, seconds: float) -> Period:
+    """Measure a node for `seconds`."""
     (count, total), spent, began = round_trips(port), cpu(pid), time.monotonic()
     time.sleep(seconds)
-    processor, ended = cpu(pid) - spent, time.monotonic()
+    cpu_percent, ended = cpu(pid) - spent, time.monotonic()
     answered, took = round_trips(port)
-    return Spell(
+    return Period(
         1e3 * (took - total) / (answered - count),
-        100 * processor / (ended - began),
+        100 * cpu_percent / (ended - began),
         rss(pid),
         1e3 * (time.monotonic() - ended),
     )
 
 
 def main() -> int:
-    """Print the table; 1 if a promise is broken."""
+    """Print the table; return 1 if a target is missed."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seconds", type=float, default=8, help="of each spell (8)")
-    parser.add_argument("--rounds", type=int, default=5, help="spells with greedy clients (5)")
+    parser.add_argument("--seconds", type=float, default=8, help="per period (8)")
+    parser.add_argument("--rounds", type=int, default=5, help="periods with abusive clients (5)")
     args = parser.parse_args()
     with Cluster(gossip_interval=100) as cluster:
         [port] = free_ports(LOOPBACK, 1)
         cluster.configuration["cluster"]["system"]["large"] = LARGE
         cluster.servers[IDS[-1]]["systems"] = ["large"]
         http = {"listen": f"{LOOPBACK}:{port}"}
-        cluster.start(BESET, path=cluster.write("http.json", http=http))
+        cluster.start(LOADED, path=cluster.write("http.json", http=http))
         cluster.start(*IDS[1:])
         cluster.await_row(ALL_ACTIVE)
-        pid = cluster.nodes[BESET].pid
-        found: dict[str, list[Spell]] = {"nobody": [], "greedy clients": []}
+        pid = cluster.nodes[LOADED].pid
+        found: dict[str, list[Period]] = {"no clients": [], "abusive clients": []}
         for _ in range(args.rounds):
-            found["nobody"].append(watch(port, pid, args.seconds))
-            with beset(port):
-                found["greedy clients"].append(watch(port, pid, args.seconds))
+            found["no clients"].append(watch(port, pid, args.seconds))
+            with abusive_clients(port):
+                found["abusive clients"].append(watch(port, pid, args.seconds))
         missed = sum("probably down" in cluster.logged(id) for id in IDS)
     print(
-        f"one of three nodes, medians of {args.rounds} spells of {args.seconds:.0f} s each,", end=""
+        f"one of three nodes, medians of {args.rounds} periods of {args.seconds:.0f} s each,",
+        end="",
     )
-    print(f" in turn (load {os.getloadavg()[0]:.1f}); {missed} nodes missed another one")
-    print(f"{'asked by':>15} {'ping ms':>8} {'CPU %':>6} {'RSS MB':>7} {'others wait ms':>15}")
+    print(f" in turn (load {os.getloadavg()[0]:.1f}); {missed} nodes suspected a peer")
+    print(f"{'load':>15} {'ping ms':>8} {'CPU %':>6} {'RSS MB':>7} {'others wait ms':>15}")
     trips = []
-    for title, spells in found.items():
-        medians = [statistics.median(values) for values in zip(*map(astuple, spells), strict=True)]
+    for title, periods in found.items():
+        medians = [statistics.median(values) for values in zip(*map(astuple, periods), strict=True)]
         trips.append(medians[0])
         print("{:>15} {:>8.1f} {:>6.1f} {:>7.1f} {:>15.0f}".format(title, *medians))
-    print(f"the difference of the pings is {trips[1] - trips[0]:.1f} ms, limit {MOST:.0f} ms")
-    return int(missed > 0 or trips[1] - trips[0] > MOST)
+    print(
+        f"the difference of the pings is {trips[1] - trips[0]:.1f} ms, limit {MAX_SLOWDOWN:.0f} ms"
+    )
+    return int(missed > 0 or trips[1] - trips[0] > MAX_SLOWDOWN)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
-"""What an idle node of the story costs, and how soon a started one is in touch.
+"""The cost of an idle node with the default timers, and its time from start to quorum.
 
-CPU time comes from the scheduler's own count (/proc/PID/task/*/schedstat,
-nanoseconds), memory from VmRSS; Linux only.
+CPU time comes from the scheduler (/proc/PID/task/*/schedstat, in nanoseconds), and memory from
+VmRSS. Linux only.
 """
 
 from __future__ import annotations
@@ -20,26 +20,26 @@ from tests.ports import free_ports
 
 CPU = 0.7  # percent of one core
 RSS, GOOD_RSS = 56.0, 51.0  # MB
-IN_TOUCH = 1.5  # seconds from the start of the process
-REST = 2.0  # seconds after which a start is over
+TIME_TO_QUORUM = 1.5  # seconds from the start of the process
+WARM_UP = 2.0  # seconds allowed for startup to finish
 
 
 def cpu(pid: int) -> float:
-    """The CPU seconds of a process so far, all threads."""
+    """Return the CPU seconds of a process so far, over all threads."""
     tasks = Path(f"/proc/{pid}/task").glob("*/schedstat")
     return sum(int(task.read_text().split()[0]) for task in tasks) / 1e9
 
 
 def rss(pid: int) -> float:
-    """The resident memory of a process in MB (of 1024 KB, as everybody's top counts)."""
+    """Return the resident memory of a process in MiB."""
     status = Path(f"/proc/{pid}/status").read_text()
     found = re.search(r"^VmRSS:\s+(\d+) kB", status, re.MULTILINE)
     assert found is not None
     return int(found[1]) / 1024
 
 
-def in_touch(cluster: Cluster, id: str) -> float:
-    """Seconds from the start of a node's process to its being in touch, by its own events."""
+def time_to_quorum(cluster: Cluster, id: str) -> float:
+    """Return the seconds from a node's process start until it has quorum, from its events."""
     status = cluster.status(id)
     assert status is not None
     began = cluster.nodes[id].began / 1e9
@@ -48,11 +48,11 @@ def in_touch(cluster: Cluster, id: str) -> float:
 
 
 def main() -> int:
-    """Print the tables; 1 if a promise is broken."""
+    """Print the tables; return 1 if a target is missed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=30, help="to watch idle nodes (30)")
-    parser.add_argument("--rounds", type=int, default=5, help="starts of one more node (5)")
-    parser.add_argument("--http", action="store_true", help="let them be read over HTTP")
+    parser.add_argument("--rounds", type=int, default=5, help="restarts of one node (5)")
+    parser.add_argument("--http", action="store_true", help="enable the HTTP API")
     args = parser.parse_args()
     starts: list[float] = []
     with Cluster() as cluster:
@@ -60,8 +60,8 @@ def main() -> int:
             http = {"http": {"listen": f"{LOOPBACK}:{port}"}} if args.http else {}
             cluster.start(id, path=cluster.write(f"{id}.json", **http))
         cluster.await_row(ALL_ACTIVE)
-        together = {id: in_touch(cluster, id) for id in IDS}
-        time.sleep(REST)
+        together = {id: time_to_quorum(cluster, id) for id in IDS}
+        time.sleep(WARM_UP)
         pids = {id: cluster.nodes[id].pid for id in IDS}
         before = {id: cpu(pid) for id, pid in pids.items()}
         began = time.monotonic()
@@ -72,23 +72,23 @@ def main() -> int:
         print(
             f"{'node':>6} {'CPU %':>6} {'limit':>6} {'RSS MB':>7} {'limit':>6} {'good':>5}", end=""
         )
-        print(f" {'in touch s':>11} {'limit':>6}")
-        broken = False
+        print(f" {'quorum s':>11} {'limit':>6}")
+        missed_target = False
         for id, pid in pids.items():
             percent, memory = 100 * spent[id] / watched, rss(pid)
             print(f"{id:>6} {percent:>6.2f} {CPU:>6.2f} {memory:>7.1f} {RSS:>6.0f}", end="")
-            print(f" {GOOD_RSS:>5.0f} {together[id]:>11.2f} {IN_TOUCH:>6.2f}", flush=True)
-            broken = broken or percent > CPU or memory > RSS
+            print(f" {GOOD_RSS:>5.0f} {together[id]:>11.2f} {TIME_TO_QUORUM:>6.2f}", flush=True)
+            missed_target = missed_target or percent > CPU or memory > RSS
         for _ in range(args.rounds):
             cluster.kill("flip2")
             cluster.start("flip2")
             cluster.await_row(ALL_ACTIVE)
-            starts.append(in_touch(cluster, "flip2"))
+            starts.append(time_to_quorum(cluster, "flip2"))
     median = statistics.median([*starts, *together.values()])
-    print(f"\nfrom start to in touch, seconds: {len(starts)} restarts of flip2", end="")
-    print(f" median {statistics.median(starts):.2f}, most {max(starts):.2f};", end="")
-    print(f" all starts median {median:.2f}, limit {IN_TOUCH:.2f}")
-    return int(broken or median > IN_TOUCH)
+    print(f"\nfrom start to quorum, seconds: {len(starts)} restarts of flip2", end="")
+    print(f" median {statistics.median(starts):.2f}, max {max(starts):.2f};", end="")
+    print(f" all starts median {median:.2f}, limit {TIME_TO_QUORUM:.2f}")
+    return int(missed_target or median > TIME_TO_QUORUM)
 
 
 if __name__ == "__main__":

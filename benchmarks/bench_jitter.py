@@ -1,8 +1,8 @@
-"""How late timers are on a busy host, with and without `realtime`.
+"""Timer lateness on a busy host, with and without `realtime`.
 
-A process with Twisted's reactor, and flip's clock, repeats a call every 50 ms, as a node does
-its probes; meanwhile as many busy loops run as are asked for. Late is what a call came after its
-time. Both kinds take turns, so that what else the host does hits both.
+A process with Twisted's reactor and flip's clock repeats a call every 50 ms, as a node does for
+probes, while busy loops run. Lateness is the delay of each call after its due time. Both kinds of
+run alternate, so that other load on the host affects both.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from flip.config.sections.realtime import USUAL
 from flip.process import realtime
 
 PERIOD = 0.05  # seconds
-RATIO = 0.5  # of the 99th percentiles: what realtime promises
+RATIO = 0.5  # the target for the ratio of the 99th percentiles
 BUSY = "while True: pass"
 
 
 def measure(priority: int, calls: int) -> None:
-    """Be the process: print how late each call was, in seconds."""
+    """Run as the measured process, and print the lateness of each call in seconds."""
     from twisted.internet import reactor, task
 
     from flip.process.reactor import use_monotonic_clock
@@ -39,7 +39,7 @@ def measure(priority: int, calls: int) -> None:
     began = timed.seconds()
 
     def call(periods: int) -> None:
-        # Of several that are due the first one is the latest.
+        # If several calls are due, the first is the most overdue.
         late.append((timed.seconds() - began) % PERIOD + (periods - 1) * PERIOD)
         if len(late) == calls:
             reactor.stop()
@@ -50,7 +50,7 @@ def measure(priority: int, calls: int) -> None:
 
 
 def lateness(priority: int, seconds: float) -> list[float]:
-    """What one process measured."""
+    """Run one measured process, and return its results."""
     words = [sys.executable, __file__, "--measure", str(priority), str(round(seconds / PERIOD))]
     found: list[float] = json.loads(subprocess.run(words, check=True, capture_output=True).stdout)
     return found
@@ -58,7 +58,7 @@ def lateness(priority: int, seconds: float) -> list[float]:
 
 @contextmanager
 def busy(loops: int) -> Iterator[None]:
-    """Processes that use all the time they get."""
+    """Run busy loops while the block runs."""
     with ExitStack() as stack:
         for _ in range(loops):
             process = stack.enter_context(subprocess.Popen([sys.executable, "-c", BUSY]))
@@ -71,7 +71,7 @@ def percentile(values: list[float], percent: float) -> float:
 
 
 def main() -> int:
-    """Print the table; 1 if the promise is broken."""
+    """Print the table; return 1 if the target is missed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--measure", nargs=2, type=int, help=argparse.SUPPRESS)
     parser.add_argument("--seconds", type=float, default=10, help="for each run (10)")
@@ -91,11 +91,11 @@ def main() -> int:
             for kind, priority in (("ordinary", 0), ("realtime", USUAL)):
                 runs[kind].append(lateness(priority, args.seconds))
     print(
-        f"timers of {PERIOD * 1000:.0f} ms beside {args.loops} busy loops on {os.cpu_count()}",
+        f"timers of {PERIOD * 1000:.0f} ms with {args.loops} busy loops on {os.cpu_count()}",
         end="",
     )
     print(f" cores (load {os.getloadavg()[0]:.1f}); medians of {args.rounds} runs, ms late")
-    print(f"{'':>9} {'p50':>7} {'p99':>7} {'most':>7} {'most of all':>12}")
+    print(f"{'':>9} {'p50':>7} {'p99':>7} {'max':>7} {'max of all':>12}")
     worst: dict[str, float] = {}
     for kind, found in runs.items():
         half, most = ([1000 * percentile(run, at) for run in found] for at in (50, 100))

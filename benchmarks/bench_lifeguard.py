@@ -1,19 +1,17 @@
-"""How often a detector is wrong about healthy members, and how soon right about dead ones.
+"""False positives and detection times of flip, SWIM and SWIM+Lifeguard.
 
-The experiment of the Lifeguard paper (arXiv 1707.00788) on virtual time: of 128
-members some stop at once, for good (the threshold form), or again and again for two
-minutes (the interval form). flip's real nodes beside SWIM and SWIM+Lifeguard with
-the settings of memberlist's LAN defaults, on the same network and event loops.
+This is the experiment of the Lifeguard paper (arXiv 1707.00788) on virtual time. Some of 128
+members stop at once, either permanently (the threshold form) or repeatedly for two minutes (the
+interval form). Real flip nodes are compared with SWIM and SWIM+Lifeguard at memberlist's LAN
+defaults, on the same network and event loops.
 
-A stop is the paper's: a process is blocked in whatever it sends or has received next.
-memberlist's timers run in other threads and go on; a flip node has one thread, so
-all of it stands still. `--stopped-processes` stops memberlist's whole processes as
-well, as SIGSTOP does.
+As in the paper, a stopped process blocks in its next send or receive. memberlist's timers run in
+other threads and continue; a flip node has one thread, so it stalls completely.
+`--stopped-processes` also stops memberlist's processes completely, as SIGSTOP does.
 
-What is wrong: a healthy member that is dead to memberlist's member, or down by a
-quorum's votes to a flip node; one change of one observer's mind counts once. Suspected
-is memberlist's suspect, and flip's probably_down (some votes, no quorum). Ratios are
-to SWIM+Lifeguard.
+A false positive is a healthy member that is dead in memberlist, or down by a quorum of votes in
+flip. Each change in one observer's view counts once. Suspected means suspect in memberlist and
+probably_down in flip (some votes, no quorum). Ratios are relative to SWIM+Lifeguard.
 """
 
 from __future__ import annotations
@@ -30,33 +28,33 @@ from benchmarks.lifeguard.grid import Result, Results, run, trials
 from benchmarks.lifeguard.table import latencies, missed_goals, mistakes, same_stops
 
 Shape = tuple[float | None, float | None, bool]
-FOR_GOOD = ((None, None, True),)
+PERMANENT = ((None, None, True),)
 
 
 @dataclass(frozen=True)
 class Grid:
-    """What is tried: numbers of members that stop, durations and intervals in seconds."""
+    """The numbers of members to stop, and the durations and intervals in seconds."""
 
     stopped: tuple[int, ...]
     stops: tuple[tuple[float, float], ...]
 
     def shapes(self) -> tuple[Shape, ...]:
-        """The stops of the interval form."""
+        """Return the stops of the interval form."""
         return tuple((duration, interval, True) for duration, interval in self.stops)
 
 
-# Stops longer than the least suspicion, 8.4 s for 128 members, are where SWIM is wrong
-# most often: between two of them there is just time enough to tell what one believes.
+# SWIM has the most false positives with stops longer than the minimum suspicion timeout (8.4 s for
+# 128 members), and just enough time between them to gossip the verdicts.
 STOPS = ((16.384, 0.256),)
 QUICK = Grid((4,), STOPS)
 FULL = Grid((1, 4, 8, 16, 32), STOPS)
-# A flip node that probes more often votes as one that probes less often does, so
-# the interval form, which takes long, is done at the probe traffic of the others.
+# flip's votes do not depend on its probe rate, so the slow interval form runs only at the probe
+# traffic of the other detectors.
 ONCE_ONLY = "flip"
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Perform the grid and print its tables; 1 if flip misses a goal."""
+    """Run the grid and print its tables; return 1 if flip misses a goal."""
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -69,14 +67,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--workers", type=int, default=os.cpu_count() or 1, help="processes")
     parser.add_argument("--stopped-processes", action="store_true", help="SIGSTOP for all")
     parser.add_argument(
-        "--directory", type=Path, help="keeps results there, and does only what is missing"
+        "--directory", type=Path, help="store results here, and run only missing trials"
     )
     args = parser.parse_args(arguments)
     grid = FULL if args.full else QUICK
     stopped, seeds = args.stopped or grid.stopped, range(1, 1 + args.seeds)
     again = [detector for detector in args.detectors if detector != ONCE_ONLY]
     wanted = []
-    for detectors, shapes in ((args.detectors, FOR_GOOD), (again, grid.shapes())):
+    for detectors, shapes in ((args.detectors, PERMANENT), (again, grid.shapes())):
         wanted += trials(detectors, stopped, shapes, seeds)
         if args.stopped_processes:
             whole = [(duration, interval, False) for duration, interval, _ in shapes]
@@ -91,17 +89,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def show(known: Sequence[Result], *, blocked: bool) -> list[str]:
-    """Print the tables of one kind of stop; returns which goals are missed."""
+    """Print the tables of one kind of stop, and return the missed goals."""
     kind = "blocked in their messages" if blocked else "stopped by SIGSTOP"
     once = [result for result in known if result[0].interval is None]
     again = [result for result in known if result[0].interval is not None]
     print(f"{MEMBERS} members, C of them {kind}; packets and kB per member and second\n")
-    print("threshold form: they stop for good")
+    print("threshold form: they stop permanently")
     print("\n".join(latencies(once)), end="\n\n")
     stops = sorted({(trial.duration or 0, trial.interval or 0) for trial, _ in again})
-    print(
-        f"interval form, {LENGTH:.0f} s: they stop for D and go on for I seconds; (D, I) =", end=""
-    )
+    print(f"interval form, {LENGTH:.0f} s: they stop for D and run for I seconds; (D, I) =", end="")
     print(*(f" ({duration:g}, {interval:g})" for duration, interval in stops))
     print("\n".join(mistakes(again)), end="\n\n")
     missed = missed_goals(once, again)

@@ -1,12 +1,12 @@
-"""How soon a large cluster goes by a changed file, and for how long that keeps a node busy at once.
+"""The time for a large cluster to activate a new configuration, and the longest stall meanwhile.
 
-A hundred nodes with 10,000 data points in the simulator: the real classes of production on virtual
-time. One of them is asked for another file, as by `flip apply`.
+A hundred real nodes with 10,000 data points run in the simulator. One of them is given a new file,
+as by `flip apply`.
 
-- follow: simulated seconds until all go by it. Work takes no time there; what a real node reads
-  and checks in a thread comes to that, so it is shown beside it: reading, seconds of a core.
-- turn: the longest call of a reactor, in milliseconds of the processor, without what runs in a
-  thread on a real host. While it lasts no probe is answered.
+- follow: simulated seconds until all nodes run it. Computation takes no simulated time.
+- reading: the CPU seconds that a real node would add, to parse and validate the file in a thread.
+- turn: the longest reactor call in CPU milliseconds, excluding work that a real node does in a
+  thread. No probe is answered during a turn.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from benchmarks.bench_turns import PROMISE, without_collection
+from benchmarks.bench_turns import TARGET, without_collection
 from flip.allocation import plan
 from flip.consensus.revision import Revision, shared
 from flip.consensus.successors import with_file
@@ -33,15 +33,15 @@ from flip.simulation.world import World
 from flip.wire.claims import Phase
 
 SERVERS, POINTS = 100, 10_000
-SOON = 2.0  # seconds after which all have to go by the file
-SETTLED = 6.0  # seconds until all is quiet after the start
-LOOKED_AT = 4.0  # seconds after each change
+ACTIVATION_TARGET = 2.0  # seconds within which all nodes must activate the file
+WARM_UP = 6.0  # seconds until the cluster is idle after the start
+OBSERVED = 4.0  # seconds observed after each change
 IN_A_THREAD = ((daemon, "maybeDeferred"), (World, "configure"))
-SIMULATED = ((Machine, "adopt"),)  # a real host does nothing of it
+SIMULATED = ((Machine, "adopt"),)  # a real host does not do this work
 
 
 def description() -> dict[str, Any]:
-    """The file of the cluster."""
+    """Return the cluster's configuration."""
     system = {
         "type": "shard",
         "alive": "up",
@@ -61,21 +61,21 @@ def description() -> dict[str, Any]:
 
 
 def changes(file: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Files that follow one another, each with what is new in it."""
+    """Yield successive configurations, each with a title for its change."""
     for title, place in (
-        ("a data point more", POINTS),
-        ("another one, in the middle", POINTS // 2),
+        ("add a data point", POINTS),
+        ("add one in the middle", POINTS // 2),
     ):
         file = copy.deepcopy(file)
         file["cluster"]["system"]["ip"]["data"].insert(place, f"new{place}")
         yield title, file
-    yield "other times", file | {"ping_timeout": 2000}
+    yield "change the timers", file | {"ping_timeout": 2000}
 
 
-class Apart:
-    """Counts the processor time of some functions.
+class ExcludedTime:
+    """Counts the CPU time of the functions that do not run in a real node's reactor.
 
-    :ivar seconds: so far.
+    :ivar seconds: the total so far.
     """
 
     def __init__(self) -> None:
@@ -83,7 +83,7 @@ class Apart:
 
     @contextmanager
     def counting(self) -> Iterator[None]:
-        """Count meanwhile."""
+        """Count while the block runs."""
         known = [(owner, name, getattr(owner, name)) for owner, name in IN_A_THREAD + SIMULATED]
         for owner, name, work in known:
             setattr(owner, name, self._counted(work))
@@ -99,13 +99,13 @@ class Apart:
             try:
                 return work(*args, **named)
             finally:
-                self.seconds = before + time.process_time() - began  # one may call another
+                self.seconds = before + time.process_time() - began  # calls may be nested
 
         return counted
 
 
 def running() -> World:
-    """The cluster, as if it had run for long: each node has its share in its journal."""
+    """Return the cluster in its steady state: each node has its share in its journal."""
     world = World(description())
     world.agree(description())
     for id, share in plan(world.base)["ip"].items():
@@ -118,12 +118,12 @@ def running() -> World:
                 journal.hold(Held("ip", datum, Phase.HELD, ("down",), "{}", (datum,)))
         journal.close()
     world.start_acquainted()
-    world.run(SETTLED)
+    world.run(WARM_UP)
     return world
 
 
-def change(world: World, file: dict[str, Any], apart: Apart) -> tuple[float, float]:
-    """Have all go by a file; the seconds until they do, and the longest turn."""
+def change(world: World, file: dict[str, Any], excluded: ExcludedTime) -> tuple[float, float]:
+    """Apply a file; return the seconds until all nodes run it, and the longest reactor call."""
     consensus = world["n1"].running_node.parts.consensus
     assert consensus is not None
     wanted, number, began = shared(file), max(consensus.number, 1) + 1, world.now
@@ -134,38 +134,39 @@ def change(world: World, file: dict[str, Any], apart: Apart) -> tuple[float, flo
     asked = Deferred.fromCoroutine(consensus.change(amend))
     behind, followed, longest = {*world.machines}, 0.0, 0.0
     while True:
-        before, start = apart.seconds, time.process_time()
-        if not world.agenda.step(began + LOOKED_AT):
+        before, start = excluded.seconds, time.process_time()
+        if not world.agenda.step(began + OBSERVED):
             break
-        longest = max(longest, time.process_time() - start - (apart.seconds - before))
+        longest = max(longest, time.process_time() - start - (excluded.seconds - before))
         if behind and world[next(iter(behind))].running_node.config.revision >= number:
             behind = {id for id in behind if world[id].running_node.config.revision < number}
             followed = world.now - began
     if behind or not asked.called:
-        raise SystemExit(f"{len(behind)} of {SERVERS} nodes do not follow: {asked}")
+        raise SystemExit(f"{len(behind)} of {SERVERS} nodes did not activate the file: {asked}")
     return followed, longest
 
 
 def main() -> int:
-    """Print the table; 1 if a promise is broken."""
+    """Print the table; return 1 if a target is missed."""
     set_level("error")
     print(
-        f"{SERVERS} servers, {POINTS} data points; promised: {SOON:.0f} s, {1e3 * PROMISE:.0f} ms"
+        f"{SERVERS} servers, {POINTS} data points;"
+        f" targets: {ACTIVATION_TARGET:.0f} s, {1e3 * TARGET:.0f} ms"
     )
     print(f"{'':<28} {'follow':>7} {'reading':>8} {'turn':>6}", flush=True)
-    apart, good = Apart(), True
-    with apart.counting():
+    excluded, good = ExcludedTime(), True
+    with excluded.counting():
         world = running()
         with without_collection():
             for title, file in changes(description()):
                 began = time.process_time()
                 world.configure(file)
                 reading = time.process_time() - began
-                followed, turn = change(world, file, apart)
+                followed, turn = change(world, file, excluded)
                 print(
                     f"{title:<28} {followed:>7.2f} {reading:>8.2f} {1e3 * turn:>6.1f}", flush=True
                 )
-                good = good and followed <= SOON and turn <= PROMISE
+                good = good and followed <= ACTIVATION_TARGET and turn <= TARGET
     return int(not good)
 
 

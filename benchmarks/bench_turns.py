@@ -1,10 +1,9 @@
-"""How long a node is busy at once when others' data points become its own: the longest turn.
+"""The longest reactor call (turn) while a node takes over data points.
 
-Three nodes in the simulator, the real classes of production on virtual time. The one that has all
-data points is killed, and its heir takes them; then it comes back, and gets them. Each call that a
-reactor would make is a turn; while one lasts no probe is answered. It is judged by the processor
-time, which a busy machine does not blur, with the collection of garbage apart: one process
-has the objects of three nodes here.
+Three real nodes run in the simulator. The owner of all data points is killed and they fail over;
+then it returns and they fail back. No probe is answered during a turn. Turns are measured in CPU
+time, which a busy host does not distort. Garbage collection is excluded, because one process holds
+the objects of three nodes here.
 """
 
 from __future__ import annotations
@@ -18,9 +17,9 @@ from typing import Any
 
 from flip.simulation.world import World
 
-PROMISE = 0.020  # seconds
+TARGET = 0.020  # seconds
 COUNTS = (50, 1000)  # data points
-SETTLED, AFTER = 15.0, 15.0  # seconds before the kill, and looked at after it, and after the start
+WARM_UP, AFTER = 15.0, 15.0  # seconds before the kill; seconds observed after each event
 PROVIDED = {"provider": "address", "config": {"interface": "eth0", "kernel_lease": 3000}}
 SYSTEMS: dict[str, dict[str, Any]] = {
     "addresses": PROVIDED,
@@ -30,7 +29,7 @@ SYSTEMS: dict[str, dict[str, Any]] = {
 
 
 def description(count: int, system: dict[str, Any]) -> dict[str, Any]:
-    """A cluster of three, with so many data points."""
+    """Return the configuration of three servers with `count` data points."""
     data = [f"10.{9 + n // 62500}.{n // 250 % 250}.{n % 250 + 1}" for n in range(count)]
     return {
         "key": "secret",
@@ -43,7 +42,7 @@ def description(count: int, system: dict[str, Any]) -> dict[str, Any]:
 
 @contextmanager
 def without_collection() -> Iterator[None]:
-    """Collect no garbage meanwhile."""
+    """Disable garbage collection while the block runs."""
     gc.collect()
     gc.disable()
     try:
@@ -53,7 +52,7 @@ def without_collection() -> Iterator[None]:
 
 
 def longest(world: World, seconds: float) -> float:
-    """The longest turn of the next `seconds`, in seconds of the processor."""
+    """Return the CPU seconds of the longest turn in the next `seconds`."""
     end, most = world.now + seconds, 0.0
     while True:
         began = time.process_time()
@@ -63,15 +62,15 @@ def longest(world: World, seconds: float) -> float:
 
 
 def main() -> int:
-    """Print the longest turns; 1 if one is longer than promised."""
-    print(f"longest turn, ms of CPU; promised {1e3 * PROMISE:.0f}")
+    """Print the longest turns; return 1 if one exceeds the target."""
+    print(f"longest turn, ms of CPU; target {1e3 * TARGET:.0f}")
     print(f"{'data points':>11} {'of':>10} {'takeover':>9} {'return':>7}")
     worst = 0.0
     for title, system in SYSTEMS.items():
         for count in COUNTS:
             world = World(description(count, system))
             world.start()
-            world.run(SETTLED)
+            world.run(WARM_UP)
             with without_collection():
                 world.machines["n0"].kill()
                 takeover = longest(world, AFTER)
@@ -80,7 +79,7 @@ def main() -> int:
             world.close()
             worst = max(worst, takeover, back)
             print(f"{count:>11} {title:>10} {1e3 * takeover:>9.1f} {1e3 * back:>7.1f}", flush=True)
-    return int(worst > PROMISE)
+    return int(worst > TARGET)
 
 
 if __name__ == "__main__":

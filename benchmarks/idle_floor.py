@@ -10,7 +10,7 @@ import multiprocessing
 import time
 from statistics import fmean
 
-from benchmarks.bench_idle import REST, cpu
+from benchmarks.bench_idle import WARM_UP, cpu
 from flip.demo.scenario import ALL_ACTIVE, IDS
 from flip.process.reactor import daemon_reactor
 from flip.wire.messages import Ack, Ping, decode_datagram, encode
@@ -59,7 +59,7 @@ def main() -> None:
             process.start()
             cluster.start(id, path=path)
         cluster.await_row(ALL_ACTIVE)
-        time.sleep(REST)
+        time.sleep(WARM_UP)
         groups = [[one.pid or 0 for one in minimal], [cluster.nodes[id].pid for id in IDS]]
         before = [fmean(map(cpu, pids)) for pids in groups]
         time.sleep(WATCHED)

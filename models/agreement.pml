@@ -1,22 +1,22 @@
 /*
- * What all servers agree on: can there be two revisions with one number, and can those who
- * are left still get a change made?
+ * Configuration consensus: no revision number has two values, and the surviving servers can
+ * always commit a change.
  *
- * docs/internals/consensus.md has the rules, flip/consensus follows them. Each can be left out (-D NO_...),
- * and then an assertion must be found broken.
+ * docs/internals/consensus.md has the rules, and flip/consensus implements them. Each rule can be
+ * disabled (-D NO_...), and Spin must then find a violated assertion.
  *
- * Ballots. Whoever proposes asks each of those who decide once; the question may arrive late or
- * never, as may the answer. A proposer that died is one whose last question never arrives, so
- * proposers need no state, and as many of them are at work at once as there are ballots.
+ * Ballots. A proposer sends each acceptor one request; the request and its response may arrive late
+ * or never. A crashed proposer is one whose last request never arrives, so proposers need no state,
+ * and there are as many concurrent proposers as ballots.
  *
- * Disks. A vote belongs to a disk, and each server may lose its first one: bit s stands for that,
- * bit s + SERVERS for its second. An empty disk knows of no revision.
+ * Disks. A vote belongs to a disk, and each server may lose its first one. Bit s stands for the
+ * first disk, and bit s + SERVERS for the second. An empty disk has no revision.
  *
- * Survivors. In every state it is worked out what would come of it if nothing else happened, with
- * all servers there and with each one switched off: see survive(). That changes nothing.
+ * Survivors. In every state, survive() computes the outcome if nothing else happened, both with all
+ * servers up and with each one down. It does not change the state.
  *
- * Voters. Exclusive systems go by the same lists. An owner may live for a lease on what a majority
- * of an earlier one granted, so the majorities of all lists within a lease have to meet.
+ * Voters. Exclusive systems use the same member lists. An owner may rely for one lease on the grants
+ * of a majority of an earlier list, so the majorities of all lists within a lease must intersect.
  */
 
 #ifndef SERVERS
@@ -26,22 +26,22 @@
 #define BALLOTS  2
 #endif
 #ifndef LOSSES
-#define LOSSES   0              /* disks, in all */
+#define LOSSES   0              /* the total number of disks lost */
 #endif
 #ifndef AT_FIRST
 #define AT_FIRST ((1 << SERVERS) - 1)   /* the members, as bits; 0: there is no revision yet */
 #endif
 
-#define START    (BALLOTS + 1)  /* the first document; the others are called as their ballots */
-#define ERA      (BALLOTS + 2)  /* the number of what is decided by those who are left */
+#define START    (BALLOTS + 1)  /* the first document; the others are named after their ballots */
+#define ERA      (BALLOTS + 2)  /* the revision number of a forced reconfiguration */
 #define ids(disks) (((disks) | (disks) >> SERVERS) & ((1 << SERVERS) - 1))
 #ifdef NO_DISKS
-#define disk(s)  (1 << (s))     /* whoever comes back has a vote, whatever it forgot */
+#define disk(s)  (1 << (s))     /* a returning server votes even if it lost its state */
 #else
 #define disk(s)  (1 << ((s) + SERVERS * lost[s]))
 #endif
 
-/* What is never reached proves nothing: with -D SEEK=k the checker must get to k. */
+/* Guard against vacuous proofs: with -D SEEK=k, the checker must reach state k. */
 #define FINISHED 1
 #define LEFT     2
 #define RETURNED 3
@@ -51,16 +51,16 @@
 #define reach(k) skip
 #endif
 
-byte number[SERVERS];           /* of the revision in force here */
-byte promised[SERVERS];         /* the highest ballot about the one after it */
-byte accepted[SERVERS];         /* the last ballot of which it accepted the document */
-bit lost[SERVERS];              /* its first disk */
+byte number[SERVERS];           /* of the revision that is active on this server */
+byte promised[SERVERS];         /* the highest ballot promised for the next revision */
+byte accepted[SERVERS];         /* the last ballot whose document it accepted */
+bit lost[SERVERS];              /* whether it lost its first disk */
 byte losses;
 
 byte about[BALLOTS + 1];        /* the number to be decided; 0: not begun */
-byte who[BALLOTS + 1];          /* the disks that decide */
-byte need[BALLOTS + 1];         /* how many of them */
-byte heard[BALLOTS + 1];        /* those that promised, and then those that accepted */
+byte acceptors[BALLOTS + 1];          /* the acceptors, as disks */
+byte need[BALLOTS + 1];         /* the size of their quorum */
+byte responded[BALLOTS + 1];        /* those that promised, and then those that accepted */
 byte found[BALLOTS + 1];        /* the highest ballot that had been accepted there */
 byte value[BALLOTS + 1];        /* the document, once there are enough promises */
 
@@ -68,7 +68,7 @@ byte members[BALLOTS + 2];      /* of a document: the disks with a vote */
 byte called[BALLOTS + 2];       /* its number */
 byte decided[3 * ERA];          /* the document with a number */
 byte last;                      /* the highest of these numbers */
-byte voters;                    /* the oldest list by which somebody may live yet */
+byte voters;                    /* the oldest list that a lease may still rely on */
 
 byte i, j, k, n, m, set, base, top, best;       /* for one step only: all 0 between steps */
 bool spread;
@@ -79,8 +79,8 @@ inline count(disks, sum) {
 	for (i : 0 .. 2 * SERVERS - 1) { sum = sum + ((disks) >> i & 1) }
 }
 
-/* Of the members `base`: who decides (`set`), and how many of them it takes (`n`). */
-inline convene() {
+/* Compute the acceptors (`set`) and their quorum (`n`) for the members `base`. */
+inline find_acceptors() {
 	count(base, n);
 	n = n / 2 + 1;
 	set = base;
@@ -99,7 +99,7 @@ inline convene() {
 #endif
 }
 
-/* A document gets its number, and is the only one that ever does. */
+/* Commit a document, and assert that no other document has its number. */
 inline decide(d) {
 	assert(decided[called[d]] == 0 || decided[called[d]] == d);
 	decided[called[d]] = d;
@@ -117,7 +117,7 @@ inline decide(d) {
 	if :: called[d] > last -> last = called[d] :: else fi
 }
 
-/* What a new document says of the members `base`, whatever else it says. */
+/* Choose the change that a new document makes to the members `base`. */
 inline amend() {
 	select(j : 0 .. SERVERS);
 	if
@@ -125,7 +125,7 @@ inline amend() {
 #ifdef LEAVING
 	:: j < SERVERS && base != disk(j) -> base = base & ~disk(j)
 #else
-	/* It comes in, maybe with another disk than before. */
+	/* Server j joins, possibly with a new disk. */
 	:: j < SERVERS ->
 		if :: base >> j & lost[j] -> reach(RETURNED) :: else fi;
 		base = base & ~(1 << j) | disk(j)
@@ -134,47 +134,47 @@ inline amend() {
 	fi
 }
 
-/* One question to server s in ballot b. */
-proctype question(byte s, b) {
+/* One request to server s in ballot b. */
+proctype request(byte s, b) {
 end:	do
-	/* Propose: to all members, or to those who are left, if that is known. */
+	/* Propose: to all members, or to the survivors if the disk losses are known. */
 	:: atomic { about[b] == 0 && number[s] > 0 ->
 		about[b] = number[s] + 1;
 		base = members[decided[number[s]]];
 		if
-		:: d_step { convene() }
+		:: d_step { find_acceptors() }
 		:: losses > 0 -> d_step { count(base, n); n = n / 2 + 1; set = base }
 		fi;
-		who[b] = set; need[b] = n;
+		acceptors[b] = set; need[b] = n;
 		over }
 
 #if AT_FIRST == 0
-	/* The first one takes all servers, and none of them knows of a revision. */
+	/* The first revision needs all servers, and none of them may have a revision. */
 	:: d_step { about[b] == 0 && number[s] == 0 ->
 		for (i : 0 .. SERVERS - 1) { top = top + number[i]; set = set | disk(i) };
 #ifdef NO_FIRST
-		about[b] = 1; who[b] = set; need[b] = SERVERS / 2 + 1;
+		about[b] = 1; acceptors[b] = set; need[b] = SERVERS / 2 + 1;
 #else
-		if :: top == 0 -> about[b] = 1; who[b] = set; need[b] = SERVERS :: else fi;
+		if :: top == 0 -> about[b] = 1; acceptors[b] = set; need[b] = SERVERS :: else fi;
 #endif
 		over }
 #endif
 
-	/* Promise. When enough have done so a document is proposed. */
-	:: atomic { about[b] == number[s] + 1 && !value[b] && promised[s] < b && who[b] & disk(s) ->
+	/* Promise. With a quorum of promises, a document is proposed. */
+	:: atomic { about[b] == number[s] + 1 && !value[b] && promised[s] < b && acceptors[b] & disk(s) ->
 		promised[s] = b;
-		heard[b] = heard[b] | disk(s);
+		responded[b] = responded[b] | disk(s);
 #ifndef NO_FINISH
 		if :: accepted[s] > found[b] -> found[b] = accepted[s] :: else fi;
 #endif
-		count(heard[b], m);
+		count(responded[b], m);
 		if
 		:: m < need[b]
 		:: m >= need[b] && found[b] > 0 -> value[b] = value[found[b]]; reach(FINISHED)
 		:: m >= need[b] && found[b] == 0 ->
 			value[b] = b;
 			called[b] = about[b];
-			base = who[b];
+			base = acceptors[b];
 			if
 			:: about[b] > 1 ->
 				set = members[decided[about[b] - 1]];
@@ -184,7 +184,7 @@ end:	do
 				amend();                        /* two at once */
 #endif
 #ifndef NO_WAIT
-				/* Other voters have to wait until the last change is a lease ago. */
+				/* The voters may change only one lease after their last change. */
 				if
 				:: ids(base) != ids(set) && ids(set) != voters && called[b] % ERA > 0 -> base = set
 				:: else
@@ -194,15 +194,15 @@ end:	do
 			fi;
 			members[b] = base
 		fi;
-		if :: value[b] > 0 -> heard[b] = 0; found[b] = 0 :: else fi;
+		if :: value[b] > 0 -> responded[b] = 0; found[b] = 0 :: else fi;
 		over }
 
 	/* Accept. */
-	:: d_step { about[b] == number[s] + 1 && value[b] && promised[s] <= b && accepted[s] != b && who[b] & disk(s) ->
+	:: d_step { about[b] == number[s] + 1 && value[b] && promised[s] <= b && accepted[s] != b && acceptors[b] & disk(s) ->
 		promised[s] = b;
 		accepted[s] = b;
-		heard[b] = heard[b] | disk(s);
-		count(heard[b], m);
+		responded[b] = responded[b] | disk(s);
+		count(responded[b], m);
 		if :: m >= need[b] -> decide(value[b]) :: else fi;
 		over }
 	od
@@ -212,7 +212,7 @@ end:	do
 
 proctype server(byte s) {
 end:	do
-	/* Hear what is in force. */
+	/* Learn a committed revision. */
 	:: atomic { number[s] < last ->
 		select(n : 1 .. last);
 		if :: n > number[s] && decided[n] > 0 -> adopt(s, n) :: else fi;
@@ -220,39 +220,40 @@ end:	do
 	/* Lose the disk. */
 	:: atomic { losses < LOSSES && !lost[s] -> lost[s] = true; losses++; adopt(s, 0) }
 #ifdef NO_WRITING
-	/* Restart, and know only what is in force. */
+	/* Restart, and forget everything except the active revision. */
 	:: atomic { promised[s] > 0 -> adopt(s, number[s]) }
 #endif
 	od
 }
 
 #ifdef NO_FETCHING
-#define follows(s) (number[s] == top)   /* who was away stays behind */
+#define follows(s) (number[s] == top)   /* a server that was offline never catches up */
 #else
 #define follows(s) true
 #endif
 
-/* With x switched off, and who was taken out and was told to stop. */
+/* The running servers: all except x and those that stopped after their removal. */
 #define out(s)   (number[s] == last && !(ids(members[decided[last]]) >> (s) & 1))
 #ifdef LEAVING
 #ifdef NO_PATIENCE
 #define here(s)  ((s) != x && !out(s))
 #else
-#define here(s)  ((s) != x && !(spread && out(s)))      /* when most of the others go by it */
+#define here(s)  ((s) != x && !(spread && out(s)))      /* once a majority runs that revision */
 #endif
 #else
 #define here(s)  ((s) != x)
 #endif
 
-/* There are enough of those who decide after `base`. */
+/* Assert that a quorum of the acceptors for `base` is running. */
 inline agree(x) {
-	convene();
+	find_acceptors();
 	m = 0;
 	for (j : 0 .. SERVERS - 1) { if :: here(j) && set & disk(j) && follows(j) -> m++ :: else fi };
 	assert(m >= n)
 }
 
-/* That can be asked for. Without x where there are three, and no disk is lost; and not if all are. */
+/* Require a quorum: with all servers up if any disk is left, and without x if there are at least
+ * three members and no disk is lost. */
 inline due(x) {
 	count(base, n);
 	m = 0;
@@ -260,7 +261,7 @@ inline due(x) {
 	if :: (x == SERVERS && m > 0) || (m == n && n > 2) -> agree(x) :: else fi
 }
 
-/* If nothing else happens: can those who are there change something, without x? */
+/* Assert that the running servers can commit a change without x, if nothing else happens. */
 inline survive(x) {
 	top = 0; best = 0;
 	for (j : 0 .. SERVERS - 1) { if :: here(j) && number[j] > top -> top = number[j] :: else fi };
@@ -274,9 +275,9 @@ inline survive(x) {
 			fi
 		};
 		due(x);
-		/* What was accepted is finished first. */
+		/* An accepted value is completed first. */
 #ifdef NO_TRUST
-		assert(best == 0);                      /* one complains, and nothing else can be proposed */
+		assert(best == 0);                      /* a server rejects it, which blocks all other proposals */
 #endif
 		if :: best > 0 -> base = members[value[best]]; due(x) :: else fi
 	:: else
@@ -292,14 +293,14 @@ end:	do
 		spread = (m > n / 2);
 		k = (n > 2 -> 0 : SERVERS);             /* of two members none may be missing */
 		do :: k <= SERVERS -> survive(k); k++ :: else -> break od;
-		/* All were there: who lost a disk has a vote again, and now any one of three may go. */
+		/* With all servers up, replaced disks regain their votes; then any one of three may fail. */
 #ifndef NO_RETURN
 		for (j : 0 .. SERVERS - 1) { if :: base >> j & lost[j] -> base = base & ~(1 << j) | disk(j) :: else fi };
 #endif
 		count(base, n);
 		if :: top > 0 && n > 2 -> for (k : 0 .. SERVERS - 1) { agree(k) } :: else fi;
 		over }
-	/* A lease has passed since most began to go by the last revision. */
+	/* A lease has passed since a majority activated the last revision. */
 	:: d_step { last > 0 && voters != ids(members[decided[last]]) ->
 		base = members[decided[last]];
 		count(base, n);
@@ -319,7 +320,7 @@ init { atomic {
 	run survivors();
 	for (i : 0 .. SERVERS - 1) {
 		run server(i);
-		for (j : 1 .. BALLOTS) { run question(i, j) }
+		for (j : 1 .. BALLOTS) { run request(i, j) }
 	};
 	over
 } }

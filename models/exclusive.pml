@@ -1,26 +1,25 @@
 /*
- * One data point of an exclusive system: who may hold it, and can two ever do so?
+ * One data point of an exclusive system never has two owners.
  *
- * docs/internals/leases.md has the protocol and its rules E1 to E10; README.md beside this
- * file says how it is run. Each rule can be left out (-D NO_E...), and then
- * the assertion in claimant() must be found broken.
+ * docs/internals/leases.md has the protocol and its rules E1 to E10, and README.md in this
+ * directory explains how to run the model. Each rule can be disabled (-D NO_E...), and Spin must
+ * then find the assertion in claimant() violated.
  *
- * Messages. What was sent is a fact that stays: it may arrive at once, late, after
- * what was sent later, twice, or never. So the network holds no state of its own.
- * A request may be on its way once its number was claimed, a release once it was
- * withdrawn; a claimant that pursues a number asks all the time, and the network loses
- * nearly all of it. An answer carries what is left of the lease since the sending
- * of the request that it answers.
+ * Messages. A message that was sent stays deliverable: it may arrive at once, late, out of order,
+ * twice or never. The network therefore needs no state. A request may be in flight once its number
+ * was claimed, and a release once it was withdrawn. A claimant that pursues a number sends requests
+ * continuously, and the network loses nearly all of them. An answer carries the lease that remains,
+ * counted from when its request was sent.
  *
- * Time. A tick is one of the fastest clock within the assumed drift, and LEASE is the
- * configured lease on the slowest one: lease x (1+r)/(1-r). What may happen early (a
- * faster claimant, a slower voter, a voluntary end) is a choice here. Only what must
- * happen in time holds the clock up: see due().
+ * Time. A tick is one of the fastest clock within the assumed drift, and LEASE is the configured
+ * lease on the slowest one: lease x (1+r)/(1-r). Events that may happen early (a faster claimant, a
+ * slower voter, a voluntary release) are nondeterministic choices. Only events with a deadline stop
+ * the clock: see due().
  *
- * Processes. A daemon that is frozen, slow, or dead is one whose turn does not come;
- * its guard's turn always comes in time. One that was killed lets go, withdraws and claims
- * with a new number; a machine that is switched off lets go at once. A node that is
- * claimant and voter is one of each, whose messages and faults happen to coincide.
+ * Processes. A frozen, slow or dead daemon is one that is not scheduled; its guard is always
+ * scheduled in time. A killed daemon releases, withdraws and claims with a new number; a host that
+ * is powered off releases at once. A node that is both claimant and voter is modelled as one of
+ * each, whose messages and faults happen to coincide.
  */
 
 #ifndef VOTERS
@@ -30,7 +29,7 @@
 #define CLAIMANTS 2
 #endif
 #ifndef CLAIMS
-#define CLAIMS    2             /* numbers that a claimant uses in all: 1, 2, ... */
+#define CLAIMS    2             /* the claim numbers per claimant: 1, 2, ... */
 #endif
 #ifndef LEASE
 #define LEASE     3
@@ -53,10 +52,10 @@
 #define MARGIN    HOOK
 #endif
 
-#define NOBODY    CLAIMANTS
+#define NO_OWNER    CLAIMANTS
 #define SILENT    (CLAIMANTS + 1)       /* lost its disk, and waits */
 
-/* What is never reached proves nothing: with -D SEEK=k the checker must get to k. */
+/* Guard against vacuous proofs: with -D SEEK=k, the checker must reach state k. */
 #define HELD        1
 #define RENEWED     2
 #define EXPIRED     3
@@ -66,7 +65,7 @@
 #define LOST_DISK   7
 #ifdef SEEK
 #define reach(k)  assert(k != SEEK)
-bool stolen, dropped, read, wiped;      /* happened, at the voters, since the start */
+bool stolen, dropped, read, wiped;      /* events at the voters since the start */
 bool had[CLAIMANTS];                    /* it has served */
 #define mark(flag) flag = true
 #else
@@ -76,17 +75,17 @@ bool had[CLAIMANTS];                    /* it has served */
 
 mtype = { gone, served, going };        /* `alive` not started; started; `down` started */
 
-byte number[CLAIMANTS];                 /* the last claim's */
+byte number[CLAIMANTS];                 /* the number of the last claim */
 bool pursued[CLAIMANTS];                /* ... which is neither withdrawn nor released */
-byte released[CLAIMANTS];               /* the highest number that was */
+byte released[CLAIMANTS];               /* the highest number that was released */
 mtype serving[CLAIMANTS] = gone;
-byte left[CLAIMANTS];                   /* served: until the lease ends; going: until `down` has */
+byte left[CLAIMANTS];                   /* served: until the lease ends; going: until `down` ends */
 
-byte owner[VOTERS] = NOBODY;            /* whose claim has the grant */
+byte owner[VOTERS] = NO_OWNER;            /* the claimant that has the grant */
 byte granted[VOTERS];                   /* that claim's number */
 byte waited[VOTERS];                    /* since the last positive answer, up to WAIT + 1 */
 
-typedef Answers { byte left[VOTERS] };  /* what the newest answer is still worth */
+typedef Answers { byte left[VOTERS] };  /* the remaining lease of the newest answer */
 Answers answer[CLAIMANTS];
 
 #if defined(NO_E2_SENDING) || defined(NO_E2_CURRENT) || defined(NO_E5_AGE)
@@ -102,17 +101,17 @@ byte i, j, n, age, best, count;         /* for one step only: all 0 between step
 
 #define waiting(v)  (waited[v] <= WAIT)
 #ifdef NO_E3_RECORD
-#define kept(v)     (waiting(v) && serving[owner[v]] != gone)   /* its record, at its newest */
+#define kept(v)     (waiting(v) && serving[owner[v]] != gone)   /* by the owner's newest record */
 #else
 #define kept(v)     waiting(v)
 #endif
 #ifdef NO_E4_MARK
-#define patient(v)  true                /* one more restart finds an empty, orderly disk */
+#define patient(v)  true                /* one more restart finds an empty but valid disk */
 #else
 #define patient(v)  !waiting(v)
 #endif
 
-/* best: for how long a quorum of answers is still worth something. */
+/* Set `best` to the remaining lease that a quorum of answers covers. */
 inline weigh(c) {
 	best = LEASE;
 	do
@@ -129,7 +128,7 @@ inline weigh(c) {
 #endif
 }
 
-/* A positive answer to number n leaves voter v. Only the current number's count (E2). */
+/* A positive answer to number n leaves voter v. It counts only for the current number (E2). */
 inline say_yes(c, v) {
 	if
 	:: pursued[c] && n == number[c] ->
@@ -139,23 +138,23 @@ inline say_yes(c, v) {
 	fi
 }
 
-/* E1 to E4: what a voter does with a request. */
+/* E1 to E4: a voter handles a request. */
 inline judge(c, v) {
 	if
 	:: owner[v] == SILENT -> skip
-	:: owner[v] == c && granted[v] > n -> skip              /* an old one */
+	:: owner[v] == c && granted[v] > n -> skip              /* a stale request */
 #ifdef NO_E2_CURRENT
-	:: owner[v] < NOBODY && owner[v] != c && once[c].by[v] -> say_yes(c, v)
+	:: owner[v] < NO_OWNER && owner[v] != c && once[c].by[v] -> say_yes(c, v)
 #endif
-	:: owner[v] < NOBODY && owner[v] != c && kept(v) -> skip
+	:: owner[v] < NO_OWNER && owner[v] != c && kept(v) -> skip
 	:: else ->
-		if :: owner[v] < NOBODY && owner[v] != c -> mark(stolen) :: else fi;
+		if :: owner[v] < NO_OWNER && owner[v] != c -> mark(stolen) :: else fi;
 		owner[v] = c; granted[v] = n; waited[v] = 0;
 		say_yes(c, v)
 	fi
 }
 
-/* What claimant c sent to voter v, in any order, late, twice, or never. */
+/* Deliver claimant c's messages to voter v: in any order, late, twice or never. */
 active [CLAIMANTS * VOTERS] proctype link() {
 	byte c = _pid / VOTERS, v = _pid % VOTERS;
 	do
@@ -169,9 +168,9 @@ active [CLAIMANTS * VOTERS] proctype link() {
 	:: atomic { owner[v] == c && released[c] > 0 ->
 		select(n : 1 .. released[c]);
 #ifndef NO_E1_NUMBER
-		if :: granted[v] > n -> goto late :: else fi;   /* it overtakes, or is overtaken */
+		if :: granted[v] > n -> goto late :: else fi;   /* a reordered release */
 #endif
-		owner[v] = NOBODY; granted[v] = 0; waited[v] = 0;
+		owner[v] = NO_OWNER; granted[v] = 0; waited[v] = 0;
 		mark(dropped);
 late:		over }
 #ifdef NO_E2_SENDING
@@ -185,13 +184,13 @@ active [CLAIMANTS] proctype claimant() {
 	do
 	:: atomic { !pursued[c] && serving[c] == gone && number[c] < CLAIMS ->
 #ifdef NUMBERS_REUSED
-		number[c] = 1;                                  /* it forgot what it had used */
+		number[c] = 1;                                  /* it forgot its earlier numbers */
 #else
 		number[c]++;
 #endif
 		pursued[c] = true }
 
-	/* Start `alive`, or push the deadline on (E5). */
+	/* Start `alive`, or extend the deadline (E5). */
 	:: atomic { pursued[c] && serving[c] != going ->
 		d_step { weigh(c);
 		if
@@ -200,7 +199,7 @@ active [CLAIMANTS] proctype claimant() {
 			left[c] = best;
 			count = 0;
 			for (j : 0 .. CLAIMANTS - 1) { count = count + (serving[j] != gone) };
-			assert(count == 1);                     /* the promise */
+			assert(count == 1);                     /* mutual exclusion */
 			reach(HELD);
 #ifdef SEEK
 			if
@@ -219,7 +218,7 @@ active [CLAIMANTS] proctype claimant() {
 		fi;
 		over } }
 
-	/* `down`, when it wants to or when its guard must. */
+	/* Start `down`, voluntarily or at the guard's deadline. */
 	:: atomic { serving[c] == served ->
 		if :: left[c] <= MARGIN -> reach(EXPIRED) :: else fi;
 		serving[c] = going;
@@ -238,29 +237,29 @@ active [VOTERS] proctype voter() {
 	byte v = _pid - CLAIMANTS * VOTERS - CLAIMANTS;
 	do
 	/* Restarted with its disk: as if it had answered just now (E4). */
-	:: atomic { owner[v] < NOBODY ->
+	:: atomic { owner[v] < NO_OWNER ->
 #ifdef NO_E1_DISK
-		owner[v] = NOBODY; granted[v] = 0; waited[v] = 0;
+		owner[v] = NO_OWNER; granted[v] = 0; waited[v] = 0;
 #elif defined(NO_E4_WAIT)
 		waited[v] = WAIT + 1;
 #else
 		waited[v] = 0;
 #endif
 		mark(read) }
-	/* Restarted without: silent. */
+	/* Restarted without its disk: it holds down. */
 	:: atomic { owner[v] != SILENT || waited[v] > 0 ->
 #ifdef NO_E4_SILENCE
-		owner[v] = NOBODY; granted[v] = 0; waited[v] = 0;
+		owner[v] = NO_OWNER; granted[v] = 0; waited[v] = 0;
 #else
 		owner[v] = SILENT; granted[v] = 0; waited[v] = 0;
 #endif
 		mark(wiped) }
-	/* Speaks again, with an empty disk. */
-	:: atomic { owner[v] == SILENT && patient(v) -> owner[v] = NOBODY; waited[v] = 0 }
+	/* Resumes voting, with an empty disk. */
+	:: atomic { owner[v] == SILENT && patient(v) -> owner[v] = NO_OWNER; waited[v] = 0 }
 	od
 }
 
-/* The guard acts in time, whatever became of the daemon (E10), and `down` ends in time. */
+/* The guard acts in time, regardless of the daemon (E10), and `down` ends in time. */
 #ifdef NO_E10
 #define due(c) (serving[c] == going && left[c] == 0)
 #else
@@ -278,7 +277,7 @@ active proctype time() {
 			}
 		};
 		for (j : 0 .. VOTERS - 1) {
-			if :: owner[j] != NOBODY && waiting(j) -> waited[j]++ :: else fi
+			if :: owner[j] != NO_OWNER && waiting(j) -> waited[j]++ :: else fi
 		};
 		over }
 	od

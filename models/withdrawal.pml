@@ -1,42 +1,42 @@
 /*
- * After the faults: how soon is a claim granted, whatever they left behind?
+ * After any faults, a claim is granted within a time bound.
  *
- * exclusive.pml says that never two hold a data point. This one says that the rules which
- * see to that leave nobody waiting (E6, E7). Claimant 0 wants the data point from now
- * on; claimant 1 has any past, and wants it no more (the plan names 0), or (DEAD) is
- * gone. One voter may be dead as well. The other voters' grants are any that a past
- * may leave: to nobody, to a number that is over and whose release was lost, to the
- * claim that claimant 1 still pursues. From now on each message arrives within the tick.
+ * exclusive.pml shows that a data point never has two owners. This model shows that the rules which
+ * ensure that do not block a claimant indefinitely (E6, E7). Claimant 0 wants the data point from
+ * now on. Claimant 1 has an arbitrary history, and either no longer wants it (the placement names
+ * 0) or is dead (DEAD). One voter may be dead too. The other voters have any grant that a history
+ * can leave: none, one for an obsolete number whose release was lost, or one for the claim that
+ * claimant 1 still pursues. From now on, every message arrives within one tick.
  *
- * LIMIT is the promise: with a live owner a few ticks, the patience of E6 among them; with
- * a dead one what the voters have to wait for, too.
+ * LIMIT is the bound. With a live owner it is a few ticks, including the timeout of E6. With a dead
+ * owner it also includes the voters' wait.
  */
 
 #define VOTERS   3
 #define QUORUM   2
-#define WAIT     8      /* the lease and what drift adds: longer than all else */
-#define PATIENCE 2      /* ping_timeout: a contested claim without its quorum is withdrawn then */
+#define WAIT     8      /* the lease plus drift: longer than all other times */
+#define TIMEOUT 2      /* ping_timeout: a contested claim without a quorum is then withdrawn */
 #ifdef DEAD
-#define LIMIT    (WAIT + PATIENCE + 1)
+#define LIMIT    (WAIT + TIMEOUT + 1)
 #else
-#define LIMIT    (PATIENCE + 1)
+#define LIMIT    (TIMEOUT + 1)
 #endif
 
-#define NOBODY   2
-#define OLD      1      /* a number of claimant 1 that is over */
+#define NO_OWNER   2
+#define OLD      1      /* an obsolete number of claimant 1 */
 #define PRESENT  2      /* the one that it may still pursue */
 
-byte owner[VOTERS] = NOBODY;
+byte owner[VOTERS] = NO_OWNER;
 byte granted[VOTERS];
 byte waited[VOTERS] = WAIT;     /* since the last positive answer */
 bool dead[VOTERS];
 bool pursued;                   /* claimant 1 pursues PRESENT */
-bool contested;                 /* and a voter asks it about that, for 0 was refused */
-byte patience = PATIENCE;
+bool contested;                 /* and a voter queries it, because 0 was refused */
+byte remaining = TIMEOUT;
 byte ticks;
 byte v, votes;
 
-/* The owner is asked, and says what is over (E7). */
+/* The owner answers a query with its obsolete numbers (E7). */
 #if defined(NO_E7) || defined(DEAD)
 #define over(v) false
 #else
@@ -44,7 +44,7 @@ byte v, votes;
 #endif
 
 init {
-	/* What the faults left. */
+	/* Choose the state that the faults left. */
 	atomic {
 		if :: pursued = true :: pursued = false fi;
 #ifdef DEAD
@@ -66,7 +66,7 @@ init {
 	};
 	do
 	:: d_step {
-		/* Claimant 1 renews what it has, or withdraws it. */
+		/* Claimant 1 renews or withdraws its claim. */
 		for (v : 0 .. VOTERS - 1) {
 			if
 			:: pursued && owner[v] == 1 && granted[v] == PRESENT -> waited[v] = 0
@@ -80,24 +80,24 @@ init {
 				(!dead[v] && owner[v] == 1 && granted[v] == PRESENT)
 		};
 		if
-		:: pursued && contested && patience == 0 -> pursued = false
-		:: pursued && contested && patience > 0 -> patience--
+		:: pursued && contested && remaining == 0 -> pursued = false
+		:: pursued && contested && remaining > 0 -> remaining--
 		:: else
 		fi;
 #endif
-		/* Claimant 0 asks everybody, and goes on doing so. */
+		/* Claimant 0 keeps requesting from all voters. */
 		votes = 0;
 		for (v : 0 .. VOTERS - 1) {
 			if
 			:: dead[v] -> skip
 			:: !dead[v] && owner[v] == 1 && (waited[v] >= WAIT || over(v)) -> owner[v] = 0
-			:: !dead[v] && owner[v] == NOBODY -> owner[v] = 0
+			:: !dead[v] && owner[v] == NO_OWNER -> owner[v] = 0
 			:: else
 			fi;
 			votes = votes + (owner[v] == 0 && !dead[v])
 		};
 		if
-		:: votes >= QUORUM -> ticks = 0; patience = 0   /* granted: nothing is left to say */
+		:: votes >= QUORUM -> ticks = 0; remaining = 0   /* granted: the bound is met */
 		:: else ->
 			ticks++;
 			for (v : 0 .. VOTERS - 1) {

@@ -1,1 +1,1 @@
-"""flip beside keepalived and serf, on a real network of namespaces, through the same faults."""
+"""Compares flip with keepalived and serf under the same faults, in network namespaces."""

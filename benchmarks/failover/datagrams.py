@@ -1,8 +1,7 @@
-"""Many datagrams per system call: ``sendmmsg`` and ``recvmmsg``, which Python lacks.
+"""Batched datagram I/O with ``sendmmsg`` and ``recvmmsg``, which Python lacks.
 
-The instruments of the lab handle some ten thousand datagrams a second beside the
-programs that they measure. The arrays are laid out once, and a batch costs one call
-however many datagrams are in it.
+The lab's instruments handle about 10,000 datagrams per second alongside the programs that they
+measure. The arrays are allocated once, and each batch costs one system call.
 """
 
 from __future__ import annotations
@@ -16,8 +15,8 @@ from collections.abc import Iterator, Sequence
 from ctypes import POINTER, Structure, c_char, c_int, c_size_t, c_uint32, c_void_p, pointer, sizeof
 
 PORT = 7007
-NUMBER = struct.Struct("=I")  # of the tick that a probe was sent at
-ANSWER = struct.Struct("=IB")  # the same, and the number of the node that answers
+NUMBER = struct.Struct("=I")  # the tick at which a probe was sent
+ANSWER = struct.Struct("=IB")  # that tick, and the number of the answering node
 _NAME = struct.Struct("=HH4s8x")  # struct sockaddr_in
 _CONTROL = 32  # bytes: a struct cmsghdr with a struct in_pktinfo, aligned
 IP_PKTINFO = 8
@@ -50,13 +49,13 @@ def _address(buffer: ctypes.Array[c_char], offset: int = 0) -> int:
 
 
 def udp(port: int = 0, *, asked: bool = False) -> socket.socket:
-    """A socket that never blocks, with buffers for all that waits while its process stands still.
+    """Return a non-blocking socket whose buffers can absorb a stall of its process.
 
-    Packets that wait for an address to be resolved are in the sender's buffer, so a
-    small one would let a few silent addresses keep all others from being probed.
+    Packets that wait for address resolution stay in the send buffer, so with a small one a few
+    unreachable addresses would block the probes of all others.
 
-    :param asked: whether the kernel is to note the address to which each datagram was
-        sent: before the socket has its port, or those that come first lack the note.
+    :param asked: whether the kernel records each datagram's destination address. This is set before
+        binding, or the first datagrams would lack the record.
     """
     one = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     for option in (33, 32):  # SO_RCVBUFFORCE, SO_SNDBUFFORCE
@@ -68,7 +67,7 @@ def udp(port: int = 0, *, asked: bool = False) -> socket.socket:
 
 
 class Probes:
-    """The same few octets to many addresses, sent in slices."""
+    """Sends the same short payload to ranges of addresses."""
 
     def __init__(self, descriptor: int, addresses: Sequence[str]) -> None:
         self._descriptor = descriptor
@@ -87,14 +86,14 @@ class Probes:
             message.vector_count = 1
 
     def send(self, number: int, begin: int, end: int) -> None:
-        """Send `number` to the addresses [begin, end); what cannot be sent is passed over."""
+        """Send `number` to the addresses [begin, end), skipping those that fail."""
         NUMBER.pack_into(self._payload, 0, number)
         while begin < end:
             begin += max(1, _call(_libc.sendmmsg, self._descriptor, self._messages, begin, end))
 
 
 class Answers:
-    """What comes back, as (address, number, node)."""
+    """Receives the answers to probes."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
@@ -111,7 +110,7 @@ class Answers:
             message.vector_count = 1
 
     def receive(self) -> Iterator[tuple[bytes, int, int]]:
-        """All that wait; addresses are packed."""
+        """Yield the packed address, tick and node of every pending answer."""
         count = BATCH
         while count == BATCH:
             count = _call(_libc.recvmmsg, self._descriptor, self._messages, 0, BATCH)
@@ -121,13 +120,12 @@ class Answers:
 
 
 class Echo:
-    """Answers each probe from the address that it was sent to, and says which node it is.
+    """Answers each probe from its destination address, and appends this node's number.
 
-    A message is received and sent back by two headers that share the sender's name
-    and the control data (IP_PKTINFO, in which the kernel puts the address asked, and
-    out of which it takes the one to answer from): no datagram is looked at here.
+    The receive and send headers share the sender's name and the control data (IP_PKTINFO, where the
+    kernel stores the destination and reads the source), so no datagram is parsed.
 
-    :param server: made with `asked`.
+    :param server: a socket that was created with `asked`.
     """
 
     def __init__(self, server: socket.socket, node: int) -> None:
@@ -139,9 +137,9 @@ class Echo:
         self._vectors = (_Vector * (2 * BATCH))()
         self._received, self._sent = (_Message * BATCH)(), (_Message * BATCH)()
         for index in range(BATCH):
-            number, who = self._vectors[2 * index], self._vectors[2 * index + 1]
+            number, sender = self._vectors[2 * index], self._vectors[2 * index + 1]
             number.base, number.length = _address(self._numbers, index * NUMBER.size), NUMBER.size
-            who.base, who.length = _address(self._node), 1
+            sender.base, sender.length = _address(self._node), 1
             for message, count in ((self._received[index], 1), (self._sent[index], 2)):
                 message.name = _address(self._names, index * _NAME.size)
                 message.name_length = _NAME.size
@@ -149,23 +147,23 @@ class Echo:
                 message.vector_count = count
                 message.control = _address(self._controls, index * _CONTROL)
                 message.control_length = _CONTROL
-        # The kernel notes in each header how long things were; they are as new from this.
+        # The kernel overwrites the lengths in each header; this copy restores them.
         self._fresh = bytes(self._received)
 
     def answer(self) -> None:
-        """Answer all that wait."""
+        """Answer all pending probes."""
         count = BATCH
         while count == BATCH:
             count = _call(_libc.recvmmsg, self._descriptor, self._received, 0, BATCH)
             if count:
                 ctypes.memmove(self._received, self._fresh, count * sizeof(_Message))
             begin = 0
-            while begin < count:  # an address that has just gone cannot be answered from
+            while begin < count:  # sending from an address that was just removed fails
                 sent = _call(_libc.sendmmsg, self._descriptor, self._sent, begin, count)
                 begin += max(1, sent)
 
 
-# Nothing waits; the address is gone, or nobody has it; the queue is full: one datagram is lost.
+# An empty or full queue, or a missing or unreachable address: at most one datagram is lost.
 _LOST = {
     errno.EAGAIN,
     errno.EINTR,
@@ -186,9 +184,9 @@ def _call(
     begin: int,
     end: int,
 ) -> int:
-    """How many went through; 0 where the first did not.
+    """Return the number of datagrams transferred; 0 if the first one failed.
 
-    :raises OSError: for a reason that no network has.
+    :raises OSError: for an error that is not a normal network condition.
     """
     first = ctypes.byref(messages, begin * sizeof(_Message))
     arguments = [c_int(descriptor), first, c_uint32(end - begin), c_int(socket.MSG_DONTWAIT)]

@@ -1,4 +1,4 @@
-"""What goes wrong, one at a time."""
+"""The faults that a trial can inject."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import signal
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from benchmarks.failover.lab import Lab, NotSettled
+from benchmarks.failover.lab import Lab, NotStable
 from benchmarks.failover.network import others
 
-SETTLE_LIMIT = 60.0  # seconds
+STABLE_LIMIT = 60.0  # seconds
 LOSS = 20  # percent
 
 
@@ -19,15 +19,15 @@ def _nothing(lab: Lab, node: int) -> None:
 
 @dataclass(frozen=True)
 class Fault:
-    """One kind.
+    """One kind of fault.
 
-    :ivar title: in the table.
-    :ivar begin: does it to a node of a lab; `end` undoes it after `seconds`, None for good.
-    :ivar before: what has to have happened already.
-    :ivar least: seconds that are looked at afterwards, in any case; `most`, if it finds no rest.
-    :ivar demands: whether the node's addresses have to move.
-    :ivar fine: whether all addresses are probed at every tick, for gaps of milliseconds.
-    :ivar loops: busy loops beside it, which many labs can share; nothing else runs then.
+    :ivar title: the row heading.
+    :ivar begin: injects the fault on a node; `end` undoes it after `seconds`, or never if None.
+    :ivar before: sets up the precondition.
+    :ivar least: minimum seconds to observe afterwards; `most` if the lab does not stabilize.
+    :ivar demands: whether the node's addresses must move.
+    :ivar fine: whether all addresses are probed at every tick, to measure gaps of milliseconds.
+    :ivar loops: the number of busy loops, which several labs can share; nothing else runs then.
     """
 
     name: str
@@ -49,8 +49,8 @@ def _stop(lab: Lab, node: int) -> None:
 
 def _crashed(lab: Lab, node: int) -> None:
     lab.crash(node)
-    if not lab.calm(1, SETTLE_LIMIT):
-        raise NotSettled(lab.describe())
+    if not lab.await_stable(1, STABLE_LIMIT):
+        raise NotStable(lab.describe())
 
 
 def _freeze(lab: Lab, node: int) -> None:
@@ -62,16 +62,16 @@ def _thaw(lab: Lab, node: int) -> None:
 
 
 def _isolate(lab: Lab, node: int) -> None:
-    _mute(lab, node)
-    _deafen(lab, node)
+    _block_outbound(lab, node)
+    _block_inbound(lab, node)
 
 
-def _mute(lab: Lab, node: int) -> None:
+def _block_outbound(lab: Lab, node: int) -> None:
     nodes = lab.network.nodes
     lab.network.drop([nodes[node]], others(nodes, nodes[node]))
 
 
-def _deafen(lab: Lab, node: int) -> None:
+def _block_inbound(lab: Lab, node: int) -> None:
     nodes = lab.network.nodes
     lab.network.drop(others(nodes, nodes[node]), [nodes[node]])
 
@@ -93,8 +93,8 @@ FAULTS = {
         Fault("agent", "agent crash", Lab.kill, 15, 20, demands=True),
         Fault("freeze", "freeze 8 s", _freeze, 8, 30, seconds=8, end=_thaw),
         Fault("isolated", "isolated 15 s", _isolate, 8, 50, seconds=15, end=_heal),
-        Fault("deaf", "hears nobody 15 s", _deafen, 8, 50, seconds=15, end=_heal),
-        Fault("mute", "unheard 15 s", _mute, 8, 50, seconds=15, end=_heal),
+        Fault("deaf", "inbound blocked 15 s", _block_inbound, 8, 50, seconds=15, end=_heal),
+        Fault("mute", "outbound blocked 15 s", _block_outbound, 8, 50, seconds=15, end=_heal),
         Fault("loss", f"{LOSS} % loss 60 s", _lose, 4, 15, seconds=60, end=_heal),
         Fault("busy", "4 busy loops 60 s", _nothing, 3, 15, seconds=60, loops=4),
     )

@@ -1,4 +1,4 @@
-"""What flip should do beside the others, and whether it does."""
+"""flip's performance targets, some relative to other programs, and their evaluation."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from statistics import median
 
-from benchmarks.failover.contest import LEASE, PROGRAMS, SHORTEST
+from benchmarks.failover.contenders import LEASE, PROGRAMS, SHORTEST
 from benchmarks.failover.faults import FAULTS
-from benchmarks.failover.flips import FAST, README
+from benchmarks.failover.flip_program import DEFAULT_TIMERS, FAST
 from benchmarks.failover.grid import Result
 from benchmarks.failover.measures import Outcome
 from benchmarks.failover.table import seconds
@@ -19,11 +19,11 @@ Measure = Callable[[Sequence[Outcome]], float]
 ORDINARY = ("flip", "flip-fast")
 EXCLUSIVE = ("flip-exclusive", "flip-fast-exclusive")
 ALL = ("flip", "flip-wait", "flip-exclusive", "flip-fast", "flip-fast-exclusive")
-AT_ONCE = 0.020  # seconds between an owner that lets go and the next
+HANDOVER_GAP = 0.020  # seconds between a release and the next acquisition
 THAWED, HEALED = 0.050, 0.100  # seconds
-IN_STEP = 0.060  # the same for very many addresses, by their kernels
-GRANTED = 0.3  # seconds more than detection and lease
-PROMPT = 0.0005  # seconds: what the table shows as 0
+BULK_HANDOVER_GAP = 0.060  # the same for very many addresses, by kernel events
+GRANT_ALLOWANCE = 0.3  # seconds allowed beyond detection and lease
+NEGLIGIBLE = 0.0005  # seconds; the table rounds this to 0
 
 
 def _gap(outcomes: Sequence[Outcome]) -> float:
@@ -56,10 +56,10 @@ def _endless(outcomes: Sequence[Outcome]) -> float:
 
 @dataclass(frozen=True)
 class Goal:
-    """One measure of one fault, and what it should not exceed.
+    """An upper limit for one measure of one fault.
 
     :ivar limit: seconds, or a count.
-    :ivar rival: the program whose own measure is multiplied with the limit.
+    :ivar rival: if set, the limit is a factor of this program's value.
     """
 
     fault: str
@@ -71,8 +71,8 @@ class Goal:
 
 
 def _detected(times: tuple[int, int], lease: float) -> float:
-    """Until an owner is down and its lease over, seconds."""
-    return (sum(times) + lease) / 1000 + GRANTED
+    """Return the seconds until an owner is declared down and its lease has expired."""
+    return (sum(times) + lease) / 1000 + GRANT_ALLOWANCE
 
 
 def _goals(count: int) -> Iterator[Goal]:
@@ -82,44 +82,44 @@ def _goals(count: int) -> Iterator[Goal]:
     for program in ALL:
         for fault in ("stop", "return"):
             if count > FEW:
-                yield Goal(fault, program, "no owner", _none, IN_STEP)
+                yield Goal(fault, program, "no owner", _none, BULK_HANDOVER_GAP)
             else:
-                yield Goal(fault, program, "gap", _gap, AT_ONCE)
-            yield Goal(fault, program, "two owners", _two, PROMPT)
+                yield Goal(fault, program, "gap", _gap, HANDOVER_GAP)
+            yield Goal(fault, program, "two owners", _two, NEGLIGIBLE)
         yield Goal("loss", program, "needless moves", _needless, 0)
         yield Goal("busy", program, "needless moves", _needless, 0)
         for fault in ("isolated", "deaf", "mute"):
             yield Goal(fault, program, "gap after, at worst", _after_at_worst, HEALED)
         yield Goal("freeze", program, "gap after", _after, THAWED)
     for program in ORDINARY:
-        yield Goal("agent", program, "addresses with two owners for ever", _endless, 0)
+        yield Goal("agent", program, "addresses with two owners indefinitely", _endless, 0)
     for program, times, lease in (
-        ("flip-wait", README, LEASE),
-        ("flip-exclusive", README, 2 * sum(README)),
+        ("flip-wait", DEFAULT_TIMERS, LEASE),
+        ("flip-exclusive", DEFAULT_TIMERS, 2 * sum(DEFAULT_TIMERS)),
         ("flip-fast-exclusive", FAST, SHORTEST),
     ):
-        yield Goal("agent", program, "two owners", _two, PROMPT)
+        yield Goal("agent", program, "two owners", _two, NEGLIGIBLE)
         yield Goal("agent", program, "gap", _gap, _detected(times, lease))
     for program in EXCLUSIVE:
         for fault in ("freeze", "isolated", "deaf", "mute"):
-            yield Goal(fault, program, "two owners", _two, PROMPT)
+            yield Goal(fault, program, "two owners", _two, NEGLIGIBLE)
 
 
 def verdicts(results: Sequence[Result]) -> list[tuple[bool, str]]:
-    """Whether each goal is met of which anything is known, and in words what and by how much."""
+    """Return, for each goal that has results, whether it is met and a description."""
     found = []
     for count in sorted({trial.addresses for trial, _ in results}):
         for goal in _goals(count):
             mine = _of(results, count, goal.fault, goal.program)
             limit = goal.limit
-            words = ""
+            suffix = ""
             if goal.rival is not None:
                 rivals = _of(results, count, goal.fault, goal.rival)
                 if not rivals:
                     continue
                 theirs = goal.measure(rivals)
                 limit = limit * theirs
-                words = f" ({goal.limit:g} x {seconds(theirs)} of {PROGRAMS[goal.rival].title})"
+                suffix = f" ({goal.limit:g} x {seconds(theirs)} of {PROGRAMS[goal.rival].title})"
             if mine:
                 value = goal.measure(mine)
                 counted = goal.measure in (_needless, _endless)
@@ -128,7 +128,7 @@ def verdicts(results: Sequence[Result]) -> list[tuple[bool, str]]:
                 )
                 text = f"{count}, {FAULTS[goal.fault].title}, {PROGRAMS[goal.program].title}, "
                 found.append(
-                    (value <= limit, f"{text}{goal.title}: {shown}, at most {most}{words}")
+                    (value <= limit, f"{text}{goal.title}: {shown}, at most {most}{suffix}")
                 )
     return found
 

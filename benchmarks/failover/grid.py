@@ -1,4 +1,4 @@
-"""Many trials, several labs at once, each result kept in a file as soon as it is there."""
+"""Runs many trials in parallel labs, and stores each result as soon as it is available."""
 
 from __future__ import annotations
 
@@ -14,25 +14,25 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.failover.faults import FAULTS
-from benchmarks.failover.measures import Costs, Outcome, Spread, stood_still
+from benchmarks.failover.measures import Costs, Outcome, Spread, host_stall
 from benchmarks.failover.trial import FEW, READY, Trial
 from flip.config.sections.address_settings import sweep
 
 ROOT = Path(__file__).parents[2]
 REALTIME = ["chrt", "--rr", "10"]
-STILL = 0.3  # seconds; by more no program is to be judged
+MAX_STALL = 0.3  # seconds; a trial with a longer host stall is discarded
 QUEUES = Path("/proc/net/softnet_stat")
 BACKLOG = Path("/proc/sys/net/core/netdev_max_backlog")
-DEEP = 20_000  # frames; a few labs of 50 addresses fill shorter queues
+MIN_BACKLOG = 20_000  # frames; a few labs of 50 addresses overflow shorter queues
 LOOP = "while True: pass"
 SPREADS = ("gap", "gap_after", "two", "none")
 Result = tuple[Trial, Outcome]
 
 
 class Results:
-    """What is known already: one line of JSON per trial.
+    """The stored results: one line of JSON per trial.
 
-    :param path: of the file.
+    :param path: the results file.
     """
 
     def __init__(self, path: Path) -> None:
@@ -46,25 +46,25 @@ class Results:
                 self._known[Trial(**entry["trial"])] = outcome(entry["outcome"])
 
     def add(self, trial: Trial, found: Outcome) -> None:
-        """Keep one more."""
+        """Store the outcome of a trial."""
         entry = {"trial": asdict(trial), "outcome": asdict(found)}
         with self._lock, self._path.open("a") as file:
             self._known[trial] = found
             file.write(json.dumps(entry) + "\n")
 
     def missing(self, trials: Iterable[Trial]) -> list[Trial]:
-        """Those of which nothing is known yet."""
+        """Return the trials that have no result yet."""
         return [trial for trial in trials if trial not in self._known]
 
     def of(self, trials: Iterable[Trial]) -> Iterator[Result]:
-        """What is known of these."""
+        """Yield the stored results of these trials."""
         for trial in trials:
             if trial in self._known:
                 yield trial, self._known[trial]
 
 
 def outcome(fields: dict[str, Any]) -> Outcome:
-    """An outcome from its JSON."""
+    """Build an outcome from its JSON fields."""
     spreads = {name: Spread(**fields[name]) for name in SPREADS}
     return Outcome(**{**fields, **spreads, "costs": Costs(**fields["costs"])})
 
@@ -77,7 +77,7 @@ def trials(
     *,
     one_owner: bool = False,
 ) -> list[Trial]:
-    """The product of it all, a repetition of everything before the next one."""
+    """Return every combination, ordered so that each repetition completes before the next."""
     return [
         Trial(program, fault, count, run, one_owner)
         for run in range(1, runs + 1)
@@ -87,34 +87,34 @@ def trials(
     ]
 
 
-def overflowed(text: str) -> int:
-    """How many frames a kernel has thrown away because its processors' queues were full.
+def dropped_frames(text: str) -> int:
+    """Return the number of frames that the kernel dropped because a per-CPU queue was full.
 
     All labs share these queues, so a lab that fills one disturbs the others.
 
-    :param text: of /proc/net/softnet_stat, a line per processor, hexadecimal.
+    :param text: the contents of /proc/net/softnet_stat: one hexadecimal line per CPU.
     """
     return sum(int(line.split()[1], 16) for line in text.splitlines())
 
 
-def shallow(backlog: int) -> str:
-    """What to do about queues that are too short for labs side by side; empty: nothing."""
-    if backlog >= DEEP:
+def backlog_advice(backlog: int) -> str:
+    """Return advice if the queues are too short for parallel labs, or an empty string."""
+    if backlog >= MIN_BACKLOG:
         return ""
     return (
-        f"the kernel throws frames away when {backlog} wait for a processor, and trials in which"
-        f" it does are not counted: sysctl -w net.core.netdev_max_backlog={DEEP}"
+        f"the kernel drops frames when {backlog} are queued for a CPU, and trials in which"
+        f" it does are discarded: sysctl -w net.core.netdev_max_backlog={MIN_BACKLOG}"
     )
 
 
 class Grid:
-    """Performs trials.
+    """Runs trials.
 
-    :param parallel: how many labs at once.
-    :param deadline: no trial begins after this time (`time.monotonic`).
-    :param realtime: whether labs go before all else that this machine does.
-    :param kept: a directory for all that the programs write, if it is to be kept.
-    :ivar failed: what came to nothing, in words.
+    :param parallel: the number of concurrent labs.
+    :param deadline: no trial starts after this time (`time.monotonic`).
+    :param realtime: whether labs run with real-time priority.
+    :param kept: a directory in which to keep the programs' files, or None.
+    :ivar failed: a description of each failed trial.
     """
 
     def __init__(
@@ -132,44 +132,44 @@ class Grid:
         self._realtime = realtime
         self._kept = kept
         self._running: set[subprocess.Popen[str]] = set()
-        self._lost: dict[Trial, int] = {}  # what had been thrown away when each began
+        self._lost: dict[Trial, int] = {}  # dropped frames at the start of each trial
         self._left = 0
         self._lock = threading.Lock()
 
     def run(self, wanted: Sequence[Trial]) -> None:
-        """Perform what is missing, in order, and say on stderr how far it has come.
+        """Run the missing trials, and report progress on stderr.
 
-        First what can run side by side; then what loads the machine, all programs
-        under the same load; then what fills the kernel's table of neighbours, which
-        all namespaces share, one by one.
+        Independent trials run first, in parallel. Those with busy loops follow, in batches under
+        the same load. Those that fill the kernel's neighbour table, which all namespaces share, run
+        last and one at a time.
         """
-        if advice := shallow(int(BACKLOG.read_text())):
+        if advice := backlog_advice(int(BACKLOG.read_text())):
             print(advice, file=sys.stderr, flush=True)
         missing = self._results.missing(wanted)
         self._left = len(missing)
         few = [trial for trial in missing if trial.addresses <= FEW]
-        quiet = [trial for trial in few if not FAULTS[trial.fault].loops]
-        loud = [trial for trial in few if FAULTS[trial.fault].loops]
+        unloaded = [trial for trial in few if not FAULTS[trial.fault].loops]
+        loaded = [trial for trial in few if FAULTS[trial.fault].loops]
         many = [trial for trial in missing if trial.addresses > FEW]
         try:
-            self._side_by_side(quiet)
-            for first in range(0, len(loud), self._parallel):
-                self._together(loud[first : first + self._parallel])
+            self._run_in_parallel(unloaded)
+            for first in range(0, len(loaded), self._parallel):
+                self._run_under_load(loaded[first : first + self._parallel])
             for trial in many:
-                (self._together if FAULTS[trial.fault].loops else self._one)([trial])
+                (self._run_under_load if FAULTS[trial.fault].loops else self._run_alone)([trial])
         finally:
             self._end()
 
-    def _side_by_side(self, chosen: Sequence[Trial]) -> None:
+    def _run_in_parallel(self, chosen: Sequence[Trial]) -> None:
         with ThreadPoolExecutor(self._parallel) as pool:
             try:
                 list(pool.map(self._perform, chosen))
             except BaseException:
-                self._deadline = 0  # for those that wait for a thread
-                self._end()  # for those that the threads wait for
+                self._deadline = 0  # cancels the queued trials
+                self._end()  # stops the running trials
                 raise
 
-    def _one(self, alone: Sequence[Trial]) -> None:
+    def _run_alone(self, alone: Sequence[Trial]) -> None:
         for trial in alone:
             self._perform(trial)
 
@@ -177,8 +177,8 @@ class Grid:
         if time.monotonic() < self._deadline:
             self._finish(trial, self._start(trial))
 
-    def _together(self, batch: Sequence[Trial]) -> None:
-        """Several under the same busy loops."""
+    def _run_under_load(self, batch: Sequence[Trial]) -> None:
+        """Run several trials under the same busy loops."""
         if time.monotonic() >= self._deadline:
             return
         fault = FAULTS[batch[0].fault]
@@ -190,20 +190,20 @@ class Grid:
         ]
         loops = [subprocess.Popen([sys.executable, "-c", LOOP]) for _ in range(fault.loops)]
         try:
-            _go_on(ready)
+            _release(ready)
             time.sleep(fault.seconds or 0)
         finally:
             for loop in loops:
                 loop.kill()
                 loop.wait()
-        _go_on(ready)
+        _release(ready)
         for trial, process in running:
             self._finish(trial, process)
 
     def _start(self, trial: Trial) -> subprocess.Popen[str]:
-        self._lost[trial] = overflowed(QUEUES.read_text())
+        self._lost[trial] = dropped_frames(QUEUES.read_text())
         words = [json.dumps(asdict(trial)), str(self._kept or "")]
-        # Not where programs are to compete with busy loops.
+        # No real-time priority if the programs must compete with busy loops.
         first = [] if FAULTS[trial.fault].loops or not self._realtime else REALTIME
         process = subprocess.Popen(
             [*first, sys.executable, "-m", "benchmarks.failover.trial", *words],
@@ -216,21 +216,21 @@ class Grid:
 
     def _finish(self, trial: Trial, process: subprocess.Popen[str]) -> None:
         output, errors = process.communicate()
-        lost = overflowed(QUEUES.read_text()) - self._lost.pop(trial)
+        lost = dropped_frames(QUEUES.read_text()) - self._lost.pop(trial)
         with self._lock:
             self._running.discard(process)
             self._left -= 1
         what = f"{trial.program}, {trial.fault}, {trial.addresses} addresses, run {trial.run}"
         if process.returncode:
-            said = (errors.strip().splitlines() or [f"exit status {process.returncode}"])[-1]
-            self._fail(f"{what}: {said}")
+            error = (errors.strip().splitlines() or [f"exit status {process.returncode}"])[-1]
+            self._fail(f"{what}: {error}")
             return
         found = outcome(json.loads(output.splitlines()[-1]))
-        if (still := stood_still(found)) > STILL + sweep(trial.addresses):
-            self._fail(f"{what}: not counted, for the host stood still for {still:.1f} s")
+        if (stall := host_stall(found)) > MAX_STALL + sweep(trial.addresses):
+            self._fail(f"{what}: discarded, because the host stalled for {stall:.1f} s")
             return
         if lost:
-            self._fail(f"{what}: not counted, for the host threw {lost} frames away")
+            self._fail(f"{what}: discarded, because the host dropped {lost} frames")
             return
         self._results.add(trial, found)
         line = f"{self._left} left; {what}: gap {found.gap.median:.3f} s,"
@@ -242,7 +242,7 @@ class Grid:
         print(f"FAILED {words}", file=sys.stderr, flush=True)
 
     def _end(self) -> None:
-        """Let the labs that still run take themselves down."""
+        """Terminate the running labs, and wait for their cleanup."""
         with self._lock:
             running = list(self._running)
         for process in running:
@@ -251,7 +251,7 @@ class Grid:
             process.wait()
 
 
-def _go_on(processes: Iterable[subprocess.Popen[str]]) -> None:
+def _release(processes: Iterable[subprocess.Popen[str]]) -> None:
     for process in processes:
         assert process.stdin is not None
         process.stdin.write("\n")

@@ -15,12 +15,12 @@ from collections.abc import Callable
 from pathlib import Path
 from statistics import median
 
-from benchmarks.failover.ending import end_in_order
-from benchmarks.failover.flips import BASELINE, ROOT
+from benchmarks.failover.flip_program import BASELINE, ROOT
 from benchmarks.failover.grid import Grid, Results, trials
 from benchmarks.failover.lab import MEGABYTE
 from benchmarks.failover.measures import Outcome
 from benchmarks.failover.programs import missing
+from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.trial import Trial
 from tests.network.namespaces import unavailable
 
@@ -89,7 +89,7 @@ def main() -> int:
     args = parser.parse_args()
     if lacking := missing(["ip", "bridge", "nft", "keepalived"]) or unavailable():
         parser.error(lacking)
-    end_in_order()
+    install_signal_handlers()
     wanted = {
         (fault, timers, count): [
             trials([name + timers], [fault], [count], max(1, args.runs // divisor), one_owner=True)

@@ -1,4 +1,4 @@
-"""One lab: a network, the instruments on it, and a program that serves addresses."""
+"""One lab: a network, its instruments, and a program that serves addresses."""
 
 from __future__ import annotations
 
@@ -24,34 +24,34 @@ from tests.network.namespaces import Host, Lan
 ROOT = Path(__file__).parents[2]
 TICKS = os.sysconf("SC_CLK_TCK")
 PAGE = os.sysconf("SC_PAGE_SIZE")
-CALM = 2.0  # seconds without an event, all served by one: it has settled
-START_LIMIT = 90.0  # seconds from the start until it has
+STABLE_FOR = 2.0  # seconds without an event, with one owner per address
+START_LIMIT = 90.0  # seconds allowed until the lab is first stable
 POLL = 0.05  # seconds
 MEGABYTE = 1e6
 
 
-class NotSettled(Exception):
-    """The addresses did not come to have one owner each."""
+class NotStable(Exception):
+    """The addresses did not end up with one owner each."""
 
 
 class InstrumentFailed(Exception):
-    """What measures has ended before it was told to."""
+    """An instrument exited prematurely."""
 
 
 class Usage(NamedTuple):
-    """What a program takes on one node: CPU seconds so far, bytes of memory now."""
+    """A program's usage on one node: CPU seconds so far, and current memory in bytes."""
 
     cpu: float
     rss: int
 
 
 class Lab:
-    """A context manager: everything runs within it, and nothing is left after it.
+    """A context manager that owns all processes and namespaces of a lab, and removes them.
 
-    :param count: how many addresses.
-    :param nodes: how many servers.
-    :param sample: how many addresses are probed at every tick, and
-    :param slower: every how many ticks the others are.
+    :param count: the number of addresses.
+    :param nodes: the number of servers.
+    :param sample: the number of addresses that are probed at every tick.
+    :param slower: the number of ticks between probes of the other addresses.
     """
 
     def __init__(
@@ -102,10 +102,10 @@ class Lab:
         self._lan.close()
 
     def start(self, nodes: int | None = None) -> None:
-        """Start the program, and the client's probes.
+        """Start the program and the client's probes.
 
-        :param nodes: on the first so many; None: on all.
-        :raises NotSettled: it comes to no rest.
+        :param nodes: the number of nodes to start; None for all.
+        :raises NotStable: the lab does not stabilize.
         """
         for node in range(len(self.network.nodes) if nodes is None else nodes):
             self.program.start(node)
@@ -114,29 +114,29 @@ class Lab:
         self._prober.stdin.write("\n".join([*self.addresses, "", ""]))
         self._prober.stdin.flush()
         self._listener.start()
-        if not self.calm(0, START_LIMIT):
-            raise NotSettled(self.describe())
+        if not self.await_stable(0, START_LIMIT):
+            raise NotStable(self.describe())
 
-    def calm(self, least: float, most: float) -> bool:
-        """Wait until all are served by one node each and nothing changes any more.
+    def await_stable(self, least: float, most: float) -> bool:
+        """Wait until every address has one owner and nothing changes; return False on timeout.
 
-        :param least: seconds that it waits in any case.
-        :param most: after so many it gives up, and returns False.
-        :raises NotSettled: a daemon has ended that nobody asked to.
-        :raises InstrumentFailed: so has the client's prober.
+        :param least: the minimum wait, in seconds.
+        :param most: the timeout, in seconds.
+        :raises NotStable: a daemon exited unexpectedly.
+        :raises InstrumentFailed: the client's prober exited.
         """
-        begun = restless = time.monotonic()
+        begun = last_change = time.monotonic()
         while (now := time.monotonic()) < begun + most:
             with self._lock:
                 if self.events:
-                    restless = max(restless, self.events[-1].at)
-                moving = now < restless + POLL  # to look at thousands would disturb them
+                    last_change = max(last_change, self.events[-1].at)
+                moving = now < last_change + POLL  # a scan of all addresses would disturb it
                 if not moving and (self._silent or not self._has_one_owner_each()):
-                    restless = now
-            if now >= begun + least and now >= restless + CALM:
+                    last_change = now
+            if now >= begun + least and now >= last_change + STABLE_FOR:
                 return True
             if failed := self.program.failed():
-                raise NotSettled(failed)
+                raise NotStable(failed)
             if status := self._prober.poll():
                 raise InstrumentFailed(f"the prober ended with {status}: see its traceback")
             time.sleep(POLL)
@@ -146,24 +146,24 @@ class Lab:
         return all(len(self._holders.of(address)) == 1 for address in self.addresses)
 
     def describe(self) -> str:
-        """Who serves how many, for a message."""
+        """Summarize how many addresses each node serves, for an error message."""
         owners = [sorted(nodes) for nodes in self.owners().values()]
         found = sorted((group, owners.count(list(group))) for group in {*map(tuple, owners)})
         served = ", ".join(
-            f"{count} by {' and '.join(self.program.name(n) for n in group) or 'nobody'}"
+            f"{count} by {' and '.join(self.program.name(n) for n in group) or 'no node'}"
             for group, count in found
         )
         return f"{served}; {self._silent} silent"
 
     def owners(self) -> dict[str, set[int]]:
-        """Which living nodes have which address now."""
+        """Return the live nodes that currently have each address."""
         with self._lock:
             return {address: self._holders.of(address) for address in self.addresses}
 
     def finish(self) -> dict[str, list[Silence]]:
-        """End the client's probes; when each address was silent.
+        """Stop the client's probes, and return the silences of each address.
 
-        :raises InstrumentFailed: they had ended before.
+        :raises InstrumentFailed: the prober had already exited.
         """
         assert self._prober.stdin is not None
         self._prober.stdin.close()
@@ -177,25 +177,25 @@ class Lab:
         }
 
     def blurred(self, begin: float, end: float) -> float:
-        """After `finish`: the longest time in [begin, end] without any probe."""
+        """Return the longest time in [begin, end] without any probe; call after `finish`."""
         late = [b - a for a, b in self._report["late"] if a <= end and b >= begin]
         return max(late, default=0.0)
 
-    # What faults do
+    # Fault injection
 
     def kill(self, node: int) -> None:
-        """SIGKILL to every process of the program on a node, as if at the same moment."""
-        # Else keepalived's child, which is told of its parent's end, may clean up before its own.
+        """Kill every process of the program on a node, as if simultaneously."""
+        # Stop them first, or keepalived's child may see its parent die and clean up.
         self.signal(node, signal.SIGSTOP)
         self.signal(node, signal.SIGKILL)
         self.program.ended(node)
 
     def signal(self, node: int, number: signal.Signals) -> None:
-        """A signal to every process of the program on a node."""
+        """Send a signal to every process of the program on a node."""
         _signal(self._processes(node), number)
 
     def crash(self, node: int) -> None:
-        """Power off."""
+        """Simulate a power failure on a node."""
         pids = self._processes(node)
         with self._lock:
             self.died[node] = time.monotonic()
@@ -205,7 +205,7 @@ class Lab:
         self.program.ended(node)
 
     def boot(self, node: int) -> None:
-        """Power on: the network comes up, then the program starts."""
+        """Simulate a boot: bring the network up, then start the program."""
         self.network.forget(self.network.nodes[node])
         deadline = time.monotonic() + START_LIMIT
         while self._has(node) and time.monotonic() < deadline:
@@ -220,10 +220,10 @@ class Lab:
         with self._lock:
             return any(self._holders.has(node, address) for address in self.addresses)
 
-    # What is looked at
+    # Measurement
 
     def usage(self) -> list[Usage]:
-        """Per node."""
+        """Return the program's usage on each node."""
         return [
             Usage(
                 sum(one.cpu for one in found),
@@ -233,12 +233,12 @@ class Lab:
             for found in [[one for pid in self._processes(node) for one in _usage(pid)]]
         ]
 
-    def spare(self, process: subprocess.Popen[str]) -> None:
-        """Count a process that was started on a node as one of the instruments."""
+    def add_instrument(self, process: subprocess.Popen[str]) -> None:
+        """Mark a process on a node as an instrument, so that faults and usage exclude it."""
         self._instruments.add(process.pid)
 
     def _processes(self, node: int) -> list[int]:
-        """Those of the program on a node."""
+        """Return the PIDs of the program on a node."""
         namespace = self.network.nodes[node].namespace
         listed = subprocess.run(
             ["ip", "netns", "pids", namespace], check=True, text=True, capture_output=True
@@ -251,7 +251,7 @@ class Lab:
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
             cwd=ROOT,
         )  # fmt: skip
-        self.spare(process)
+        self.add_instrument(process)
         return process
 
     def _watch(self, node: int, responder: subprocess.Popen[str]) -> None:
@@ -280,19 +280,19 @@ def _signal(pids: Iterable[int], number: signal.Signals) -> None:
 
 
 def _usage(pid: int) -> list[Usage]:
-    """Of a process and its children that have ended; nothing of one that has gone."""
+    """Return the usage of a process and its exited children; empty if it is gone."""
     try:
         text = Path(f"/proc/{pid}/stat").read_text()
         threads = [one.read_text() for one in Path(f"/proc/{pid}/task").glob("*/schedstat")]
     except (FileNotFoundError, ProcessLookupError):
         return []
     fields = text.rpartition(")")[2].split()
-    own = sum(int(line.split()[0]) for line in threads) / 1e9  # a tick is 1 % of a second
+    own = sum(int(line.split()[0]) for line in threads) / 1e9  # ticks of 10 ms are too coarse
     return [Usage(own + sum(map(int, fields[13:15])) / TICKS, int(fields[21]) * PAGE)]
 
 
 def rates(before: list[Usage], after: list[Usage], seconds: float) -> list[float]:
-    """Percent of a core per node."""
+    """Return the CPU usage of each node, in percent of a core."""
     return [
         100 * max(0.0, new.cpu - old.cpu) / seconds
         for old, new in itertools.zip_longest(before, after, fillvalue=Usage(0, 0))

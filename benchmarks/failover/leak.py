@@ -1,4 +1,4 @@
-"""Thousands of handoffs between daemons that stay: what they have left of memory and open files."""
+"""The memory and open files of long-running daemons over thousands of handovers."""
 
 from __future__ import annotations
 
@@ -8,44 +8,44 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks.failover.contest import LEASE
-from benchmarks.failover.flips import Flip, provided
-from benchmarks.failover.lab import MEGABYTE, Lab, NotSettled
+from benchmarks.failover.contenders import LEASE
+from benchmarks.failover.flip_program import Flip, provider_system
+from benchmarks.failover.lab import MEGABYTE, Lab, NotStable
 from benchmarks.failover.network import Network
 from flip.control.client import request
 
 ADDRESSES = 1000
 HANDOFFS = 10_000
-WARM = 2000  # handoffs after which a daemon has what it needs
-MORE = 5.0  # MB that one may have grown since
+WARM = 2000  # handovers until a daemon has warmed up
+MAX_GROWTH = 5.0  # MB of growth allowed after that
 LIMIT = 60.0  # seconds for one drain
 POLL = 0.05  # seconds
 
 
-class Drained(Flip):
-    """flip with addresses of its own."""
+class DrainableFlip(Flip):
+    """flip with the address provider and access to its control sockets."""
 
     def __init__(self, network: Network, addresses: Sequence[str], directory: Path) -> None:
-        super().__init__(network, addresses, directory, system=provided(kernel_lease=LEASE))
+        super().__init__(network, addresses, directory, system=provider_system(kernel_lease=LEASE))
 
     def ask(self, node: int, command: str) -> None:
-        """A command of the control socket."""
+        """Send a command to a node's control socket."""
         request(self.directory / f"{self.name(node)}.sock", command)
 
 
 def show() -> bool:
-    """Print what each daemon has after each drain and undrain of one; whether all is well."""
+    """Print each daemon's usage after each drain and undrain; return whether it is steady."""
     with (
         tempfile.TemporaryDirectory(prefix="flip-lab-") as directory,
-        Lab(Drained, Path(directory), ADDRESSES, sample=10, slower=20) as lab,
+        Lab(DrainableFlip, Path(directory), ADDRESSES, sample=10, slower=20) as lab,
     ):
         program = lab.program
-        assert isinstance(program, Drained)
+        assert isinstance(program, DrainableFlip)
         lab.start()
         nodes = range(len(lab.network.nodes))
         mine = len(_held(lab, 0))
         begin = len(lab.events)
-        print(f"{ADDRESSES} addresses; node1 is drained and undrained again and again\n")
+        print(f"{ADDRESSES} addresses; node1 is drained and undrained repeatedly\n")
         print(f"{'handoffs':>8}" + "".join(f"{f'node{n + 1} MB':>10}{'files':>6}" for n in nodes))
         rows: list[tuple[int, list[tuple[float, int]]]] = []
         done = 0
@@ -61,19 +61,19 @@ def show() -> bool:
 
 
 def steady(rows: Sequence[tuple[int, Sequence[tuple[float, int]]]]) -> bool:
-    """Whether nothing has grown since the daemons were warm.
+    """Return whether memory and open files stayed flat after the warm-up.
 
-    :param rows: handoffs so far, and MB and open files of each node.
+    :param rows: the handovers so far, and the MB and open files of each node.
     """
     warm = next(row for done, row in rows if done >= WARM)
     return all(
-        size <= before + MORE and count <= files
+        size <= before + MAX_GROWTH and count <= files
         for (before, files), (size, count) in zip(warm, rows[-1][1], strict=True)
     )
 
 
 def files(program: Flip, node: int) -> int:
-    """How many a daemon has open."""
+    """Return the number of files that a daemon has open."""
     return len(os.listdir(f"/proc/{program.pid(node)}/fd"))
 
 
@@ -82,14 +82,14 @@ def _held(lab: Lab, node: int) -> list[str]:
 
 
 def hand_over(lab: Lab, count: int) -> None:
-    """Drain or undrain the first node, until it has so many addresses, and each has one owner.
+    """Drain or undrain the first node, and wait until it has `count` addresses.
 
-    :raises NotSettled: it does not come to be so.
+    :raises NotStable: it has a different number, or an address has no single owner.
     """
-    assert isinstance(lab.program, Drained)
+    assert isinstance(lab.program, DrainableFlip)
     lab.program.ask(0, "undrain" if count else "drain")
     deadline = time.monotonic() + LIMIT
     while len(_held(lab, 0)) != count or any(len(nodes) != 1 for nodes in lab.owners().values()):
         if time.monotonic() > deadline:
-            raise NotSettled(lab.describe())
+            raise NotStable(lab.describe())
         time.sleep(POLL)

@@ -1,4 +1,4 @@
-"""From what was seen on the nodes and at the client to the numbers of one trial; pure."""
+"""Pure functions that compute a trial's results from node events and client probes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ Silence = tuple[float, float | None]
 
 
 class Event(NamedTuple):
-    """An address came to a node (`present`) or went from it; `at` in seconds."""
+    """An address was added to a node (`present`) or removed from it; `at` is in seconds."""
 
     at: float
     node: int
@@ -21,30 +21,30 @@ class Event(NamedTuple):
 
 @dataclass
 class Holders:
-    """Which nodes have which address.
+    """The nodes that have each address.
 
-    :ivar dead: nodes that are off: what their kernels still have serves nobody.
+    :ivar dead: nodes that are powered off; the addresses in their kernels do not count.
     """
 
     dead: set[int] = field(default_factory=set)
     _nodes: dict[str, set[int]] = field(default_factory=dict)
 
     def see(self, event: Event) -> None:
-        """Learn of an event."""
+        """Apply an event."""
         nodes = self._nodes.setdefault(event.address, set())
         (nodes.add if event.present else nodes.discard)(event.node)
 
     def of(self, address: str) -> set[int]:
-        """The nodes that serve an address."""
+        """Return the nodes that serve an address."""
         return self._nodes.get(address, set()) - self.dead
 
     def has(self, node: int, address: str) -> bool:
-        """Whether a node, living or not, has an address."""
+        """Return whether a node, live or dead, has an address."""
         return node in self._nodes.get(address, set())
 
 
 class Owned(NamedTuple):
-    """Seconds with two owners and with none, and by whom it was served at the end."""
+    """Seconds with two owners and with none, and the final number of owners."""
 
     two: float
     none: float
@@ -52,10 +52,10 @@ class Owned(NamedTuple):
 
 
 def owned(events: Iterable[Event], holders: Collection[int], begin: float, end: float) -> Owned:
-    """How long one address had two owners, and how long none.
+    """Return how long one address had two owners, and how long none.
 
-    :param events: of this address, on living nodes, in order.
-    :param holders: the living nodes that have it at `begin`.
+    :param events: those of this address on live nodes, in order.
+    :param holders: the live nodes that have it at `begin`.
     """
     nodes, two, none, since = set(holders), 0.0, 0.0, begin
     for event in [*events, Event(end, -1, "", False)]:
@@ -69,7 +69,7 @@ def owned(events: Iterable[Event], holders: Collection[int], begin: float, end: 
 
 
 def gap(silences: Iterable[Silence], begin: float, end: float) -> float:
-    """The longest silence in [begin, end], in seconds; one that began before counts from begin."""
+    """Return the longest silence in seconds, clipped to [begin, end]."""
     return max(
         (
             (end if heard is None else min(heard, end)) - max(fell, begin)
@@ -82,29 +82,29 @@ def gap(silences: Iterable[Silence], begin: float, end: float) -> float:
 
 @dataclass
 class Spread:
-    """One measure of several addresses: the median and the worst of them."""
+    """The median and the worst value of one measure over several addresses."""
 
     median: float
     worst: float
 
     @classmethod
     def of(cls, values: Sequence[float]) -> Spread:
-        """That of some values; of none, 0."""
+        """Return the spread of some values; zeros if there are none."""
         return cls(median(values), max(values)) if values else cls(0.0, 0.0)
 
 
 @dataclass
 class Costs:
-    """What a program takes, and how good the measurement was.
+    """A program's resource usage, and the quality of the measurement.
 
     :ivar idle: percent of a core per node, before the fault.
-    :ivar owner: the same of the node whose addresses the fault will concern.
-    :ivar busy: the same during it, on the nodes that it spares.
+    :ivar owner: the same for the node that the fault will hit.
+    :ivar busy: the same during the fault, on the other nodes.
     :ivar rss: MB per node.
-    :ivar packets: sent by each node per second, before the fault.
-    :ivar octets: likewise.
-    :ivar blurred: the longest time without a probe, because the prober got no CPU; 0: none.
-    :ivar load: of the machine, at the end.
+    :ivar packets: packets sent per node and second, before the fault.
+    :ivar octets: the same in bytes.
+    :ivar blurred: the longest time without a probe because the prober got no CPU, or 0.
+    :ivar load: the host's load average at the end.
     """
 
     idle: float = 0.0
@@ -119,20 +119,20 @@ class Costs:
 
 @dataclass
 class Outcome:
-    """What one trial has shown; times in seconds.
+    """The results of one trial; times are in seconds.
 
-    :ivar gap: the longest silence of each address that the fault concerns.
-    :ivar gap_after: the same after the fault was over.
-    :ivar others: the same of all other addresses, during it all.
-    :ivar two: for how long each had two owners.
-    :ivar none: for how long each had none.
-    :ivar two_at_end: how many had two when the measurement ended.
-    :ivar dark_at_end: how many did not answer then.
-    :ivar moves: how often an address came to a node.
-    :ivar needless: moves that the fault does not call for.
-    :ivar measured: for how long.
-    :ivar costs: what it took.
-    :ivar span: from the first of the moves to the last.
+    :ivar gap: the longest silence of each affected address.
+    :ivar gap_after: the same after the fault ended.
+    :ivar others: the longest silence of any other address, over the whole trial.
+    :ivar two: the time for which each address had two owners.
+    :ivar none: the time for which each had none.
+    :ivar two_at_end: the number of addresses with two owners at the end.
+    :ivar dark_at_end: the number of addresses that were unavailable at the end.
+    :ivar moves: the number of acquisitions.
+    :ivar needless: the moves that the fault did not require.
+    :ivar measured: the duration of the measurement.
+    :ivar costs: the resource usage.
+    :ivar span: the time from the first move to the last.
     """
 
     gap: Spread
@@ -151,11 +151,11 @@ class Outcome:
 
 @dataclass(frozen=True)
 class Window:
-    """The time that counts.
+    """The measured period.
 
-    :ivar begin: of the fault.
-    :ivar over: its end; `begin` for one that lasts.
-    :ivar end: of the measurement.
+    :ivar begin: the start of the fault.
+    :ivar over: its end; equal to `begin` for a permanent fault.
+    :ivar end: the end of the measurement.
     """
 
     begin: float
@@ -171,12 +171,12 @@ def measure(
     concerned: Collection[str],
     demanded: int,
 ) -> Outcome:
-    """The outcome of a trial, without its costs.
+    """Return the outcome of a trial, without its costs.
 
-    :param events: within the window, on living nodes.
-    :param owners: of all addresses, when it began.
-    :param concerned: the addresses whose owner the fault strikes.
-    :param demanded: the moves that the fault calls for.
+    :param events: those within the window, on live nodes.
+    :param owners: the owners of all addresses when the window began.
+    :param concerned: the addresses whose owner the fault hits.
+    :param demanded: the number of moves that the fault requires.
     """
     of: dict[str, list[Event]] = {address: [] for address in owners}
     for event in sorted(events):
@@ -210,10 +210,10 @@ def within(
     died: Mapping[int, float],
     owners: Mapping[str, Collection[int]],
 ) -> list[Event]:
-    """The events that count: those in the window, and on a node that goes off, its end.
+    """Return the events in the window, plus a removal for each address of a crashed node.
 
-    :param died: when nodes went off, within the window; what their kernels do then is no event.
-    :param owners: of all addresses, when the window began.
+    :param died: the crash times within the window; later events of those nodes are ignored.
+    :param owners: the owners of all addresses when the window began.
     """
     counted = [
         event
@@ -228,10 +228,10 @@ def within(
     ]
 
 
-def stood_still(outcome: Outcome) -> float:
-    """Seconds for which the host itself stood still during a trial, as far as it shows.
+def host_stall(outcome: Outcome) -> float:
+    """Return the seconds for which the host itself visibly stalled during a trial.
 
-    Then the prober got no CPU, in spite of its priority; or addresses that no fault concerns,
-    and that nobody moved, were silent all the same: the network stood still.
+    Either the prober got no CPU despite its priority, or the network stalled: addresses were silent
+    although they were unaffected by the fault and did not move.
     """
     return max(outcome.costs.blurred, 0.0 if outcome.needless else outcome.others)

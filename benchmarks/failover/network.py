@@ -1,4 +1,4 @@
-"""The lab's Ethernet: nodes and a client on one switch, and what can go wrong between them."""
+"""The lab's Ethernet: nodes and a client on one switch, with fault injection."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from collections.abc import Iterable, Sequence
 from benchmarks.failover.datagrams import PORT
 from tests.network.namespaces import Host, Lan
 
-NET = "10.78.0.0/16"  # of the addresses that move; the client reaches it without a router
+NET = "10.78.0.0/16"  # the VIPs; the client reaches them without a router
 INTERFACE = "eth0"
 TABLE = "bridge failover"
 
 
 def addresses(count: int) -> list[str]:
-    """So many of `NET`."""
+    """Return `count` addresses in `NET`."""
     return [f"10.78.{n // 250}.{n % 250 + 1}" for n in range(count)]
 
 
@@ -31,13 +31,13 @@ class Network:
         *self.nodes, self.client = lan.hosts
 
     def prepare(self) -> None:
-        """Let the switch count and lose frames, and the client reach what moves."""
-        # A process that is there already: the moment of a crash is known to a millisecond.
+        """Set up the switch's counters and fault chain, and the client's route to the VIPs."""
+        # A long-running process, so that the time of a crash is known to a millisecond.
         self._links = self.client.popen(
             "ip", "-n", self._lan.switch, "-force", "-batch", "-", stdin=subprocess.PIPE, text=True
         )
         self.client.run("ip", "route", "add", NET, "dev", INTERFACE)
-        for node in self.nodes:  # as the kernel has it, whatever the host's distribution does
+        for node in self.nodes:  # the kernel's default, which distributions override
             settings = (
                 f"/proc/sys/net/ipv4/conf/{one}/promote_secondaries" for one in ("all", INTERFACE)
             )
@@ -62,25 +62,26 @@ class Network:
         )
 
     def plug(self, node: Host, plugged: bool) -> None:
-        """Pull a node's cable, or put it in again; without it the node's link is down."""
+        """Connect or disconnect a node's cable, which sets its link up or down."""
         assert self._links is not None
         assert self._links.stdin is not None
         self._links.stdin.write(f"link set dev {node.port} {'up' if plugged else 'down'}\n")
         self._links.stdin.flush()
 
-    def drop(self, froms: Iterable[Host], tos: Iterable[Host], percent: int = 100) -> None:
-        """Lose frames, by chance or all, that go from some hosts to others."""
+    def drop(self, sources: Iterable[Host], targets: Iterable[Host], percent: int = 100) -> None:
+        """Drop all frames, or a random percentage, from some hosts to others."""
         chance = f"numgen random mod 100 < {percent} " if percent < 100 else ""
         self._nft(
-            f"add rule {TABLE} faults iifname {_ports(froms)} oifname {_ports(tos)} {chance}drop"
+            f"add rule {TABLE} faults iifname {_ports(sources)}"
+            f" oifname {_ports(targets)} {chance}drop"
         )
 
     def heal(self) -> None:
-        """Lose nothing any more."""
+        """Stop dropping frames."""
         self._nft(f"flush chain {TABLE} faults")
 
     def traffic(self) -> list[tuple[int, int]]:
-        """The IPv4 packets and octets that each node has sent so far, probes not counted."""
+        """Return the IPv4 packets and octets that each node has sent, excluding probes."""
         text = self._switch("nft", "-j", "list", "counters").stdout
         found = {
             entry["counter"]["name"]: (entry["counter"]["packets"], entry["counter"]["bytes"])
@@ -90,7 +91,7 @@ class Network:
         return [found[node.port] for node in self.nodes]
 
     def forget(self, node: Host) -> None:
-        """Remove what moves from a node: a machine that boots has only its own address."""
+        """Remove all VIPs from a node, as a reboot does."""
         node.run("ip", "addr", "flush", "dev", INTERFACE, "to", NET)
 
     def _switch(self, *words: str, text: str | None = None) -> subprocess.CompletedProcess[str]:
@@ -107,7 +108,7 @@ class Network:
 
 
 def others(hosts: Sequence[Host], one: Host) -> list[Host]:
-    """All but one."""
+    """Return all hosts except one."""
     return [host for host in hosts if host is not one]
 
 

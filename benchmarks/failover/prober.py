@@ -1,13 +1,13 @@
-"""What runs in the client's namespace: it asks every address, all the time, and notes silence.
+"""Runs in the client's namespace: probes every address continuously and records silences.
 
-Some addresses, evenly chosen, are asked every `PERIOD`, and the others so many times
-less often, in turns: both numbers are the arguments. A probe counts as answered when
-the answer is there within `PATIENCE`.
+An evenly spaced sample of the addresses is probed every `PERIOD`, and the others in rotation. The
+arguments are the sample size and the length of the rotation. A probe counts as answered if the
+answer arrives within `TIMEOUT`.
 
-Standard input: the addresses, one a line, an empty line; its end ends the measurement.
-Standard output: once a `REPORT` how many addresses were silent in it; at the end
-JSON: for each address the times (CLOCK_MONOTONIC) at which it fell silent and was
-heard again (null: not until the end), and where more than two periods lie between ticks.
+Standard input has one address per line, then an empty line; closing it ends the measurement. Every
+`REPORT` seconds, standard output gets the number of silent addresses. The last line is JSON: the
+start and end of each silence by address (CLOCK_MONOTONIC; null if it never ended), and the gaps of
+more than two periods between ticks.
 """
 
 from __future__ import annotations
@@ -22,23 +22,23 @@ import time
 from collections.abc import Sequence
 
 from benchmarks.failover.datagrams import Answers, Probes, udp
-from benchmarks.failover.realtime import hurry
+from benchmarks.failover.realtime import enter_realtime
 
 PERIOD = 0.005  # seconds
-PATIENCE = 0.1  # seconds
+TIMEOUT = 0.1  # seconds
 REPORT = 0.25  # seconds
-LENGTH = 300.0  # seconds for which there is room
+LENGTH = 300.0  # seconds of results that fit into the buffers
 
 Silence = tuple[float, float | None]
 _SILENT = re.compile(b"\0+")
 
 
 class Schedule:
-    """Which addresses are asked at which tick.
+    """The addresses to probe at each tick.
 
-    :param sample: how many are asked at every tick.
-    :param slower: every how many ticks the others are asked.
-    :ivar order: all of them, in an order in which those of a tick stand together.
+    :param sample: the number of addresses that are probed at every tick.
+    :param slower: the number of ticks between probes of the others.
+    :ivar order: all addresses, ordered so that those of one tick are adjacent.
     """
 
     def __init__(self, addresses: Sequence[str], sample: int, slower: int) -> None:
@@ -53,11 +53,11 @@ class Schedule:
         self._turns = list(itertools.pairwise(ends))
 
     def slices(self, tick: int) -> list[tuple[int, int]]:
-        """The parts [begin, end) of `order` that are asked."""
+        """Return the ranges [begin, end) of `order` to probe at a tick."""
         return [(0, self._often), self._turns[tick % self._slower]]
 
     def ticks(self, row: int) -> tuple[int, int]:
-        """The first tick at which a row of `order` is asked, and after how many again."""
+        """Return the first tick at which a row of `order` is probed, and its period in ticks."""
         if row < self._often:
             return 0, 1
         turn = next(n for n, (begin, end) in enumerate(self._turns) if begin <= row < end)
@@ -67,12 +67,12 @@ class Schedule:
 def silences(
     answers: bytes | bytearray, times: Sequence[float], first: int, step: int
 ) -> list[Silence]:
-    """When an address was silent.
+    """Return the silences of one address.
 
-    :param answers: a byte per tick, 0 where no answer came.
-    :param times: of the ticks, at most as many; what is after them is not looked at.
-    :param first: the tick at which it was asked first.
-    :param step: it was asked every `step` ticks.
+    :param answers: one byte per tick; 0 if there was no answer.
+    :param times: the time of each tick; answers beyond the last one are ignored.
+    :param first: the tick of its first probe.
+    :param step: the number of ticks between its probes.
     """
     asked = bytes(answers)[first : len(times) : step]
     found: list[Silence] = []
@@ -83,9 +83,9 @@ def silences(
 
 
 class Record:
-    """Who answered what, a byte per address and tick.
+    """The answering node for each address and tick, as one byte.
 
-    :param ticks: for how many there is room.
+    :param ticks: the capacity.
     """
 
     def __init__(self, schedule: Schedule, ticks: int) -> None:
@@ -93,21 +93,21 @@ class Record:
         self._row = {socket.inet_aton(address): n for n, address in enumerate(schedule.order)}
         self._answers = [bytearray(ticks) for _ in schedule.order]
         self._heard = [0] * len(schedule.order)
-        self._late = round(PATIENCE / PERIOD)
+        self._late = round(TIMEOUT / PERIOD)
 
     def add(self, address: bytes, asked: int, node: int, now: int) -> None:
-        """An answer of a node to the probe of the tick `asked`, at the tick `now`."""
+        """Record a node's answer to the probe of tick `asked`, received at tick `now`."""
         if now - asked <= self._late:
             row = self._row[address]
             self._answers[row][asked] = node
             self._heard[row] = max(asked, self._heard[row])
 
     def silent(self, since: int) -> int:
-        """How many have answered nothing that was asked since a tick."""
+        """Return the number of addresses that have answered no probe since a tick."""
         return sum(heard < since for heard in self._heard)
 
     def silences(self, times: Sequence[float]) -> dict[str, list[Silence]]:
-        """Those of each address, within the ticks whose times these are."""
+        """Return the silences of each address, within the ticks that have these times."""
         return {
             address: silences(self._answers[row], times, *self._schedule.ticks(row))
             for row, address in enumerate(self._schedule.order)
@@ -123,7 +123,7 @@ def main() -> None:
     record = Record(schedule, ticks)
     client = udp()
     probes, answers = Probes(client.fileno(), schedule.order), Answers(client.fileno())
-    hurry()
+    enter_realtime()
     times: list[float] = []
     begun = report = time.monotonic()
     while len(times) < ticks:
@@ -140,9 +140,9 @@ def main() -> None:
         if times[-1] >= report + REPORT:
             report = times[-1]
             print(record.silent(now - max(round(REPORT / PERIOD), 2 * slower)), flush=True)
-    settled = [at for at in times if at <= times[-1] - PATIENCE]  # later ones may be answered yet
+    final = [at for at in times if at <= times[-1] - TIMEOUT]  # later ones may still be answered
     late = [(a, b) for a, b in itertools.pairwise(times) if b - a > 2 * PERIOD]
-    print(json.dumps({"silences": record.silences(settled), "late": late}), flush=True)
+    print(json.dumps({"silences": record.silences(final), "late": late}), flush=True)
 
 
 if __name__ == "__main__":

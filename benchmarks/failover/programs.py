@@ -1,4 +1,4 @@
-"""What is compared: how an operator sets each program up, starts and stops it."""
+"""The base class of the compared programs: configuration, start and stop."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ APT = {
 
 
 def missing(tools: Sequence[str]) -> str | None:
-    """What to type when programs are not installed; None when all of them are."""
+    """Return the command that installs the missing tools, or None if none is missing."""
     lacking = sorted({APT[tool] for tool in tools if shutil.which(tool) is None})
     return f"apt install {' '.join(lacking)}" if lacking else None
 
@@ -34,9 +34,9 @@ def missing(tools: Sequence[str]) -> str | None:
 class Program(ABC):
     """One program with one set of settings, on all nodes of a lab.
 
-    :param directory: for its files and logs.
-    :ivar needs: the tools without which it does not run.
-    :ivar one_owner: whether all addresses belong to the first node; else each has its share.
+    :param directory: the location of its files and logs.
+    :ivar needs: the required tools.
+    :ivar one_owner: whether the first node owns all addresses, instead of an even share.
     """
 
     needs: tuple[str, ...] = ()
@@ -54,7 +54,7 @@ class Program(ABC):
 
     @abstractmethod
     def command(self, node: int) -> Sequence[str]:
-        """The daemon of a node, which stays in the foreground."""
+        """Return the command that runs a node's daemon in the foreground."""
 
     def start(self, node: int) -> None:
         """Start the daemon of a node, counted from 0."""
@@ -64,45 +64,47 @@ class Program(ABC):
             )
 
     def stop(self, node: int) -> None:
-        """Stop it as an operator would, and wait until it has ended.
+        """Stop a daemon as an operator would, and wait until it exits.
 
-        :raises subprocess.TimeoutExpired: it has not.
+        :raises subprocess.TimeoutExpired: it did not exit in time.
         """
         self._running[node].send_signal(signal.SIGTERM)
         self.ended(node)
 
     def ended(self, node: int) -> None:
-        """Wait for the end of a daemon that has been told or made to end."""
+        """Wait for a daemon that was stopped or killed to exit."""
         self._running.pop(node).wait(STOP_LIMIT)
 
     def pid(self, node: int) -> int:
-        """The process of a daemon."""
+        """Return the PID of a daemon."""
         return self._running[node].pid
 
     def failed(self) -> str | None:
-        """Which daemon has ended by itself, and its last words; None when all run."""
+        """Describe a daemon that exited unexpectedly, with its last log line; None if all run."""
         for node, process in self._running.items():
             if process.poll() is not None:
                 log = (self.directory / f"node{node + 1}.log").read_text(errors="replace")
-                words = (log.strip().splitlines() or ["nothing"])[-1]
-                return f"{self.name(node)} ended with {process.returncode}, and said: {words}"
+                last_line = (log.strip().splitlines() or ["nothing"])[-1]
+                return f"{self.name(node)} exited with {process.returncode}: {last_line}"
         return None
 
-    def homes(self, address: int) -> list[int]:
-        """Who should have an address, counted from 0, in order."""
+    def owner_order(self, address: int) -> list[int]:
+        """Return the nodes in order of preference for the address with this index."""
         nodes = len(self.network.nodes)
-        return [*range(nodes)] if self.one_owner else homes(len(self.addresses), nodes, address)
+        return (
+            [*range(nodes)] if self.one_owner else owner_order(len(self.addresses), nodes, address)
+        )
 
     def host(self, node: int) -> Host:
-        """The namespace of a node."""
+        """Return the namespace of a node."""
         return self.network.nodes[node]
 
     def name(self, node: int) -> str:
-        """What a node is called."""
+        """Return the name of a node."""
         return f"node{node + 1}"
 
 
-def homes(count: int, nodes: int, address: int) -> list[int]:
-    """Who should have an address, in order: even shares, each with an order of heirs."""
+def owner_order(count: int, nodes: int, address: int) -> list[int]:
+    """Return the nodes in order of preference for an address, so that shares are even."""
     first = address * nodes // count if count >= nodes else address
     return [(first + step) % nodes for step in range(nodes)]

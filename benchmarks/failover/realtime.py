@@ -1,4 +1,4 @@
-"""Instruments go before what they measure, so that a busy machine does not blur their times."""
+"""Real-time priority for the instruments, so that load does not distort their timestamps."""
 
 from __future__ import annotations
 
@@ -10,11 +10,10 @@ PRIORITY = 50
 MCL_CURRENT, MCL_FUTURE = 1, 2
 
 
-def hurry() -> None:
-    """Let this process run at once whenever it has something to do.
+def enter_realtime() -> None:
+    """Give this process real-time priority, lock its memory and disable garbage collection.
 
-    It collects no garbage and keeps its memory. What is refused (in a container, say)
-    is done without: the measurement says where it has been late.
+    A step that is not permitted, as in a container, is skipped; the prober reports late ticks.
     """
     gc.disable()
     ctypes.CDLL(None).mlockall(MCL_CURRENT | MCL_FUTURE)

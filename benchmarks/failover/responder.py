@@ -1,7 +1,7 @@
-"""What runs in each node's namespace: it answers probes, and tells of addresses that come and go.
+"""Runs in each node's namespace: answers probes, and reports added and removed addresses.
 
-Standard output gets a line per event: the time (CLOCK_MONOTONIC, which all
-namespaces share), ``+`` or ``-``, the address. It ends when standard input does.
+Standard output gets one line per event: the time (CLOCK_MONOTONIC, which all namespaces share),
+``+`` or ``-``, and the address. The process exits when standard input closes.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import time
 from collections.abc import Iterator
 
 from benchmarks.failover.datagrams import PORT, Echo, udp
-from benchmarks.failover.realtime import hurry
+from benchmarks.failover.realtime import enter_realtime
 
 _HEADER = struct.Struct("=IHHII")  # struct nlmsghdr
 _REQUEST = struct.Struct("=B3xI8x")
@@ -28,7 +28,7 @@ LOCAL = {socket.AF_INET: 2, socket.AF_INET6: 1}  # IFA_LOCAL, IFA_ADDRESS
 
 
 def changes(data: bytes) -> Iterator[tuple[bool, str]]:
-    """Addresses in messages of the kernel: (whether it is there now, address)."""
+    """Yield (present, address) for each address in a buffer of netlink messages."""
     offset = 0
     while offset + _HEADER.size <= len(data):
         length, kind, *_ = _HEADER.unpack_from(data, offset)
@@ -56,7 +56,7 @@ def _aligned(length: int) -> int:
 
 
 def events() -> socket.socket:
-    """A socket with all addresses that are there, and each change from now on."""
+    """Return a socket that reports all current addresses, and then every change."""
     kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
     kernel.setsockopt(socket.SOL_SOCKET, 33, 1 << 26)  # SO_RCVBUFFORCE
     kernel.bind((0, GROUPS))
@@ -66,7 +66,7 @@ def events() -> socket.socket:
 
 
 def waiting(kernel: socket.socket) -> Iterator[bytes]:
-    """All datagrams that wait: what is told of one event must not be late for that of another."""
+    """Yield all pending datagrams, so that one event does not delay the timestamp of the next."""
     with contextlib.suppress(BlockingIOError):
         while True:
             yield kernel.recv(1 << 16, socket.MSG_DONTWAIT)
@@ -74,7 +74,7 @@ def waiting(kernel: socket.socket) -> Iterator[bytes]:
 
 def main() -> None:
     """Answer as the node whose number is the argument."""
-    hurry()
+    enter_realtime()
     server, kernel, ending = udp(PORT, asked=True), events(), sys.stdin.fileno()
     echo = Echo(server, int(sys.argv[1]))
     here: set[str] = set()
@@ -83,7 +83,7 @@ def main() -> None:
         for data in waiting(kernel):
             now = time.monotonic()
             for present, address in changes(data):
-                if present != (address in here):  # a renewed one is no news
+                if present != (address in here):  # ignore renewals
                     here ^= {address}
                     print(f"{now:.6f}", "+" if present else "-", address)
         sys.stdout.flush()

@@ -1,7 +1,7 @@
-"""twistd, which writes down where its processor time goes.
+"""twistd under a sampling CPU profiler.
 
-The first argument is the file, the others are twistd's. Each line has the time (CLOCK_MONOTONIC),
-the seconds of the processor since the line before, and flip's functions that run, innermost first.
+The first argument is the output file, and the others are twistd's. Each line has the time
+(CLOCK_MONOTONIC), the CPU seconds since the previous line, and flip's stack, innermost first.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from types import FrameType
 
 from twisted.scripts.twistd import run
 
-PERIOD = 0.001  # seconds of the processor; Linux rounds it up to a tick
+PERIOD = 0.001  # CPU seconds; Linux rounds this up to a tick
 
 
 def main() -> None:

@@ -10,8 +10,8 @@ from benchmarks.failover.network import INTERFACE, NET
 from benchmarks.failover.programs import Program
 
 EVENTS = "member-join,member-leave,member-failed,member-reap"
-# An address goes to the first of its servers that is alive. One handler at a time;
-# `ip -batch`, and all announcements at once, or a thousand addresses take minutes.
+# An address goes to the first of its servers that is alive. Handlers run one at a time. Without `ip
+# -batch` and parallel announcements, a thousand addresses would take minutes.
 HANDLER = """#!/bin/sh
 exec 9>"$1.lock"; flock 9
 me=$SERF_SELF_NAME
@@ -33,7 +33,7 @@ awk '$1 == "add" {{ print $2 }}' "$1.changes" |
 
 
 class Serf(Program):
-    """As Debian has it, with the timing of its `lan` profile."""
+    """Debian's serf, with the timing of its `lan` profile."""
 
     needs = ("serf", "arping", "flock")
 
@@ -41,7 +41,7 @@ class Serf(Program):
         plan, handler = self.directory / "plan", self.directory / "handler"
         plan.write_text(
             "".join(
-                f"{address} {' '.join(map(self.name, self.homes(number)))}\n"
+                f"{address} {' '.join(map(self.name, self.owner_order(number)))}\n"
                 for number, address in enumerate(self.addresses)
             )
         )
@@ -61,7 +61,7 @@ class Serf(Program):
         ]  # fmt: skip
 
     def stop(self, node: int) -> None:
-        """`serf leave`, and then, as ExecStopPost would, what its addresses are."""
+        """Run `serf leave`, then remove the node's addresses as an ExecStopPost would."""
         self.host(node).run("serf", "leave")
         try:
             self.ended(node)

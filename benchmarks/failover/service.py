@@ -1,8 +1,8 @@
-"""A small web service, and a client that asks it all the time: what the health check is about.
+"""A small web service to health-check, and a client that requests it continuously.
 
-``serve NAME FILE`` answers every GET with its name; while the file exists, with 503.
-``ask URL SECONDS`` asks by new connections, `ASKING` at once, and writes a line per
-request: when it was sent, the status (0: none in time), and who answered.
+``serve NAME FILE`` answers every GET with its name, and with 503 while the file exists. ``ask URL
+SECONDS`` sends requests on new connections from `THREADS` threads. It prints one line per request:
+the time sent, the status (0 for a timeout), and the answering node.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 PORT = 8080
-ASKING = 4  # threads
-PAUSE = 0.01  # seconds between two requests of one of them
-PATIENCE = 0.5  # seconds
+THREADS = 4
+PAUSE = 0.01  # seconds between two requests of one thread
+TIMEOUT = 0.5  # seconds
 
 
 def serve(name: str, broken: Path) -> None:
-    """Answer for ever."""
+    """Serve until the process is killed."""
 
     class Answer(BaseHTTPRequestHandler):
-        """Well, or as one that is broken."""
+        """Responds with 200, or with 503 while the service is broken."""
 
         def do_GET(self) -> None:
             body = name.encode()
@@ -35,25 +35,25 @@ def serve(name: str, broken: Path) -> None:
             self.wfile.write(body)
 
         def log_message(self, format: str, *args: object) -> None:
-            """Nothing: the client writes down what it sees."""
+            """Log nothing: the client records the results."""
 
     ThreadingHTTPServer.request_queue_size = 128
     ThreadingHTTPServer(("", PORT), Answer).serve_forever()
 
 
 def ask(url: str, seconds: float) -> None:
-    """Ask until the time is over."""
+    """Send requests for `seconds`."""
     end = time.monotonic() + seconds
     lock = threading.Lock()
 
     def one() -> None:
         while (at := time.monotonic()) < end:
-            status, who = _get(url)
+            status, node = _get(url)
             with lock:
-                print(f"{at:.6f} {status} {who}", flush=True)
+                print(f"{at:.6f} {status} {node}", flush=True)
             time.sleep(PAUSE)
 
-    threads = [threading.Thread(target=one) for _ in range(ASKING)]
+    threads = [threading.Thread(target=one) for _ in range(THREADS)]
     for thread in threads:
         thread.start()
     for thread in threads:
@@ -62,7 +62,7 @@ def ask(url: str, seconds: float) -> None:
 
 def _get(url: str) -> tuple[int, str]:
     try:
-        with urllib.request.urlopen(url, timeout=PATIENCE) as answer:
+        with urllib.request.urlopen(url, timeout=TIMEOUT) as answer:
             return answer.status, answer.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()

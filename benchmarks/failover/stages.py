@@ -1,4 +1,4 @@
-"""Where the time goes when addresses move: microseconds for each, on all sides."""
+"""A CPU profile of address moves: microseconds per address, by stage and node role."""
 
 from __future__ import annotations
 
@@ -8,15 +8,15 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from benchmarks.failover.flips import wrapped
+from benchmarks.failover.flip_program import wrapped
 from benchmarks.failover.lab import Lab
-from benchmarks.failover.leak import ADDRESSES, Drained, hand_over
+from benchmarks.failover.leak import ADDRESSES, DrainableFlip, hand_over
 
 MOVES = 16  # of all addresses
-SIDES = ("takes", "lets go", "looks on")
-REST = "the reactor, and all else"
-STAGES = {  # the innermost function that begins with one of these says which it is
-    "claims: told and heard": (
+SIDES = ("acquires", "releases", "observes")
+OTHER = "the reactor and the rest"
+STAGES = {  # a sample belongs to the stage of its innermost matching function
+    "claims: sent and received": (
         "flip.wire",
         "flip.membership",
         "flip.reconciler.cluster_view:learn",
@@ -39,8 +39,8 @@ STAGES = {  # the innermost function that begins with one of these says which it
 Sample = tuple[str, float, list[str]]  # a side, seconds, and functions
 
 
-class Sampled(Drained):
-    """flip, which writes down what it does."""
+class Sampled(DrainableFlip):
+    """flip under the sampling profiler."""
 
     one_owner = True
 
@@ -48,7 +48,7 @@ class Sampled(Drained):
         return wrapped(super().command(node), "sampler", self.samples(node))
 
     def samples(self, node: int) -> Path:
-        """Where it does."""
+        """Return the path of a node's samples."""
         return self.directory / f"{self.name(node)}.samples"
 
 
@@ -60,12 +60,12 @@ def show() -> None:
             spent[row, side] += 1e6 * seconds / (MOVES * ADDRESSES)
     print(f"{ADDRESSES} addresses move {MOVES} times; microseconds for each on the node that\n")
     print(f"{'':28}" + "".join(f"{side:>10}" for side in SIDES))
-    for row in (*STAGES, REST, "all"):
+    for row in (*STAGES, OTHER, "all"):
         print(f"{row:28}" + "".join(f"{spent[row, side]:10.0f}" for side in SIDES))
 
 
 def sampled() -> Iterator[Sample]:
-    """Drain and undrain the owner of all addresses; what the nodes do meanwhile."""
+    """Drain and undrain the owner of all addresses, and yield the nodes' samples."""
     with (
         tempfile.TemporaryDirectory(prefix="flip-lab-") as directory,
         Lab(Sampled, Path(directory), ADDRESSES, sample=10, slower=ADDRESSES // 25) as lab,
@@ -86,6 +86,6 @@ def sampled() -> Iterator[Sample]:
 
 
 def stage(stack: Sequence[str]) -> str:
-    """Which one functions belong to, innermost first."""
+    """Return the stage of a stack, which is ordered innermost first."""
     found = (name for one in stack for name, starts in STAGES.items() if one.startswith(starts))
-    return next(found, REST)
+    return next(found, OTHER)

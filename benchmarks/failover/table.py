@@ -1,4 +1,4 @@
-"""The table: faults are rows, programs are columns; medians of the runs, and the worst of all."""
+"""The results table: faults are rows, programs are columns, cells are median and worst."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from statistics import median
 
-from benchmarks.failover.contest import PROGRAMS
+from benchmarks.failover.contenders import PROGRAMS
 from benchmarks.failover.faults import FAULTS
 from benchmarks.failover.grid import Result
 from benchmarks.failover.measures import Outcome
@@ -15,7 +15,7 @@ NOTHING = "-"
 
 
 def seconds(value: float) -> str:
-    """Milliseconds below a second."""
+    """Format a duration, in milliseconds if it is below a second."""
     return f"{value * 1000:.0f} ms" if value < 0.9995 else f"{value:.2f} s"
 
 
@@ -23,8 +23,8 @@ def seconds(value: float) -> str:
 class Row:
     """One measure of one fault.
 
-    :ivar title: of the measure.
-    :ivar cell: what the outcomes of one program show.
+    :ivar title: the name of the measure.
+    :ivar cell: formats the outcomes of one program.
     """
 
     fault: str
@@ -39,7 +39,7 @@ def _spread(name: str, endless: str = "") -> Callable[[Sequence[Outcome]], str]:
         worst = max(one.worst for one in spreads)
         unended = endless and 2 * sum(bool(getattr(one, endless)) for one in outcomes)
         if unended and unended > len(outcomes):
-            return "for ever"
+            return "indefinite"
         if round(worst, 3) == 0:
             return "0"
         return f"{seconds(middle)} ({seconds(worst)})"
@@ -93,7 +93,7 @@ ROWS = (
 
 
 def lines(results: Sequence[Result]) -> list[str]:
-    """All tables, one per number of addresses, as Markdown; empty without results."""
+    """Return one Markdown table per number of addresses; empty if there are no results."""
     text: list[str] = []
     for count, one_owner in sorted({(trial.addresses, trial.one_owner) for trial, _ in results}):
         chosen = [
@@ -130,10 +130,10 @@ def _faults(results: Sequence[Result], programs: Sequence[str]) -> list[list[str
 
 
 def _costs(results: Sequence[Result], programs: Sequence[str]) -> list[list[str]]:
-    """What each program takes, over all faults: a node that has nothing else to do."""
+    """Return the rows of each program's idle cost, as medians over all faults."""
     measures: tuple[tuple[str, str, str], ...] = (
-        ("at rest, per node", "CPU, % of a core", "idle"),
-        ("", "the same, of an owner", "owner"),
+        ("idle, per node", "CPU, % of a core", "idle"),
+        ("", "CPU of an owner", "owner"),
         ("", "RSS, MB", "rss"),
         ("", "packets sent per second", "packets"),
         ("", "octets sent per second", "octets"),

@@ -16,11 +16,11 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from benchmarks.failover.contest import LEASE
-from benchmarks.failover.ending import end_in_order
-from benchmarks.failover.flips import FASTEST, Flip, provided, wrapped
+from benchmarks.failover.contenders import LEASE
+from benchmarks.failover.flip_program import FASTEST, Flip, provider_system, wrapped
 from benchmarks.failover.lab import Lab
 from benchmarks.failover.programs import missing
+from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.trial import MEMORY, Trial, probing
 from tests.network.namespaces import unavailable
 
@@ -69,7 +69,7 @@ def reached(marks: Sequence[Mark], stage: str, addresses: int = 0) -> float:
 
 def crash(times: tuple[int, int], count: int) -> list[float]:
     """Crash the owner of all addresses; return the seconds of each stage for the median address."""
-    program = partial(Traced, times=times, system=provided(kernel_lease=LEASE))
+    program = partial(Traced, times=times, system=provider_system(kernel_lease=LEASE))
     sample, slower = probing(Trial("flip", "crash", count, 1))
     with (
         tempfile.TemporaryDirectory(prefix="flip-lab-", dir=MEMORY) as directory,
@@ -79,19 +79,19 @@ def crash(times: tuple[int, int], count: int) -> list[float]:
         lab.start()
         time.sleep(random.random())
         lab.crash(0)
-        lab.calm(1, 30)
+        lab.await_stable(1, 30)
         silences, crashed = lab.finish(), lab.died[0]
-        heir, other = (lab.program.marks(node, crashed) for node in (1, 2))
+        next_owner, other = (lab.program.marks(node, crashed) for node in (1, 2))
     sampled = lab.addresses[:: -(-count // sample)]
     answered = median(max(heard or 0.0 for _, heard in silences[one]) for one in sampled)
     half = count // 2 + 1
     moments = [
         crashed,
-        *sorted(reached(marks, "probing") for marks in (heir, other)),
-        max(reached(marks, "vote") for marks in (heir, other)),
-        reached(heir, "down"),
-        reached(heir, "claimed", half),
-        reached(heir, "added", half),
+        *sorted(reached(marks, "probing") for marks in (next_owner, other)),
+        max(reached(marks, "vote") for marks in (next_owner, other)),
+        reached(next_owner, "down"),
+        reached(next_owner, "claimed", half),
+        reached(next_owner, "added", half),
         answered,
     ]
     return [later - earlier for earlier, later in pairwise(moments)]
@@ -108,7 +108,7 @@ def main() -> None:
     args = parser.parse_args()
     if lacking := missing(["ip", "bridge", "nft"]) or unavailable():
         parser.error(lacking)
-    end_in_order()
+    install_signal_handlers()
     runs = [crash(args.timers, args.addresses) for _ in range(args.runs)]
     columns = [*zip(*runs, strict=True), [sum(run) for run in runs]]
     for stage, seconds in zip((*STAGES, "total"), columns, strict=True):

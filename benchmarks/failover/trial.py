@@ -1,8 +1,8 @@
-"""One trial: a program, a fault, a number of addresses; run as a program, a child of the grid.
+"""One trial of a program, a fault and a number of addresses; the grid runs it as a child.
 
-Its argument is the trial as JSON, and its last line of output the outcome. Of a fault
-with busy loops the grid makes the loops, for all that run at once: the trial says
-``ready``, and goes on at each line of input.
+The argument is the trial as JSON, and the last line of output is the outcome. If the fault has busy
+loops, the grid runs them for all concurrent trials: the trial prints ``ready``, and proceeds at
+each line of input.
 """
 
 from __future__ import annotations
@@ -18,27 +18,27 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from statistics import fmean
 
-from benchmarks.failover.contest import BASELINES, PROGRAMS
-from benchmarks.failover.ending import end_in_order
+from benchmarks.failover.contenders import BASELINES, PROGRAMS
 from benchmarks.failover.faults import FAULTS, Fault
 from benchmarks.failover.lab import MEGABYTE, Lab, rates
 from benchmarks.failover.measures import Costs, Outcome, Spread, Window, gap, measure, within
+from benchmarks.failover.signals import install_signal_handlers
 
 READY = "ready"
-MEMORY = "/dev/shm"  # where programs write, if it is there: no trial is to measure the disk
+MEMORY = "/dev/shm"  # the programs write here, if it exists, so that no trial measures the disk
 SAMPLE, OF_MANY = 10, 25  # addresses
 LONG = 30.0  # seconds
-IDLE = 2.0  # seconds of which CPU and traffic are counted before the fault
+IDLE = 2.0  # seconds over which CPU and traffic are measured before the fault
 GOLDEN, SCATTER = 0.618034, 0.1  # seconds; multiples of the golden ratio never cluster
-FEW = 100  # addresses; more are never all probed at every tick
+FEW = 100  # addresses; above this, only a sample is probed at every tick
 
 
 @dataclass(frozen=True)
 class Trial:
-    """What is tried.
+    """The parameters of a trial.
 
     :ivar run: the number of the repetition.
-    :ivar one_owner: whether one server has all addresses, and all of them move.
+    :ivar one_owner: whether one server owns all addresses, so that all of them move.
     """
 
     program: str
@@ -49,10 +49,10 @@ class Trial:
 
 
 def perform(trial: Trial, directory: Path) -> Outcome:
-    """Do it in a lab of its own.
+    """Run a trial in its own lab.
 
-    :param directory: for what the programs write.
-    :raises NotSettled: the program did not come to serve each address once.
+    :param directory: the location of the programs' files.
+    :raises NotStable: the program did not give each address one owner.
     """
     fault = FAULTS[trial.fault]
     make = (PROGRAMS | BASELINES)[trial.program].make
@@ -63,19 +63,19 @@ def perform(trial: Trial, directory: Path) -> Outcome:
         lab.start()
         target = _only(lab.owners()[lab.addresses[0]])
         concerned = [one for one, nodes in lab.owners().items() if nodes == {target}]
-        costs = _at_rest(lab, target)
+        costs = _idle_costs(lab, target)
         fault.before(lab, target)
         time.sleep(phase(trial.run))
         if fault.loops:
             _synchronise(READY)
         owners, died = lab.owners(), set(lab.died)
-        window, costs.busy = _strike(lab, fault, target)
+        window, costs.busy = _inject(lab, fault, target)
         silences = lab.finish()
         gone = {node: at for node, at in lab.died.items() if node not in died}
         counted = within(lab.events, window, gone, owners)
         demanded = len(concerned) if fault.demands else 0
         outcome = measure(window, counted, silences, owners, concerned, demanded)
-        if trial.addresses > FEW:  # the others are asked too seldom to tell milliseconds
+        if trial.addresses > FEW:  # the others are probed too rarely for milliseconds
             often = set(lab.addresses[:: -(-trial.addresses // sample)]).intersection(concerned)
             outcome.gap = Spread.of([gap(silences[one], window.begin, window.end) for one in often])
         costs.blurred = lab.blurred(window.begin, window.end)
@@ -94,8 +94,8 @@ def phase(run: int) -> float:
     return (run * GOLDEN + random.uniform(0, SCATTER)) % 1
 
 
-def _at_rest(lab: Lab, owner: int) -> Costs:
-    """What the program takes while nothing happens."""
+def _idle_costs(lab: Lab, owner: int) -> Costs:
+    """Measure the program's idle cost."""
     sent, used = lab.network.traffic(), lab.usage()
     time.sleep(IDLE)
     rested = lab.usage()
@@ -110,8 +110,8 @@ def _at_rest(lab: Lab, owner: int) -> Costs:
     )
 
 
-def _strike(lab: Lab, fault: Fault, target: int) -> tuple[Window, float]:
-    """Let a fault happen and pass: when it was, and percent of a core on the nodes it spares."""
+def _inject(lab: Lab, fault: Fault, target: int) -> tuple[Window, float]:
+    """Inject and undo a fault; return its window and the CPU percentage of the other nodes."""
     used, begin = lab.usage(), time.monotonic()
     fault.begin(lab, target)
     if fault.loops:
@@ -120,17 +120,17 @@ def _strike(lab: Lab, fault: Fault, target: int) -> tuple[Window, float]:
         time.sleep(max(0.0, begin + fault.seconds - time.monotonic()))
     over = begin if fault.seconds is None else time.monotonic()
     fault.end(lab, target)
-    lab.calm(fault.least, fault.most)
+    lab.await_stable(fault.least, fault.most)
     end = time.monotonic()
     busy = rates(used, lab.usage(), end - begin)
     return Window(begin, over, end), fmean(one for n, one in enumerate(busy) if n != target)
 
 
 def probing(trial: Trial) -> tuple[int, int]:
-    """How many addresses are probed at every tick, and every how many ticks the others.
+    """Return the number of addresses probed at every tick, and the period of the others.
 
-    As many as the machine can bear beside what it measures: all, where milliseconds
-    count; few where many labs run side by side for a minute, and seconds count.
+    The probes must not overload the host. All addresses are probed if milliseconds matter, and few
+    if many labs run in parallel for a minute and only seconds matter.
     """
     fault = FAULTS[trial.fault]
     if fault.fine and trial.addresses <= FEW:
@@ -148,9 +148,9 @@ def _only(nodes: set[int]) -> int:
 
 
 def _synchronise(word: str = "") -> None:
-    """Say a word, if there is one, and wait for the grid.
+    """Print a word, if one is given, and wait for the grid.
 
-    :raises EOFError: the grid has ended.
+    :raises EOFError: the grid has exited.
     """
     if word:
         print(word, flush=True)
@@ -159,8 +159,8 @@ def _synchronise(word: str = "") -> None:
 
 
 def main() -> None:
-    """Perform the trial of the argument; the second argument is where to keep its logs."""
-    end_in_order()
+    """Run the trial in the first argument; the second is the directory for its logs."""
+    install_signal_handlers()
     trial, kept = Trial(**json.loads(sys.argv[1])), sys.argv[2]
     memory = MEMORY if os.access(MEMORY, os.W_OK) else None
     with tempfile.TemporaryDirectory(prefix="flip-lab-", dir=memory) as directory:

@@ -7,15 +7,15 @@ from collections.abc import Sequence
 from benchmarks.failover.network import INTERFACE
 from benchmarks.failover.programs import Program
 
-IN_ADVERTISEMENT = 20  # addresses; VRRP has room for no more, the others are "excluded"
+IN_ADVERTISEMENT = 20  # addresses that fit into an advertisement; the others are "excluded"
 PRIORITIES = (150, 100, 50, 40, 30)
 FIRST_ROUTER = 51
 
 
 class Keepalived(Program):
-    """As Debian has it, VRRP version 2, an advertisement per second.
+    """Debian's keepalived, with VRRP version 2 and one advertisement per second.
 
-    :cvar version: of VRRP.
+    :cvar version: the VRRP version.
     :cvar interval: seconds between advertisements.
     """
 
@@ -28,10 +28,10 @@ class Keepalived(Program):
             (self.directory / f"{self.name(node)}.conf").write_text(self.configuration(node))
 
     def configuration(self, node: int) -> str:
-        """The file of a node."""
+        """Return a node's configuration file."""
         shares: dict[tuple[int, ...], list[str]] = {}
         for number, address in enumerate(self.addresses):
-            shares.setdefault(tuple(self.homes(number)), []).append(address)
+            shares.setdefault(tuple(self.owner_order(number)), []).append(address)
         text = f"global_defs {{\n    router_id {self.name(node)}\n"
         text += f"    vrrp_version {self.version}\n}}\n"
         for number, (order, share) in enumerate(shares.items()):
@@ -55,9 +55,9 @@ class Keepalived(Program):
     def command(self, node: int) -> Sequence[str]:
         base = self.directory / self.name(node)
         pids = [f"--pid={base}.pid", f"--vrrp_pid={base}.vrrp.pid"]
-        # --vrrp: without the process that checks real servers of a load balancer.
-        # --no-syslog: where nothing listens to syslog, each line went to /dev/console
-        # and took half a millisecond; at 1,000 addresses it stood still for 8 s.
+        # --vrrp: omit the process that checks a load balancer's real servers. --no-syslog: without
+        # a syslog daemon, each line goes to /dev/console and takes half a millisecond, which stalls
+        # keepalived for 8 s with 1,000 addresses.
         return [
             "keepalived", "--dont-fork", "--log-console", "--no-syslog", "--log-detail", "--vrrp",
             f"--use-file={base}.conf", *pids,

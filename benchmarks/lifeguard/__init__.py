@@ -1,1 +1,1 @@
-"""SWIM and SWIM with Lifeguard, to compare flip with, and the experiment of the Lifeguard paper."""
+"""SWIM and Lifeguard, for comparison with flip, and the experiment of the Lifeguard paper."""

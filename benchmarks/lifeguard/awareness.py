@@ -1,12 +1,12 @@
-"""Lifeguard's local health multiplier: how far a member trusts itself."""
+"""Lifeguard's local health multiplier: a member's estimate of its own health."""
 
 from __future__ import annotations
 
 
 class Awareness:
-    """A score from 0 (well) to `limit` - 1.
+    """A score from 0 (healthy) to `limit` - 1.
 
-    :param limit: the greatest factor by which times are scaled.
+    :param limit: the maximum factor by which timeouts are scaled.
     """
 
     def __init__(self, limit: int) -> None:
@@ -18,5 +18,5 @@ class Awareness:
         self.score = min(max(self.score + delta, 0), self._limit - 1)
 
     def scaled(self, seconds: float) -> float:
-        """A time as long as this member needs to be fair to others."""
+        """Scale a timeout by this member's health."""
         return seconds * (self.score + 1)

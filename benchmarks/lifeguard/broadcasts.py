@@ -1,4 +1,4 @@
-"""News on its way: each piece is sent a limited number of times, the least sent first."""
+"""The gossip queue: each update is sent a limited number of times, the least sent first."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class _Broadcast:
 class Broadcasts:
     """The queue of one member.
 
-    :param limit: how many times each piece is sent.
+    :param limit: the number of times that each update is sent.
     """
 
     def __init__(self, limit: int) -> None:
@@ -28,12 +28,12 @@ class Broadcasts:
         return len(self._queued)
 
     def queue(self, subject: str, packet: bytes) -> None:
-        """Tell something about a member; what was to be told of it before is void."""
+        """Queue an update about a member, replacing any earlier one."""
         self._count += 1
         self._queued[subject] = _Broadcast(subject, packet, self._count)
 
     def take(self, room: int, overhead: int) -> list[bytes]:
-        """What to send now, `overhead` bytes added to each; newer and larger pieces first."""
+        """Return the updates that fit into `room`, counting `overhead` bytes for each."""
         if not self._queued:
             return []
         order = sorted(self._queued.values(), key=lambda b: (b.sent, -len(b.packet), -b.number))

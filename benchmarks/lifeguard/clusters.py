@@ -1,4 +1,4 @@
-"""Clusters that the experiment can freeze members of, each on virtual time."""
+"""Simulated clusters whose members the experiment can stall."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, Protocol
 
 from benchmarks.lifeguard.member import Member
 from benchmarks.lifeguard.settings import Settings
-from benchmarks.lifeguard.view import Standing
+from benchmarks.lifeguard.view import PeerState
 from flip.membership.roster import State
 from flip.simulation.clock import Agenda, Clock
 from flip.simulation.invariants import Invariants
@@ -23,7 +23,7 @@ PORT = 2200
 
 
 class Belief(enum.Enum):
-    """What one member believes of another one, in every detector's words."""
+    """One member's view of a peer, in terms common to all detectors."""
 
     ALIVE = "alive"
     SUSPECT = "suspect"  # probably_down in flip
@@ -31,7 +31,7 @@ class Belief(enum.Enum):
 
 
 class Verdict(NamedTuple):
-    """One member changed its belief about another one."""
+    """A change in one member's view of a peer."""
 
     at: float
     observer: str
@@ -40,9 +40,9 @@ class Verdict(NamedTuple):
 
 
 class Traffic(NamedTuple):
-    """What all members have sent.
+    """The total traffic of all members.
 
-    :ivar octets: bytes of datagrams and of streams, without the headers of UDP, TCP and IP.
+    :ivar octets: bytes of datagrams and streams, without UDP, TCP and IP headers.
     """
 
     datagrams: int
@@ -59,7 +59,7 @@ class Cluster(Protocol):
 
     @property
     def now(self) -> float:
-        """Seconds since the cluster was made."""
+        """Seconds since the cluster was created."""
 
     @property
     def ids(self) -> Sequence[str]:
@@ -69,28 +69,28 @@ class Cluster(Protocol):
         """Start all members; each knows all others."""
 
     def run(self, seconds: float) -> None:
-        """Let time pass."""
+        """Advance the virtual clock."""
 
     def stop(self, id: str) -> None:
-        """Let a member stand still: whatever arrives for it waits."""
+        """Stall a member; its incoming messages are queued."""
 
     def resume(self, id: str) -> None:
-        """Let a member go on."""
+        """Resume a stalled member."""
 
     def traffic(self) -> Traffic:
-        """What was sent so far."""
+        """Return the traffic so far."""
 
     def close(self) -> None:
-        """Leave nothing behind."""
+        """Release all resources."""
 
 
 def addresses(members: int) -> dict[str, tuple[str, int]]:
-    """Names and addresses of so many members."""
+    """Return the names and addresses of a number of members."""
     return {f"n{n}": (f"10.0.{n // 250}.{n % 250 + 1}", PORT) for n in range(members)}
 
 
 class FlipCluster(WorldObserver):
-    """flip's real nodes, without data to take care of.
+    """Real flip nodes, without any resources.
 
     :param settings: top-level settings of the configuration file.
     """
@@ -138,11 +138,10 @@ class FlipCluster(WorldObserver):
 
 
 class SwimCluster:
-    """Members of memberlist's kind, on the same network and the same event loops.
+    """memberlist-style members, on the same simulated network and event loops.
 
-    :param blocked: whether a member that is stopped is only blocked when it has
-        sent or received something, as in the paper, while its timers go on;
-        otherwise nothing of it goes on.
+    :param blocked: whether a stopped member blocks only in sends and receives while its timers keep
+        running, as in the paper; otherwise it freezes completely.
     """
 
     def __init__(self, members: int, settings: Settings, seed: int, *, blocked: bool) -> None:
@@ -189,23 +188,23 @@ class SwimCluster:
     def stop(self, id: str) -> None:
         reactor = self._reactors[id]
         if self._blocked:
-            reactor.deaf = True
+            reactor.input_blocked = True
             self._members[id].block()
         else:
             reactor.freeze()
 
     def resume(self, id: str) -> None:
-        # Which of a member's threads runs first when it goes on, is chance.
+        # The order in which a member's threads resume is random.
         reactor, member = self._reactors[id], self._members[id]
         sockets_first = self._rng.random() < 0.5
         if not self._blocked:
             reactor.thaw(sockets_first=sockets_first)
         elif sockets_first:
-            reactor.hear()
+            reactor.unblock_input()
             member.unblock()
         else:
             member.unblock()
-            reactor.hear()
+            reactor.unblock_input()
 
     def traffic(self) -> Traffic:
         return _sent(self._network)
@@ -214,14 +213,14 @@ class SwimCluster:
         for reactor in self._reactors.values():
             reactor.die()
 
-    def _recorder(self, observer: str) -> Callable[[str, Standing, Standing], None]:
+    def _recorder(self, observer: str) -> Callable[[str, PeerState, PeerState], None]:
         beliefs = {
-            Standing.ALIVE: Belief.ALIVE,
-            Standing.SUSPECT: Belief.SUSPECT,
-            Standing.DEAD: Belief.DOWN,
+            PeerState.ALIVE: Belief.ALIVE,
+            PeerState.SUSPECT: Belief.SUSPECT,
+            PeerState.DEAD: Belief.DOWN,
         }
 
-        def changed(subject: str, before: Standing, after: Standing) -> None:
+        def changed(subject: str, before: PeerState, after: PeerState) -> None:
             self.verdicts.append(Verdict(self.now, observer, subject, beliefs[after]))
 
         return changed
@@ -230,31 +229,31 @@ class SwimCluster:
 class _Reactor(VirtualReactor):
     """A member's event loop.
 
-    :ivar deaf: whether what arrives waits while timers go on.
+    :ivar input_blocked: whether incoming messages are queued while timers keep running.
     """
 
     def __init__(self, address: str, network: Network, agenda: Agenda, clock: Clock) -> None:
         super().__init__(address, network, agenda, clock)
-        self.deaf = False
-        self._unheard: list[Callable[[], object]] = []
+        self.input_blocked = False
+        self._queued: list[Callable[[], object]] = []
 
-    def hear(self) -> None:
-        """Read all that has arrived."""
-        self.deaf = False
-        unheard, self._unheard = self._unheard, []
-        for arrival in unheard:
+    def unblock_input(self) -> None:
+        """Deliver all queued messages."""
+        self.input_blocked = False
+        queued, self._queued = self._queued, []
+        for arrival in queued:
             arrival()
 
     def receive(self, arrival: Callable[[], object]) -> bool:
-        if not self.deaf:
+        if not self.input_blocked:
             return super().receive(arrival)
-        if len(self._unheard) < BACKLOG:
-            self._unheard.append(arrival)
+        if len(self._queued) < BACKLOG:
+            self._queued.append(arrival)
         return False
 
     def deliver(self, arrival: Callable[[], object]) -> None:
-        if self.deaf:
-            self._unheard.append(arrival)
+        if self.input_blocked:
+            self._queued.append(arrival)
         else:
             super().deliver(arrival)
 

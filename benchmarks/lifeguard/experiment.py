@@ -1,7 +1,7 @@
-"""One trial: a cluster at rest, some members that stop at once, and what the others make of it.
+"""One trial: some members of an idle cluster stop at once, and the others react.
 
-The two forms of the paper: in the threshold form the members stop once, for a
-duration; in the interval form they stop and go on again and again for two minutes.
+The paper has two forms. In the threshold form the members stop once, for a duration. In the
+interval form they stop and resume repeatedly for two minutes.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from benchmarks.lifeguard.clusters import Belief, Cluster, FlipCluster, SwimClus
 from benchmarks.lifeguard.settings import LIFEGUARD, PAPER, SWIM
 
 MEMBERS = 128
-REST = 15.0  # seconds at rest before anything happens
-LENGTH = 120.0  # seconds in which members stop and go on, or in which they stay away
-TAIL = 30.0  # seconds after which whatever was wrongly believed has been put right
+IDLE = 15.0  # idle seconds before the first stop
+LENGTH = 120.0  # seconds for which members stop and resume, or stay stopped
+TAIL = 30.0  # seconds for false verdicts to be corrected
 
-# Detectors by name: memberlist's by their settings, flip's by what its file says.
+# Detectors by name: memberlist's by their settings, flip's by its configuration.
 SWIMS = {"swim": SWIM, "lifeguard": LIFEGUARD, "paper": PAPER}
 FLIPS: dict[str, dict[str, int]] = {
     "flip": {"gossip_interval": 1000, "ping_per_interval": 3, "ping_timeout": 1500},
@@ -32,11 +32,11 @@ DETECTORS = (*SWIMS, *FLIPS)
 
 @dataclass(frozen=True)
 class Trial:
-    """What is done; the seed decides who stops, and all else that is chance.
+    """The parameters of a trial; the seed determines which members stop, and all randomness.
 
-    :ivar stopped: how many members stop at once.
-    :ivar duration: seconds for which they do, None for good.
-    :ivar interval: seconds between two stops, None if there is one only.
+    :ivar stopped: the number of members that stop at once.
+    :ivar duration: seconds per stop; None if the stop is permanent.
+    :ivar interval: seconds between two stops; None if there is only one.
     """
 
     detector: str
@@ -50,17 +50,16 @@ class Trial:
 
 @dataclass
 class Outcome:
-    """What came of it.
+    """The results of a trial.
 
-    :ivar false_positives: how often somebody held a healthy member for down.
-    :ivar at_healthy: of these, by an observer that was healthy itself.
-    :ivar suspicions: the same for suspicion only; `suspicions_at_healthy` too.
-    :ivar first: per stopped member that was found down, seconds until the first
-        healthy member knew.
-    :ivar full: per stopped member, seconds until all healthy members knew.
-    :ivar datagrams: per member and second, from the first stop on.
-    :ivar octets: the same, in bytes.
-    :ivar took: seconds that the simulation took.
+    :ivar false_positives: the number of times that a healthy member was declared down.
+    :ivar at_healthy: those of them whose observer was healthy.
+    :ivar suspicions: the same for suspicions, as is `suspicions_at_healthy`.
+    :ivar first: for each detected member, seconds until the first healthy member detected it.
+    :ivar full: for each stopped member, seconds until all healthy members detected it.
+    :ivar datagrams: datagrams per member and second, from the first stop on.
+    :ivar octets: the same in bytes.
+    :ivar took: the run time of the simulation, in seconds.
     """
 
     false_positives: int = 0
@@ -76,7 +75,7 @@ class Outcome:
     took: float = 0.0
 
     def as_dict(self) -> dict[str, Any]:
-        """For the file of results."""
+        """Return the fields for the results file."""
         return asdict(self)
 
 
@@ -89,7 +88,7 @@ def perform(trial: Trial) -> Outcome:
         cluster.start()
         cluster.run(rng.uniform(0, 1))
         start, sent = cluster.now, cluster.traffic()
-        cluster.run(REST)
+        cluster.run(IDLE)
         outcome = Outcome()
         rest = cluster.traffic()
         share = trial.members * (cluster.now - start)
@@ -113,14 +112,14 @@ def perform(trial: Trial) -> Outcome:
 
 
 def build(trial: Trial) -> Cluster:
-    """The cluster of a trial, nothing of it started."""
+    """Return the cluster of a trial, not yet started."""
     if trial.detector in SWIMS:
         return SwimCluster(trial.members, SWIMS[trial.detector], trial.seed, blocked=trial.blocked)
     return FlipCluster(trial.members, FLIPS[trial.detector], trial.seed)
 
 
 def _disturb(cluster: Cluster, stopped: Iterable[str], trial: Trial) -> None:
-    """Stop members, once or again and again, and let it come to rest."""
+    """Stop members, once or repeatedly, and let the cluster recover."""
     end = cluster.now + LENGTH
     if trial.duration is None:
         for id in stopped:
@@ -140,7 +139,7 @@ def _disturb(cluster: Cluster, stopped: Iterable[str], trial: Trial) -> None:
 
 
 def _count(outcome: Outcome, verdicts: Iterable[Verdict], stopped: set[str]) -> None:
-    """False beliefs about healthy members, one per change of one observer's mind."""
+    """Count false verdicts about healthy members, once per change in an observer's view."""
     seen: Counter[tuple[Belief, bool]] = Counter()
     for verdict in verdicts:
         if verdict.subject not in stopped:
@@ -154,7 +153,7 @@ def _count(outcome: Outcome, verdicts: Iterable[Verdict], stopped: set[str]) -> 
 def _measure(
     outcome: Outcome, verdicts: Iterable[Verdict], stopped: set[str], since: float, members: int
 ) -> None:
-    """When the healthy members knew of each that stopped."""
+    """Record when the healthy members detected each stopped member."""
     known: dict[str, dict[str, float]] = {}
     for verdict in verdicts:
         if (

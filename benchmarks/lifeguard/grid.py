@@ -1,4 +1,4 @@
-"""Many trials on all cores, each result kept in a file as soon as it is there."""
+"""Runs many trials on all cores, and stores each result as soon as it is available."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ Result = tuple[Trial, Outcome]
 
 
 class Results:
-    """What is known already: one line of JSON per trial.
+    """The stored results: one line of JSON per trial.
 
-    :param directory: where the file is; None keeps nothing.
+    :param directory: the location of the file; None to store nothing.
     """
 
     def __init__(self, directory: Path | None) -> None:
@@ -34,7 +34,7 @@ class Results:
                     self._known[Trial(**entry["trial"])] = Outcome(**entry["outcome"])
 
     def add(self, trial: Trial, outcome: Outcome) -> None:
-        """Keep one more."""
+        """Store the outcome of a trial."""
         self._known[trial] = outcome
         if self._path is not None:
             entry = {"trial": asdict(trial), "outcome": asdict(outcome)}
@@ -42,23 +42,23 @@ class Results:
                 file.write(json.dumps(entry) + "\n")
 
     def missing(self, trials: Iterable[Trial]) -> list[Trial]:
-        """Those of which nothing is known yet."""
+        """Return the trials that have no result yet."""
         return [trial for trial in trials if trial not in self._known]
 
     def of(self, trials: Iterable[Trial]) -> Iterator[Result]:
-        """What is known of these."""
+        """Yield the stored results of these trials."""
         for trial in trials:
             if trial in self._known:
                 yield trial, self._known[trial]
 
 
 def run(trials: Sequence[Trial], results: Results, workers: int) -> None:
-    """Perform what is missing, the longest first, and say on stderr how far it has come."""
+    """Run the missing trials, the longest first, and report progress on stderr."""
     missing = sorted(results.missing(trials), key=_cost, reverse=True)
     if not missing:
         return
     began = monotonic()
-    # A process per trial: the next one starts with memory that nobody has used yet.
+    # One process per trial, so that each starts with fresh memory.
     with get_context("spawn").Pool(workers, maxtasksperchild=1) as pool:
         for done, (trial, outcome) in enumerate(pool.imap_unordered(_perform, missing), 1):
             results.add(trial, outcome)
@@ -71,7 +71,7 @@ def _perform(trial: Trial) -> Result:
 
 
 def _cost(trial: Trial) -> tuple[bool, bool, int, float]:
-    """What takes long: flip's own nodes, many deaths."""
+    """Return a sort key for run time: flip nodes and many stopped members take longest."""
     return "flip" in trial.detector, trial.interval is not None, trial.stopped, trial.duration or 0
 
 
@@ -90,7 +90,7 @@ def trials(
     shapes: Collection[tuple[float | None, float | None, bool]],
     seeds: Collection[int],
 ) -> list[Trial]:
-    """The product of it all.
+    """Return a trial for every combination.
 
     :param shapes: durations and intervals, and whether a stop blocks only messages.
     """
@@ -100,6 +100,6 @@ def trials(
         for duration, interval, blocked in shapes
         for seed in seeds
         for detector in detectors
-        # A flip node has one thread: blocked in one message, it stands still.
+        # A flip node has one thread, so blocking on a message stalls it completely.
         if blocked or "flip" not in detector
     ]

@@ -1,4 +1,4 @@
-"""One member of a cluster of memberlist's kind: sockets, gossip, errands for others."""
+"""One memberlist-style member: sockets, gossip and indirect probes."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ from benchmarks.lifeguard.messages import (
 from benchmarks.lifeguard.prober import Prober
 from benchmarks.lifeguard.settings import Settings
 from benchmarks.lifeguard.streams import Server, ask
-from benchmarks.lifeguard.view import Address, Peer, Standing, View, packed
+from benchmarks.lifeguard.view import Address, Peer, PeerState, View, packed
 
 
 @dataclass(slots=True)
-class _Errand:
-    """A ping sent for another member."""
+class _IndirectProbe:
+    """A ping that was sent on behalf of a peer."""
 
     client: Address
     number: int
@@ -48,9 +48,9 @@ class _Errand:
 
 
 class Member(DatagramProtocol):
-    """Implements `benchmarks.lifeguard.prober.Questions` and answers those of others.
+    """Implements `benchmarks.lifeguard.prober.ProbeTransport`, and answers its peers' probes.
 
-    :param changed: called with another member's name and its standing before and after.
+    :param changed: called with a peer's name and its state before and after a change.
     """
 
     def __init__(
@@ -60,7 +60,7 @@ class Member(DatagramProtocol):
         reactor: Any,
         rng: random.Random,
         settings: Settings,
-        changed: Callable[[str, Standing, Standing], None],
+        changed: Callable[[str, PeerState, PeerState], None],
     ) -> None:
         self.awareness = Awareness(settings.awareness_max)
         self.view = View(me, addresses, reactor, settings, self.awareness, changed)
@@ -70,7 +70,7 @@ class Member(DatagramProtocol):
         self._settings = settings
         self._others = self.view.others
         self._numbers = count(1)
-        self._errands: dict[int, _Errand] = {}
+        self._indirect_probes: dict[int, _IndirectProbe] = {}
         self._blocked = False
         self._waiting: list[Callable[[], None]] = []
         self._prober = Prober(
@@ -90,13 +90,13 @@ class Member(DatagramProtocol):
             PingRequest: self._request_received,
             Ack: self._ack_received,
             Nack: lambda nack, source: self._prober.nacked(nack.seq_no),
-            Suspect: lambda news, source: self.view.suspect(news),
-            Alive: lambda news, source: self.view.alive(news),
-            Dead: lambda news, source: self.view.dead(news),
+            Suspect: lambda update, source: self.view.suspect(update),
+            Alive: lambda update, source: self.view.alive(update),
+            Dead: lambda update, source: self.view.dead(update),
         }
 
     def start(self) -> None:
-        """Open the sockets and begin to probe and to gossip, at moments of one's own."""
+        """Open the sockets, and start probing and gossiping at random offsets."""
         host, port = self._me.address
         self._reactor.listenUDP(port, self, interface=host)
         self._reactor.listenTCP(port, Server(self.view), interface=host)
@@ -108,18 +108,18 @@ class Member(DatagramProtocol):
         self._reactor.callLater(self._rng.uniform(0, self._pause), self._push_pull)
 
     def block(self) -> None:
-        """From now on whatever wants to send something waits; timers go on."""
+        """Block all sends; timers keep running."""
         self._blocked = True
 
     def unblock(self) -> None:
-        """All that waited goes on."""
+        """Run all blocked sends."""
         self._blocked = False
         waiting, self._waiting = self._waiting, []
         for call in waiting:
             call()
 
     def when_free(self, call: Callable[[], None]) -> None:
-        """Call it at once, or as soon as something can be sent."""
+        """Call `call` now, or as soon as sending is unblocked."""
         if self._blocked:
             self._waiting.append(call)
         else:
@@ -130,9 +130,9 @@ class Member(DatagramProtocol):
             self._answers[type(message)](message, addr)
 
     def ping(self, peer: Peer, number: int) -> None:
-        """Ping a member; with the buddy system a suspect hears first that it is one."""
+        """Ping a member; with the buddy system, a suspect also gets the suspicion."""
         ping = encode(Ping(number, peer.name, *self._source()))
-        if self._settings.buddy and peer.standing is not Standing.ALIVE:
+        if self._settings.buddy and peer.state is not PeerState.ALIVE:
             accusation = encode(Suspect(peer.incarnation, peer.name, self._me.name))
             self._write(compound([ping, accusation]), peer.address)
         else:
@@ -167,26 +167,26 @@ class Member(DatagramProtocol):
         if request.nack:
             delay = timeout * self._settings.nack_after
             nack = self._reactor.callLater(delay, self._deny, source, request.seq_no)
-        expiry = self._reactor.callLater(timeout, self._errands.pop, number)
-        self._errands[number] = _Errand(source, request.seq_no, nack, expiry)
+        expiry = self._reactor.callLater(timeout, self._indirect_probes.pop, number)
+        self._indirect_probes[number] = _IndirectProbe(source, request.seq_no, nack, expiry)
         self._send(encode(Ping(number, target.name, *self._source())), target.address)
 
     def _deny(self, client: Address, number: int) -> None:
         self.when_free(lambda: self._send(encode(Nack(number)), client))
 
     def _ack_received(self, ack: Ack, source: Address) -> None:
-        errand = self._errands.pop(ack.seq_no, None)
-        if errand is None:
+        probe = self._indirect_probes.pop(ack.seq_no, None)
+        if probe is None:
             self._prober.acked(ack.seq_no)
             return
-        for timer in (errand.nack, errand.expiry):
+        for timer in (probe.nack, probe.expiry):
             if timer is not None and timer.active():
                 timer.cancel()
-        self._send(encode(Ack(errand.number)), errand.client)
+        self._send(encode(Ack(probe.number)), probe.client)
 
     def _gossip(self) -> None:
         if self._blocked:
-            return  # it waits in its first send; the times that it misses are not made up for
+            return  # blocked in its first send; missed rounds are skipped
         room = self._settings.packet - COMPOUND_HEADER
         for peer in self._random_peers(self._settings.gossip_nodes):
             parts = self.view.broadcasts.take(room, COMPOUND_OVERHEAD)
@@ -197,17 +197,17 @@ class Member(DatagramProtocol):
     def _random_peers(self, wanted: int) -> list[Peer]:
         if not len(self.view.broadcasts):
             return []
-        able = [peer for peer in self._others if self.view.gossiped_to(peer)]
-        return self._rng.sample(able, min(wanted, len(able)))
+        candidates = [peer for peer in self._others if self.view.gossiped_to(peer)]
+        return self._rng.sample(candidates, min(wanted, len(candidates)))
 
     def _push_pull(self) -> None:
         self.when_free(self._exchange)
 
     def _exchange(self) -> None:
         self._reactor.callLater(self._pause, self._push_pull)
-        able = [peer for peer in self._others if peer.standing is Standing.ALIVE]
-        if able:
-            peer = self._rng.choice(able)
+        candidates = [peer for peer in self._others if peer.state is PeerState.ALIVE]
+        if candidates:
+            peer = self._rng.choice(candidates)
             timeout = self._settings.stream_timeout
             asked = ask(self._reactor, peer.address, self.view.state(), timeout)
             asked.addCallback(self._merge)
@@ -217,10 +217,10 @@ class Member(DatagramProtocol):
             self.view.merge(answer.nodes)
 
     def _send(self, packet: bytes, address: Address) -> None:
-        """Send a message, with as much news as fits behind it."""
+        """Send a message, with as many piggybacked updates as fit."""
         room = self._settings.packet - COMPOUND_HEADER - COMPOUND_OVERHEAD - len(packet)
-        news = self.view.broadcasts.take(room, COMPOUND_OVERHEAD)
-        self._write(compound([packet, *news[: MOST - 1]]) if news else packet, address)
+        updates = self.view.broadcasts.take(room, COMPOUND_OVERHEAD)
+        self._write(compound([packet, *updates[: MOST - 1]]) if updates else packet, address)
 
     def _write(self, packet: bytes, address: Address) -> None:
         assert self.transport is not None

@@ -1,4 +1,4 @@
-"""The messages, as large as memberlist's: a type byte and a MessagePack map, or several in one."""
+"""Messages of the same size as memberlist's: a type byte and a MessagePack map, or a compound."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _VERSIONS = (1, 5, 2, 0, 0, 0)
 
 
 class Ping(msgspec.Struct, frozen=True, rename="pascal"):
-    """Are you there?"""
+    """A direct probe."""
 
     seq_no: int
     node: str
@@ -25,7 +25,7 @@ class Ping(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class PingRequest(msgspec.Struct, frozen=True, rename="pascal"):
-    """Ask somebody for me whether it is there."""
+    """A request to probe a member on the sender's behalf."""
 
     seq_no: int
     target: bytes
@@ -38,20 +38,20 @@ class PingRequest(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class Ack(msgspec.Struct, frozen=True, rename="pascal"):
-    """It is there."""
+    """The answer to a probe."""
 
     seq_no: int
     payload: bytes = b""
 
 
 class Nack(msgspec.Struct, frozen=True, rename="pascal"):
-    """I do not hear from it either."""
+    """A helper's report that its indirect probe got no answer."""
 
     seq_no: int
 
 
 class Suspect(msgspec.Struct, frozen=True, rename="pascal"):
-    """`origin` does not hear from `node`."""
+    """`origin` suspects `node`."""
 
     incarnation: int
     node: str
@@ -59,7 +59,7 @@ class Suspect(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class Alive(msgspec.Struct, frozen=True, rename="pascal"):
-    """`node` is there and has this incarnation."""
+    """`node` is alive with this incarnation."""
 
     incarnation: int
     node: str
@@ -70,7 +70,7 @@ class Alive(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class Dead(msgspec.Struct, frozen=True, rename="pascal"):
-    """`origin` has given `node` up."""
+    """`origin` has declared `node` dead."""
 
     incarnation: int
     node: str
@@ -78,7 +78,7 @@ class Dead(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class Known(msgspec.Struct, frozen=True, rename="pascal"):
-    """One line of a whole state."""
+    """One member's entry in a `State`."""
 
     name: str
     addr: bytes
@@ -90,7 +90,7 @@ class Known(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class State(msgspec.Struct, frozen=True, rename="pascal"):
-    """All that a member knows, sent over TCP."""
+    """A member's complete state, sent over TCP."""
 
     nodes: tuple[Known, ...]
     join: bool = False
@@ -106,18 +106,18 @@ _decoders = {code: msgspec.msgpack.Decoder(kind) for kind, code in _CODES.items(
 
 
 def encode(message: Message) -> bytes:
-    """One message."""
+    """Encode one message."""
     return bytes((_CODES[type(message)],)) + _encoder.encode(message)
 
 
 def compound(parts: list[bytes]) -> bytes:
-    """Several messages in one packet."""
+    """Combine several encoded messages into one packet."""
     lengths = struct.pack(f">{len(parts)}H", *map(len, parts))
     return bytes((_COMPOUND, len(parts))) + lengths + b"".join(parts)
 
 
 def decode(packet: bytes) -> Iterator[Message]:
-    """The messages of a packet."""
+    """Yield the messages of a packet."""
     if packet[0] != _COMPOUND:
         yield _decoders[packet[0]].decode(packet[1:])
         return

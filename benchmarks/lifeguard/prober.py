@@ -1,4 +1,4 @@
-"""SWIM's rotation: one member after the other is pinged, directly, then through others."""
+"""SWIM's probe rotation: each member in turn is pinged directly, then indirectly."""
 
 from __future__ import annotations
 
@@ -12,26 +12,26 @@ from twisted.internet.task import LoopingCall
 
 from benchmarks.lifeguard.awareness import Awareness
 from benchmarks.lifeguard.settings import Settings
-from benchmarks.lifeguard.view import Peer, Standing, View
+from benchmarks.lifeguard.view import Peer, PeerState, View
 
 
-class Questions(Protocol):
-    """What a prober asks of the network."""
+class ProbeTransport(Protocol):
+    """The network operations that a prober needs."""
 
     def ping(self, peer: Peer, number: int) -> None:
-        """Ping a member; its answer ends in `Prober.acked`."""
+        """Ping a member; its answer goes to `Prober.acked`."""
 
     def ask(self, helpers: Iterable[Peer], peer: Peer, number: int) -> None:
-        """Ask others to ping a member; ends in `Prober.acked` or `Prober.nacked`."""
+        """Ask helpers to ping a member; answers go to `Prober.acked` or `Prober.nacked`."""
 
     def call(self, peer: Peer, seconds: float) -> Deferred[bool]:
         """Ping a member over TCP; fires with whether it answered in time."""
 
 
 class Probe:
-    """The probe that runs.
+    """The probe in progress.
 
-    :ivar sending: whether it waits until something may be sent.
+    :ivar sending: whether it is blocked in a send.
     """
 
     def __init__(self, peer: Peer, number: int) -> None:
@@ -47,13 +47,12 @@ class Probe:
 
 
 class Prober:
-    """Probes one member per interval, and accuses those that do not answer.
+    """Probes one member per interval, and suspects those that do not answer.
 
-    A probe that takes longer than the interval delays the next one. While nothing
-    can be sent the probe waits, but its deadline does not: that is memberlist's
-    structure, whose probes wait in a thread of their own.
+    A probe that takes longer than the interval delays the next one. While sends are blocked the
+    probe waits, but its deadline runs on, as in memberlist, where probes have their own thread.
 
-    :param free: calls something at once, or as soon as something can be sent.
+    :param free: calls a function now, or as soon as sending is unblocked.
     """
 
     def __init__(
@@ -63,7 +62,7 @@ class Prober:
         settings: Settings,
         view: View,
         awareness: Awareness,
-        questions: Questions,
+        transport: ProbeTransport,
         number: Callable[[], int],
         free: Callable[[Callable[[], None]], None],
     ) -> None:
@@ -72,7 +71,7 @@ class Prober:
         self._settings = settings
         self._view = view
         self._awareness = awareness
-        self._questions = questions
+        self._transport = transport
         self._number = number
         self._free = free
         self._rotation: list[Peer] = []
@@ -82,18 +81,18 @@ class Prober:
         self._loop.clock = clock
 
     def start(self) -> None:
-        """Begin, at a moment of one's own."""
+        """Start probing at a random offset."""
         interval = self._settings.probe_interval
         self._clock.callLater(self._rng.uniform(0, interval), self._loop.start, interval)
 
     def acked(self, number: int) -> None:
-        """The member answered, to this member or to a helper."""
+        """Handle an answer, direct or through a helper."""
         probe = self._probe
         if probe is not None and probe.number == number and not probe.expired:
             self._end(-1)
 
     def nacked(self, number: int) -> None:
-        """A helper has no answer."""
+        """Handle a helper's report that it got no answer."""
         if self._probe is not None and self._probe.number == number:
             self._probe.nacks += 1
 
@@ -116,43 +115,43 @@ class Prober:
 
     def _ask(self, probe: Probe) -> None:
         probe.sending = False
-        self._questions.ping(probe.peer, probe.number)
+        self._transport.ping(probe.peer, probe.number)
         timeout = self._settings.probe_timeout
         if self._settings.scaled_timeout:
             timeout = self._awareness.scaled(timeout)
         if probe.expired:
-            self._look_further(probe)
+            self._escalate(probe)
         else:
-            probe.timers.append(self._clock.callLater(timeout, self._wait_to_look_further, probe))
+            probe.timers.append(self._clock.callLater(timeout, self._schedule_escalation, probe))
 
-    def _wait_to_look_further(self, probe: Probe) -> None:
+    def _schedule_escalation(self, probe: Probe) -> None:
         probe.sending = True
-        self._free(lambda: self._look_further(probe))
+        self._free(lambda: self._escalate(probe))
 
     def _next(self) -> Peer | None:
         for _ in range(2):
             while self._rotation:
                 peer = self._rotation.pop()
-                if peer.standing is not Standing.DEAD:
+                if peer.state is not PeerState.DEAD:
                     return peer
             self._rotation = self._view.others
             self._rng.shuffle(self._rotation)
         return None
 
-    def _look_further(self, probe: Probe) -> None:
-        """Ask through others and over TCP; nothing was heard over UDP so far."""
+    def _escalate(self, probe: Probe) -> None:
+        """Probe through helpers and over TCP, because the UDP ping got no answer."""
         if self._probe is not probe:
-            return  # answered while it waited to send
+            return  # answered while the send was blocked
         probe.sending = False
         settings = self._settings
-        able = [
+        candidates = [
             peer
             for peer in self._view.others
-            if peer is not probe.peer and peer.standing is Standing.ALIVE
+            if peer is not probe.peer and peer.state is PeerState.ALIVE
         ]
-        helpers = self._rng.sample(able, min(settings.indirect_checks, len(able)))
+        helpers = self._rng.sample(candidates, min(settings.indirect_checks, len(candidates)))
         probe.expected_nacks = len(helpers) if settings.nacks else 0
-        self._questions.ask(helpers, probe.peer, probe.number)
+        self._transport.ask(helpers, probe.peer, probe.number)
         if probe.expired:
             self._fail(probe)
             return
@@ -161,7 +160,7 @@ class Prober:
             probe.called_back = answered
 
         left = probe.deadline - self._clock.seconds()
-        self._questions.call(probe.peer, max(0.0, left)).addCallback(called)
+        self._transport.call(probe.peer, max(0.0, left)).addCallback(called)
 
     def _expire(self, probe: Probe) -> None:
         probe.expired = True
@@ -172,7 +171,7 @@ class Prober:
         if probe.called_back:
             self._end(-1)
             return
-        # Helpers that are silent too point at this member itself.
+        # If the helpers are silent too, the problem is probably local.
         self._end(probe.expected_nacks - probe.nacks if probe.expected_nacks else 1)
         self._view.accuse(probe.peer)
 

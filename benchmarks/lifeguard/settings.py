@@ -1,7 +1,7 @@
-"""What the compared detectors are set to, and the times and counts that follow from it.
+"""The settings of the compared detectors, and the timeouts and counts derived from them.
 
-Sources: Das, Gupta, Motivala, "SWIM" (2002); Dadgar, Phillips, Currey, "Lifeguard"
-(arXiv 1707.00788); the defaults of HashiCorp's memberlist for a LAN.
+Sources: Das, Gupta, Motivala, "SWIM" (2002); Dadgar, Phillips, Currey, "Lifeguard" (arXiv
+1707.00788); the LAN defaults of HashiCorp's memberlist.
 """
 
 from __future__ import annotations
@@ -14,18 +14,16 @@ SMALL = 32  # members up to which states are exchanged at `push_pull_interval`
 
 @dataclass(frozen=True)
 class Settings:
-    """One detector of memberlist's kind; times in seconds.
+    """One memberlist-style detector; times are in seconds.
 
-    :ivar suspicion_mult: the least suspicion timeout, in units of log10(members)
-        probe intervals.
-    :ivar suspicion_max_mult: the greatest one, in units of the least.
-    :ivar confirmations: accusers beside the first that bring the suspicion
-        timeout down to its least.
-    :ivar awareness_max: how many times as long a probe of an ill member takes, at most.
-    :ivar nacks: whether helpers say that they got no answer either.
-    :ivar nack_after: when they do, in units of the probe timeout.
-    :ivar scaled_timeout: whether an ill member also waits longer for the first answer.
-    :ivar buddy: whether a probed suspect is told first that it is one.
+    :ivar suspicion_mult: the minimum suspicion timeout, in log10(members) probe intervals.
+    :ivar suspicion_max_mult: the maximum timeout, as a multiple of the minimum.
+    :ivar confirmations: the additional accusers that reduce the timeout to its minimum.
+    :ivar awareness_max: the maximum factor by which an unhealthy member slows its probes.
+    :ivar nacks: whether helpers report that they got no answer either.
+    :ivar nack_after: the delay of that report, in probe timeouts.
+    :ivar scaled_timeout: whether an unhealthy member also waits longer for the direct answer.
+    :ivar buddy: whether a probe of a suspect carries the suspicion.
     """
 
     probe_interval: float = 1.0
@@ -48,23 +46,23 @@ class Settings:
     packet: int = 1400
 
     def least_suspicion(self, members: int) -> float:
-        """Seconds that a suspect has when enough others suspect it too."""
+        """Return the suspicion timeout with enough confirmations."""
         return self.suspicion_mult * max(1.0, math.log10(max(1, members))) * self.probe_interval
 
     def most_suspicion(self, members: int) -> float:
-        """Seconds that a suspect has when nobody else suspects it."""
+        """Return the suspicion timeout without confirmations."""
         return self.suspicion_max_mult * self.least_suspicion(members)
 
     def confirmations_of(self, members: int) -> int:
-        """`confirmations`, or 0 where there are too few members to give them."""
+        """Return `confirmations`, or 0 if there are too few members to provide them."""
         return self.confirmations if members - 2 >= self.confirmations else 0
 
     def transmissions(self, members: int) -> int:
-        """How many times one member sends one piece of news."""
+        """Return the number of times that one member sends each update."""
         return self.retransmit_mult * math.ceil(math.log10(members + 1))
 
     def push_pull_pause(self, members: int) -> float:
-        """Seconds between two exchanges of whole states that one member begins."""
+        """Return the seconds between the state exchanges that one member starts."""
         if members <= SMALL:
             return self.push_pull_interval
         doublings = math.ceil(math.log2(members) - math.log2(SMALL))
@@ -73,7 +71,7 @@ class Settings:
 
 # memberlist's DefaultLANConfig.
 LIFEGUARD = Settings()
-# The same with all that Lifeguard added taken away.
+# The same without Lifeguard's extensions.
 SWIM = Settings(suspicion_max_mult=1, confirmations=0, awareness_max=1, nacks=False, buddy=False)
 # As the paper describes and tunes Lifeguard: alpha 5, beta 6, K 3, nacks at 80 %.
 PAPER = Settings(suspicion_mult=5, confirmations=3, nack_after=0.8, scaled_timeout=True)

@@ -1,4 +1,4 @@
-"""What goes over TCP: a ping where UDP found nobody, and the exchange of whole states."""
+"""The TCP traffic: fallback pings and state exchanges."""
 
 from __future__ import annotations
 
@@ -27,19 +27,19 @@ class Stream(Int32StringReceiver):
             assert self.transport is not None
             self.transport.loseConnection()  # too late
         else:
-            self.say(self._side.question)
+            self.send(self._side.request)
 
-    def say(self, message: Message) -> None:
+    def send(self, message: Message) -> None:
         """Send one message."""
         self.sendString(encode(message))
 
     def stringReceived(self, string: bytes) -> None:
         for message in decode(string):
-            self._side.heard(self, message)
+            self._side.received(self, message)
 
 
 class Server(ServerFactory):
-    """Answers the streams of others."""
+    """Answers incoming connections."""
 
     noisy = False
 
@@ -49,20 +49,20 @@ class Server(ServerFactory):
     def buildProtocol(self, addr: IAddress | None) -> Stream:
         return Stream(self)
 
-    def heard(self, stream: Stream, message: Message) -> None:
-        """A question."""
+    def received(self, stream: Stream, message: Message) -> None:
+        """Answer a request."""
         if isinstance(message, Ping):
-            stream.say(Ack(message.seq_no))
+            stream.send(Ack(message.seq_no))
         elif isinstance(message, State):
-            stream.say(self._view.state())
+            stream.send(self._view.state())
             self._view.merge(message.nodes)
 
 
 class _Client(ClientFactory):
     noisy = False
 
-    def __init__(self, question: Message) -> None:
-        self.question = question
+    def __init__(self, request: Message) -> None:
+        self.request = request
         self.answer: Deferred[Message | None] = Deferred()
         self.expiry: IDelayedCall | None = None
         self._stream: Stream | None = None
@@ -71,7 +71,7 @@ class _Client(ClientFactory):
         self._stream = Stream(self)
         return self._stream
 
-    def heard(self, stream: Stream, message: Message) -> None:
+    def received(self, stream: Stream, message: Message) -> None:
         self._end(message)
 
     def clientConnectionFailed(self, connector: Any, reason: Failure) -> None:
@@ -92,11 +92,11 @@ class _Client(ClientFactory):
 def ask(
     reactor: Any,
     address: tuple[str, int],
-    question: Message,
+    request: Message,
     seconds: float,
 ) -> Deferred[Message | None]:
-    """Ask over TCP; fires with the answer, with None when there was none in time."""
-    client = _Client(question)
+    """Send a request over TCP; fire with the answer, or with None on a timeout."""
+    client = _Client(request)
     client.expiry = reactor.callLater(seconds, client.expire)
     reactor.connectTCP(*address, client, timeout=seconds)
     return client.answer

@@ -1,4 +1,4 @@
-"""The suspicion timer: long for one accuser, the shorter the more there are (Lifeguard, IV-B)."""
+"""The suspicion timer, which each additional accuser shortens (Lifeguard, IV-B)."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from twisted.internet.interfaces import IReactorTime
 
 
 def timeout(confirmed: int, wanted: int, least: float, most: float) -> float:
-    """Seconds from the first accusation to the verdict.
+    """Return the seconds from the first accusation to the verdict.
 
-    :param confirmed: accusers beside the first.
-    :param wanted: how many bring the timeout down to `least`; 0: it is `least` at once.
+    :param confirmed: the number of accusers after the first.
+    :param wanted: the number that reduces the timeout to `least`; with 0 it is always `least`.
     """
     if wanted == 0:
         return least
@@ -21,10 +21,10 @@ def timeout(confirmed: int, wanted: int, least: float, most: float) -> float:
 
 
 class Suspicion:
-    """One member's suspicion of another one.
+    """One member's suspicion of a peer.
 
-    :param accuser: the first to suspect it.
-    :param expired: called when the suspect has not refuted in time.
+    :param accuser: the first member to suspect it.
+    :param expired: called if the suspect does not refute in time.
     """
 
     def __init__(
@@ -45,7 +45,7 @@ class Suspicion:
         self._timer = clock.callLater(timeout(0, wanted, least, most), expired)
 
     def confirm(self, accuser: str) -> bool:
-        """Another accusation; returns whether that is news worth telling on."""
+        """Count an accusation, and return whether it should be gossiped."""
         if accuser in self._accusers or len(self._accusers) > self._wanted:
             return False
         self._accusers.add(accuser)
@@ -55,6 +55,6 @@ class Suspicion:
         return True
 
     def cancel(self) -> None:
-        """The suspect refuted, or somebody else declared it dead."""
+        """Stop the timer, because the suspect refuted or a peer declared it dead."""
         if self._timer.active():
             self._timer.cancel()

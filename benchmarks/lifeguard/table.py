@@ -1,4 +1,4 @@
-"""The table: detectors side by side, one block per form of the experiment."""
+"""The results tables: one per form of the experiment, with a row per detector."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ NONE = "-"
 
 
 def percentile(values: Sequence[float], share: float) -> float | None:
-    """The least value that so large a share of them does not exceed; None without values."""
+    """Return the nearest-rank percentile, or None if there are no values."""
     if not values:
         return None
     return sorted(values)[max(0, math.ceil(share * len(values)) - 1)]
 
 
 def latencies(results: Sequence[Result]) -> list[str]:
-    """Lines on how soon those that stopped once, for long, were known to be down."""
+    """Return the table of detection times for members that stopped permanently."""
     lines = [
-        f"{'':>3} {'':<26}{'first to know, s':>21}{'ratio of':>9}{'all know, s':>21}{'':>7}"
+        f"{'':>3} {'':<26}{'first detection, s':>21}{'ratio of':>9}{'full detection, s':>21}{'':>7}"
         f"{'after the stop':>16}{'at rest':>16}",
         f"{'C':>3} {'detector':<26}{'median    p99  p99.9':>21}{'medians':>9}"
         f"{'median    p99  p99.9':>21}{'missed':>7}{'packets':>9}{'kB':>7}{'packets':>9}{'kB':>7}",
@@ -54,9 +54,9 @@ def latencies(results: Sequence[Result]) -> list[str]:
 
 
 def mistakes(results: Sequence[Result]) -> list[str]:
-    """Lines on what was believed of healthy members while others stopped again and again."""
+    """Return the table of false positives while members stopped repeatedly."""
     lines = [
-        f"{'':>3} {'':<26}{'healthy held for down':>23}{'':>8}{'healthy suspected':>23}",
+        f"{'':>3} {'':<26}{'healthy declared down':>23}{'':>8}{'healthy suspected':>23}",
         f"{'C':>3} {'detector':<26}{'by any':>11}{'by healthy':>12}{'ratio':>8}"
         f"{'by any':>11}{'by healthy':>12}{'packets':>9}{'kB':>7}",
     ]
@@ -80,10 +80,9 @@ def mistakes(results: Sequence[Result]) -> list[str]:
 
 
 def missed_goals(once: Sequence[Result], again: Sequence[Result]) -> list[str]:
-    """What flip, at the probe traffic of SWIM+Lifeguard, does not do as well as it should.
+    """Return the goals that flip misses at the probe traffic of SWIM+Lifeguard.
 
-    It should be wrong about healthy members a tenth as often, and its first to
-    know of a death should know no later.
+    It should have a tenth of the false positives, and detect a failure no later.
     """
     missed = []
     wrong = {
@@ -91,7 +90,7 @@ def missed_goals(once: Sequence[Result], again: Sequence[Result]) -> list[str]:
         for detector in (REFERENCE, EQUAL)
     }
     if wrong[EQUAL] * FEWER > wrong[REFERENCE]:
-        missed.append(f"{wrong[EQUAL]} healthy members held for down, not {FEWER} times fewer")
+        missed.append(f"{wrong[EQUAL]} healthy members declared down, not {FEWER} times fewer")
     medians = {
         detector: percentile(
             [seconds for trial, one in once if trial.detector == detector for seconds in one.first],
@@ -101,7 +100,7 @@ def missed_goals(once: Sequence[Result], again: Sequence[Result]) -> list[str]:
     }
     mine, reference = medians[EQUAL], medians[REFERENCE]
     if mine is not None and reference is not None and mine > reference:
-        missed.append(f"a death is known after {mine:.2f} s, not after {reference:.2f} s")
+        missed.append(f"a failure is detected after {mine:.2f} s, not after {reference:.2f} s")
     return missed
 
 
@@ -126,7 +125,7 @@ def _ratio(value: float | None, reference: float | None) -> str:
 
 
 def _costs(outcomes: Sequence[Outcome], *, at_rest: bool = True) -> str:
-    """Per member and second."""
+    """Format the traffic per member and second."""
     costs = f"{fmean(one.datagrams for one in outcomes):>9.1f}"
     costs += f"{fmean(one.octets for one in outcomes) / 1000:>7.2f}"
     if at_rest:
@@ -136,5 +135,5 @@ def _costs(outcomes: Sequence[Outcome], *, at_rest: bool = True) -> str:
 
 
 def same_stops(trial: Trial, *, blocked: bool) -> bool:
-    """Whether a trial belongs to the table of one kind of stop; flip knows one kind only."""
+    """Return whether a trial belongs in the table of one kind of stop; flip is in both."""
     return trial.blocked == blocked or trial.detector.startswith("flip")

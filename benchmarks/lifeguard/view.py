@@ -1,4 +1,4 @@
-"""What one member believes of the others: alive, suspect, dead, and what changes that."""
+"""One member's view of its peers (alive, suspect or dead), and the updates that change it."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from benchmarks.lifeguard.suspicion import Suspicion
 Address = tuple[str, int]
 
 
-class Standing(enum.IntEnum):
-    """What a member believes of another one; the numbers are those of a `State`."""
+class PeerState(enum.IntEnum):
+    """The state of a peer; the numbers are those used in a `State` message."""
 
     ALIVE = 0
     SUSPECT = 1
@@ -28,12 +28,12 @@ class Standing(enum.IntEnum):
 
 @dataclass(slots=True)
 class Peer:
-    """What one member knows of another one, or of itself."""
+    """One member's record of a peer, or of itself."""
 
     name: str
     address: Address
     incarnation: int = 1
-    standing: Standing = Standing.ALIVE
+    state: PeerState = PeerState.ALIVE
     since: float = 0.0
     suspicion: Suspicion | None = None
 
@@ -41,7 +41,7 @@ class Peer:
 class View:
     """The members as `me` sees them.
 
-    :param changed: called with a name and its standing before and after.
+    :param changed: called with a name and its state before and after a change.
     """
 
     def __init__(
@@ -51,7 +51,7 @@ class View:
         clock: IReactorTime,
         settings: Settings,
         awareness: Awareness,
-        changed: Callable[[str, Standing, Standing], None],
+        changed: Callable[[str, PeerState, PeerState], None],
     ) -> None:
         self.me = me
         self.peers = {name: Peer(name, address) for name, address in addresses.items()}
@@ -63,105 +63,105 @@ class View:
 
     @property
     def others(self) -> list[Peer]:
-        """Everybody but this member."""
+        """All members except this one."""
         return [peer for peer in self.peers.values() if peer.name != self.me]
 
     def accuse(self, peer: Peer) -> None:
-        """This member's own probe of `peer` failed."""
+        """Suspect `peer`, because this member's own probe of it failed."""
         self.suspect(Suspect(peer.incarnation, peer.name, self.me))
 
     def gossiped_to(self, peer: Peer) -> bool:
-        """Whether `peer` hears news: the dead do for a while, so that they can refute."""
+        """Return whether `peer` gets gossip; dead peers do for a while, so that they can refute."""
         gone = self._clock.seconds() - peer.since
-        return peer.standing is not Standing.DEAD or gone <= self._settings.gossip_to_the_dead
+        return peer.state is not PeerState.DEAD or gone <= self._settings.gossip_to_the_dead
 
-    def alive(self, news: Alive) -> None:
-        """Somebody says that a member is there."""
-        peer = self.peers[news.node]
-        if news.incarnation <= peer.incarnation:
+    def alive(self, update: Alive) -> None:
+        """Handle a report that a member is alive."""
+        peer = self.peers[update.node]
+        if update.incarnation <= peer.incarnation:
             return
         if peer.name == self.me:
-            self._refute(peer, news.incarnation)
+            self._refute(peer, update.incarnation)
             return
-        peer.incarnation = news.incarnation
-        self._settle(peer, Standing.ALIVE)
-        self._tell(peer, news)
+        peer.incarnation = update.incarnation
+        self._set_state(peer, PeerState.ALIVE)
+        self._broadcast(peer, update)
 
-    def suspect(self, news: Suspect) -> None:
-        """Somebody does not hear from a member."""
-        peer = self.peers[news.node]
-        if news.incarnation < peer.incarnation:
+    def suspect(self, update: Suspect) -> None:
+        """Handle a report that a member is suspected."""
+        peer = self.peers[update.node]
+        if update.incarnation < peer.incarnation:
             return
         if peer.suspicion is not None:
-            if peer.suspicion.confirm(news.origin):
-                self._tell(peer, news)
+            if peer.suspicion.confirm(update.origin):
+                self._broadcast(peer, update)
             return
-        if peer.standing is not Standing.ALIVE:
+        if peer.state is not PeerState.ALIVE:
             return
         if peer.name == self.me:
-            self._refute(peer, news.incarnation)
+            self._refute(peer, update.incarnation)
             return
-        peer.incarnation = news.incarnation
-        self._settle(peer, Standing.SUSPECT)
+        peer.incarnation = update.incarnation
+        self._set_state(peer, PeerState.SUSPECT)
         members, settings = len(self.peers), self._settings
         peer.suspicion = Suspicion(
             self._clock,
-            news.origin,
+            update.origin,
             settings.confirmations_of(members),
             settings.least_suspicion(members),
             settings.most_suspicion(members),
             lambda: self.dead(Dead(peer.incarnation, peer.name, self.me)),
         )
-        self._tell(peer, news)
+        self._broadcast(peer, update)
 
-    def dead(self, news: Dead) -> None:
-        """Somebody has given a member up."""
-        peer = self.peers[news.node]
-        if news.incarnation < peer.incarnation or peer.standing is Standing.DEAD:
+    def dead(self, update: Dead) -> None:
+        """Handle a report that a member is dead."""
+        peer = self.peers[update.node]
+        if update.incarnation < peer.incarnation or peer.state is PeerState.DEAD:
             return
         if peer.name == self.me:
-            self._refute(peer, news.incarnation)
+            self._refute(peer, update.incarnation)
             return
-        peer.incarnation = news.incarnation
-        self._settle(peer, Standing.DEAD)
-        self._tell(peer, news)
+        peer.incarnation = update.incarnation
+        self._set_state(peer, PeerState.DEAD)
+        self._broadcast(peer, update)
 
     def state(self) -> State:
-        """All of it."""
+        """Return the complete state."""
         return State(
             tuple(
-                Known(peer.name, packed(peer), peer.address[1], peer.incarnation, peer.standing)
+                Known(peer.name, packed(peer), peer.address[1], peer.incarnation, peer.state)
                 for peer in self.peers.values()
             )
         )
 
     def merge(self, nodes: Iterable[Known]) -> None:
-        """Learn another member's state; whom it holds for dead is only suspected here."""
+        """Merge a peer's state; members that it considers dead only become suspects."""
         for known in nodes:
-            if known.state == Standing.ALIVE:
+            if known.state == PeerState.ALIVE:
                 self.alive(Alive(known.incarnation, known.name, known.addr, known.port))
             else:
                 self.suspect(Suspect(known.incarnation, known.name, self.me))
 
-    def _settle(self, peer: Peer, standing: Standing) -> None:
+    def _set_state(self, peer: Peer, state: PeerState) -> None:
         if peer.suspicion is not None:
             peer.suspicion.cancel()
             peer.suspicion = None
-        before, peer.standing = peer.standing, standing
-        if standing is not before:
+        before, peer.state = peer.state, state
+        if state is not before:
             peer.since = self._clock.seconds()
-            self._changed(peer.name, before, standing)
+            self._changed(peer.name, before, state)
 
     def _refute(self, me: Peer, accused: int) -> None:
-        # Having been accused at all speaks against this member's health.
+        # Being accused at all suggests that this member is unhealthy.
         self._awareness.apply(1)
         me.incarnation = max(me.incarnation, accused) + 1
-        self._tell(me, Alive(me.incarnation, me.name, packed(me), me.address[1]))
+        self._broadcast(me, Alive(me.incarnation, me.name, packed(me), me.address[1]))
 
-    def _tell(self, peer: Peer, news: Message) -> None:
-        self.broadcasts.queue(peer.name, encode(news))
+    def _broadcast(self, peer: Peer, update: Message) -> None:
+        self.broadcasts.queue(peer.name, encode(update))
 
 
 def packed(peer: Peer) -> bytes:
-    """The peer's IPv4 address in four bytes."""
+    """Return the peer's IPv4 address as four bytes."""
     return socket.inet_aton(peer.address[0])

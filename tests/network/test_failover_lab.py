@@ -55,7 +55,7 @@ class LabTests(TestCase):
             time.sleep(0.3)
             new.run("ip", "addr", "add", f"{one}/32", "dev", INTERFACE)
             new.run("python3", "-c", ANNOUNCE, INTERFACE, one)
-            assert_that(lab.calm(0, 20), equal_to(True))
+            assert_that(lab.await_stable(0, 20), equal_to(True))
             silences = lab.finish()
             removed, added = [event for event in lab.events if event.at > begin]
         assert_that((removed.node, removed.present), equal_to((0, False)))
@@ -75,9 +75,9 @@ class LabTests(TestCase):
             lab.crash(0)
             assert_that(lab.owners(), equal_to({lab.addresses[0]: set(), lab.addresses[1]: {1}}))
             assert_that(lab.usage()[0].rss, equal_to(0))
-            assert_that(lab.calm(0, 0.5), equal_to(False))
+            assert_that(lab.await_stable(0, 0.5), equal_to(False))
             lab.boot(0)
-            assert_that(lab.calm(0, 20), equal_to(True))
+            assert_that(lab.await_stable(0, 20), equal_to(True))
             silences = lab.finish()
         # One outage before the program had started, and one while the node was off.
         assert_that([one for one in silences[lab.addresses[0]] if one[1] is None], empty())
@@ -89,7 +89,7 @@ class LabTests(TestCase):
             lab._prober.kill()
             lab._prober.wait(10)
             with self.assertRaises(InstrumentFailed):
-                lab.calm(1, 5)
+                lab.await_stable(1, 5)
             with self.assertRaises(InstrumentFailed):
                 lab.finish()
 

@@ -1,4 +1,4 @@
-"""Who takes part: the columns of the table."""
+"""The programs that are compared: the columns of the table."""
 
 from __future__ import annotations
 
@@ -8,7 +8,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from benchmarks.failover.flips import FAST, FASTEST, HOOKS, README, Flip, provided
+from benchmarks.failover.flip_program import (
+    DEFAULT_TIMERS,
+    FAST,
+    FASTEST,
+    HOOKS,
+    Flip,
+    provider_system,
+)
 from benchmarks.failover.network import Network
 from benchmarks.failover.programs import Program
 from benchmarks.failover.serf import Serf
@@ -19,10 +26,10 @@ from benchmarks.failover.vrrp import FastestKeepalived, FastKeepalived, Keepaliv
 class Entry:
     """A program with its settings.
 
-    :ivar title: in the table.
-    :ivar make: for a network, addresses and a directory.
-    :ivar needs: the tools without which it does not run.
-    :ivar usual: whether it takes part when nobody is named.
+    :ivar title: the column heading.
+    :ivar make: builds the program from a network, addresses and a directory.
+    :ivar needs: the required tools.
+    :ivar usual: whether it runs when no program is named.
     """
 
     title: str
@@ -33,11 +40,12 @@ class Entry:
 
 LEASE = 3000  # milliseconds for which the kernel keeps an address without flip
 SHORTEST = 4000  # milliseconds; the shortest lease of an exclusive system of addresses
-# For 10,000 addresses. `flip check` asks for it where they are exclusive; and while the kernel ends
-# those of a crashed node it holds a lock that all namespaces share, so that its heir would wait.
+# For 10,000 addresses. `flip check` requires it if they are exclusive. Also, while the kernel
+# expires a crashed node's addresses it holds a lock that all namespaces share, which would delay
+# the next owner.
 LONG = 10_000  # milliseconds
-SHARED = provided(kernel_lease=LONG, shared_lease=True)
-EXCLUSIVE_SHARED = {**provided(shared_lease=True), "exclusive": True, "lease": LONG}
+SHARED = provider_system(kernel_lease=LONG, shared_lease=True)
+EXCLUSIVE_SHARED = {**provider_system(shared_lease=True), "exclusive": True, "lease": LONG}
 
 
 def _flip(
@@ -49,33 +57,39 @@ def _flip(
 PROGRAMS = {
     "keepalived": Entry("keepalived 1 s", Keepalived, Keepalived.needs),
     "serf": Entry("serf lan", Serf, Serf.needs),
-    "flip": _flip("flip", README, provided(kernel_lease=LEASE)),
+    "flip": _flip("flip", DEFAULT_TIMERS, provider_system(kernel_lease=LEASE)),
     "flip-wait": _flip(
-        "flip, wait_for_lease", README, provided(kernel_lease=LEASE, wait_for_lease=True)
+        "flip, wait_for_lease",
+        DEFAULT_TIMERS,
+        provider_system(kernel_lease=LEASE, wait_for_lease=True),
     ),
-    "flip-exclusive": _flip("flip, exclusive", README, {**provided(), "exclusive": True}),
+    "flip-exclusive": _flip(
+        "flip, exclusive", DEFAULT_TIMERS, {**provider_system(), "exclusive": True}
+    ),
     "keepalived-fast": Entry("VRRPv3 0.1 s", FastKeepalived, FastKeepalived.needs),
-    "flip-fast": _flip("flip 100/200", FAST, provided(kernel_lease=LEASE)),
+    "flip-fast": _flip("flip 100/200", FAST, provider_system(kernel_lease=LEASE)),
     "flip-fast-exclusive": _flip(
-        "flip 100/200, exclusive", FAST, {**provided(), "exclusive": True, "lease": SHORTEST}
+        "flip 100/200, exclusive", FAST, {**provider_system(), "exclusive": True, "lease": SHORTEST}
     ),
-    "flip-shared": _flip("flip, shared", README, SHARED, usual=False),
+    "flip-shared": _flip("flip, shared", DEFAULT_TIMERS, SHARED, usual=False),
     "flip-fast-shared": _flip("flip 100/200, shared", FAST, SHARED, usual=False),
     "flip-exclusive-shared": _flip(
-        "flip, exclusive, shared", README, EXCLUSIVE_SHARED, usual=False
+        "flip, exclusive, shared", DEFAULT_TIMERS, EXCLUSIVE_SHARED, usual=False
     ),
-    "flip-hooks": _flip("flip, hooks", README, HOOKS, usual=False),
+    "flip-hooks": _flip("flip, hooks", DEFAULT_TIMERS, HOOKS, usual=False),
     "flip-fast-hooks": _flip("flip 100/200, hooks", FAST, HOOKS, usual=False),
     "keepalived-fastest": Entry("VRRPv3 0.02 s", FastestKeepalived, Keepalived.needs, usual=False),
-    "flip-fastest": _flip("flip 20/40", FASTEST, provided(kernel_lease=LEASE), usual=False),
+    "flip-fastest": _flip("flip 20/40", FASTEST, provider_system(kernel_lease=LEASE), usual=False),
 }
 # The same settings with an earlier release; see `benchmarks.failover.intervals`.
 BASELINES = {
     name: Entry(
-        name, partial(Flip, times=times, system=provided(kernel_lease=LEASE), baseline=True), ()
+        name,
+        partial(Flip, times=times, system=provider_system(kernel_lease=LEASE), baseline=True),
+        (),
     )
     for name, times in (
-        ("baseline", README),
+        ("baseline", DEFAULT_TIMERS),
         ("baseline-fast", FAST),
         ("baseline-fastest", FASTEST),
     )

@@ -1,4 +1,4 @@
-"""Changes of a running lab, one after the other, and what a client notices of each."""
+"""A sequence of changes to a running lab, and the effect of each on a client."""
 
 from __future__ import annotations
 
@@ -11,23 +11,23 @@ from dataclasses import dataclass, field
 from benchmarks.failover.lab import Lab
 from benchmarks.failover.measures import Silence, gap
 
-REST = 3.0  # seconds for which each change is looked at, at least
-LIMIT = 60.0  # seconds after which it will never be complete
+MIN_OBSERVATION = 3.0  # minimum seconds for which each change is observed
+LIMIT = 60.0  # seconds after which a change counts as failed
 
 
-class NotTaken(Exception):
-    """A change was not in force everywhere in time."""
+class NotApplied(Exception):
+    """A change did not become active on all nodes in time."""
 
 
 @dataclass
-class Found:
-    """What one change has shown; seconds.
+class ChangeResult:
+    """The measurements of one change; times are in seconds.
 
-    :ivar stay: the longest silence of what it does not concern.
-    :ivar moved: that of each address that has another server, or other settings.
-    :ivar moves: how often an address came to a server.
-    :ivar fewest: how often it had to.
-    :ivar hooks: how many ran; None where the program has none.
+    :ivar stay: the longest outage of an address that the change does not affect.
+    :ivar moved: the outage of each address whose owner or settings changed.
+    :ivar moves: the number of acquisitions.
+    :ivar fewest: the minimum number of acquisitions needed.
+    :ivar hooks: the number of hook runs; None if the program has no hooks.
     :ivar blurred: the longest time without any probe.
     """
 
@@ -45,13 +45,13 @@ Owners = Mapping[str, set[int]]
 
 
 @dataclass
-class Watch:
-    """When a change was, and who had which address before and after.
+class ChangeWindow:
+    """The period of a change, and the owners of each address before and after it.
 
-    :ivar changed: addresses that have other settings since.
+    :ivar changed: the addresses whose settings changed.
     """
 
-    found: Found
+    found: ChangeResult
     begin: float
     end: float
     before: Owners
@@ -59,44 +59,46 @@ class Watch:
     changed: Collection[str]
 
 
-class Course:
-    """The changes of one lab, one after the other.
+class ChangeSequence:
+    """The successive changes in one lab.
 
-    :param hooks: how many have run so far.
+    :param hooks: returns the number of hook runs so far.
     """
 
     def __init__(self, lab: Lab, program: str, hooks: Callable[[], int] | None = None) -> None:
         self._lab = lab
         self._program = program
         self._hooks = hooks
-        self._watches: list[Watch] = []
+        self._watches: list[ChangeWindow] = []
 
     @contextmanager
-    def watched(
+    def observe(
         self, change: str, nodes: Collection[int], changed: Collection[str] = ()
     ) -> Iterator[None]:
-        """Measure until everything has been quiet for a while.
+        """Measure a change until the lab is stable again.
 
-        :param nodes: who is to have a share afterwards.
-        :param changed: the addresses that get other settings.
+        :param nodes: the nodes that should have a share afterwards.
+        :param changed: the addresses whose settings change.
         """
         begin, before = time.monotonic(), self._lab.owners()
         hooks = self._hooks() if self._hooks else 0
         yield
-        if not self._lab.calm(REST, LIMIT):
-            raise NotTaken(f"{change}: {self._lab.describe()}")
+        if not self._lab.await_stable(MIN_OBSERVATION, LIMIT):
+            raise NotApplied(f"{change}: {self._lab.describe()}")
         end, after = time.monotonic(), self._lab.owners()
-        found = Found(self._program, change, fewest=fewest(before, nodes) + len(changed))
+        found = ChangeResult(self._program, change, fewest=fewest(before, nodes) + len(changed))
         if self._hooks:
             found.hooks = self._hooks() - hooks
-        self._watches.append(Watch(found, begin, end, before, after, changed))
+        self._watches.append(ChangeWindow(found, begin, end, before, after, changed))
 
-    def finish(self) -> list[Found]:
-        """End the client's probes; what each change has shown."""
+    def finish(self) -> list[ChangeResult]:
+        """Stop the client's probes, and return the result of each change."""
         silences = self._lab.finish()
-        return [self._judge(watch, silences) for watch in self._watches]
+        return [self._evaluate(watch, silences) for watch in self._watches]
 
-    def _judge(self, watch: Watch, silences: Mapping[str, Sequence[Silence]]) -> Found:
+    def _evaluate(
+        self, watch: ChangeWindow, silences: Mapping[str, Sequence[Silence]]
+    ) -> ChangeResult:
         found, begin, end = watch.found, watch.begin, watch.end
         for address, owners in watch.before.items():
             silent = gap(silences[address], begin, end)
@@ -113,7 +115,7 @@ class Course:
 
 
 def fewest(owners: Owners, nodes: Collection[int]) -> int:
-    """How many addresses have to move until these nodes have even shares of all."""
+    """Return the minimum number of moves that gives these nodes even shares."""
     counts = Counter(node for having in owners.values() for node in having)
     share, larger = divmod(len(owners), len(nodes))
     fullest = sorted((counts[node] for node in nodes), reverse=True)

@@ -1,4 +1,4 @@
-"""What it costs to have addresses while nothing happens, by their number: all labs side by side."""
+"""The idle cost of holding addresses, by their number; all labs run concurrently."""
 
 from __future__ import annotations
 
@@ -8,25 +8,29 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from benchmarks.failover.contest import LEASE
-from benchmarks.failover.flips import Flip, provided
-from benchmarks.failover.lab import MEGABYTE, Lab, NotSettled, rates
+from benchmarks.failover.contenders import LEASE
+from benchmarks.failover.flip_program import Flip, provider_system
+from benchmarks.failover.lab import MEGABYTE, Lab, NotStable, rates
 
-SETTLED = 630.0  # seconds after which 10,000 addresses have been announced for the last time
+WARM_UP = 630.0  # seconds until the last announcement of 10,000 addresses
 MEASURED = 60.0  # seconds
-APART = 4.0  # seconds between the starts of two labs
+STAGGER = 4.0  # seconds between the starts of two labs
 SYSTEMS = (
-    ("shared_lease", provided(kernel_lease=LEASE, shared_lease=True), (10_000, 1000, 1)),
-    ("kernel_lease", provided(kernel_lease=LEASE), (1000, 1)),
-    ("exclusive, shared_lease", {**provided(shared_lease=True), "exclusive": True}, (1000, 1)),
-    ("exclusive", {**provided(), "exclusive": True}, (1000,)),
+    ("shared_lease", provider_system(kernel_lease=LEASE, shared_lease=True), (10_000, 1000, 1)),
+    ("kernel_lease", provider_system(kernel_lease=LEASE), (1000, 1)),
+    (
+        "exclusive, shared_lease",
+        {**provider_system(shared_lease=True), "exclusive": True},
+        (1000, 1),
+    ),
+    ("exclusive", {**provider_system(), "exclusive": True}, (1000,)),
 )
 
 
 def show() -> None:
     """Print the table.
 
-    :raises NotSettled: the first node of a lab does not have all addresses.
+    :raises NotStable: the first node of a lab does not have all addresses.
     """
     labs = []
     with ExitStack() as stack:
@@ -38,16 +42,16 @@ def show() -> None:
                 labs.append((title, stack.enter_context(lab)))
                 for node in range(len(lab.network.nodes)):
                     lab.program.start(node)
-                time.sleep(APART)
-        print(f"the owner, {SETTLED:.0f} s after its start, for {MEASURED:.0f} s\n", flush=True)
-        time.sleep(SETTLED)
+                time.sleep(STAGGER)
+        print(f"the owner, {WARM_UP:.0f} s after its start, for {MEASURED:.0f} s\n", flush=True)
+        time.sleep(WARM_UP)
         print(f"{'':24}{'addresses':>10}{'% of a core':>12}{'MB':>6}{'octets/s':>9}", flush=True)
         before = [(lab.usage(), lab.network.traffic()) for _, lab in labs]
         time.sleep(MEASURED)
         for (title, lab), (used, sent) in zip(labs, before, strict=True):
             usage, octets = lab.usage(), lab.network.traffic()[0][1] - sent[0][1]
             if any(nodes != {0} for nodes in lab.owners().values()):
-                raise NotSettled(lab.describe())
+                raise NotStable(lab.describe())
             print(
                 f"{title:24}{len(lab.addresses):10}{rates(used, usage, MEASURED)[0]:12.2f}"
                 f"{usage[0].rss / MEGABYTE:6.0f}{octets / MEASURED:9.0f}"

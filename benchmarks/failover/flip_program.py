@@ -1,4 +1,4 @@
-"""flip, with the settings that are compared."""
+"""flip as a lab program, and the settings that are compared."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from benchmarks.failover.programs import Program
 
 ROOT = Path(__file__).parents[2]
 PORT = 2200
-KEY = "the lab's key, which is no secret to anybody"
+KEY = "the lab's key, which is not a secret"
 
 
-README = (1000, 1500)  # gossip_interval and ping_timeout, milliseconds
+DEFAULT_TIMERS = (1000, 1500)  # gossip_interval and ping_timeout, milliseconds
 FAST = (100, 200)
 FASTEST = (20, 40)
 BASELINE = "FLIP_BASELINE"  # the environment variable that names the tree of an earlier release
 HOOKS = {"alive": "ip_up", "down": "ip_down", "config": {"interface": INTERFACE}}
 
 
-def provided(**settings: Any) -> dict[str, Any]:
-    """A system of addresses that flip itself puts and removes.
+def provider_system(**settings: Any) -> dict[str, Any]:
+    """Return a system that uses the built-in address provider.
 
-    :param settings: of its `config`.
+    :param settings: entries of its `config`.
     """
     return {"provider": "address", "config": {"interface": INTERFACE, **settings}}
 
@@ -40,10 +40,10 @@ def wrapped(command: Sequence[str], module: str, output: Path) -> list[str]:
 
 
 class Flip(Program):
-    """One configuration of it.
+    """flip with one configuration.
 
-    :param times: gossip_interval and ping_timeout, milliseconds.
-    :param system: the system of addresses, but for its data.
+    :param times: gossip_interval and ping_timeout, in milliseconds.
+    :param system: the system of addresses, without its `data`.
     :param baseline: run the earlier release instead of this checkout.
     """
 
@@ -53,7 +53,7 @@ class Flip(Program):
         addresses: Sequence[str],
         directory: Path,
         *,
-        times: tuple[int, int] = README,
+        times: tuple[int, int] = DEFAULT_TIMERS,
         system: Mapping[str, Any] = HOOKS,
         baseline: bool = False,
     ) -> None:
@@ -66,7 +66,7 @@ class Flip(Program):
         self.file.write_text(json.dumps(self.configuration(), indent=2))
 
     def configuration(self) -> dict[str, Any]:
-        """The file of all nodes."""
+        """Return the configuration that all nodes share."""
         servers = {
             self.name(number): {"ip": host.address, "port": PORT, "systems": ["ip"]}
             for number, host in enumerate(self.network.nodes)
@@ -86,11 +86,11 @@ class Flip(Program):
         }
 
     def data(self) -> Sequence[Any]:
-        """The data points."""
+        """Return the data points."""
         return list(self.addresses)
 
     def command(self, node: int) -> Sequence[str]:
-        # The flip that this lab belongs to, however the environment is set up.
+        # Run this checkout's flip, regardless of the environment.
         twistd = Path(sys.executable).with_name("twistd")
         return [
             "env", f"PYTHONPATH={self._root}", "PYTHONDONTWRITEBYTECODE=1", "FLIP_RUNTIME_DIR=",
@@ -101,5 +101,5 @@ class Flip(Program):
 
     @property
     def file(self) -> Path:
-        """The configuration."""
+        """The path of the configuration file."""
         return self.directory / "flip.json"

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks.failover.flips import Flip, provided
+from benchmarks.failover.flip_program import Flip, provider_system
 from benchmarks.failover.grid import LOOP
 from benchmarks.failover.lab import Lab
 from benchmarks.failover.network import Network
@@ -18,8 +18,8 @@ from benchmarks.failover.service import PORT
 
 ROOT = Path(__file__).parents[2]
 LOOPS = 4
-STAY = 8.0  # seconds of each part
-SECONDS = 2.5 * STAY + 2  # for which the client asks: longer than it all takes
+PHASE = 8.0  # seconds per phase
+SECONDS = 2.5 * PHASE + 2  # the client's run time, which outlasts all phases
 CHECK = {
     "http": f"http://127.0.0.1:{PORT}/",
     "interval": 500,
@@ -30,13 +30,15 @@ CHECK = {
 
 
 class CheckedFlip(Flip):
-    """flip with a health check by HTTP."""
+    """flip with an HTTP health check."""
 
     def __init__(self, network: Network, addresses: Sequence[str], directory: Path) -> None:
-        super().__init__(network, addresses, directory, system={**provided(), "check": CHECK})
+        super().__init__(
+            network, addresses, directory, system={**provider_system(), "check": CHECK}
+        )
 
     def start(self, node: int) -> None:
-        """Start the service first: a node is not fit without."""
+        """Start the service first, because the node is unhealthy without it."""
         words = ["serve", self.name(node), str(self.broken(node))]
         self.host(node).popen(
             sys.executable, "-m", "benchmarks.failover.service", *words,
@@ -45,12 +47,12 @@ class CheckedFlip(Flip):
         super().start(node)
 
     def broken(self, node: int) -> Path:
-        """The file with which the service of a node fails."""
+        """Return the file whose existence makes a node's service fail."""
         return self.directory / f"{self.name(node)}.broken"
 
 
 def show() -> None:
-    """Print what a client got in each second, and what it missed of the probes."""
+    """Print the client's responses per second, and the longest gap in the probes."""
     with (
         tempfile.TemporaryDirectory(prefix="flip-lab-") as directory,
         Lab(CheckedFlip, Path(directory), 3) as lab,
@@ -69,15 +71,15 @@ def show() -> None:
                 stdout=subprocess.PIPE, text=True, cwd=ROOT,
             )  # fmt: skip
             assert client.stdout is not None
-            client.stdout.readline()  # it has begun
+            client.stdout.readline()  # wait for its first request
             begin = time.monotonic()
-            time.sleep(STAY / 2)
+            time.sleep(PHASE / 2)
             marks = {time.monotonic() - begin: f"{name} begins to answer 503"}
             program.broken(target).touch()
-            time.sleep(STAY)
-            marks[time.monotonic() - begin] = f"{name} is well again"
+            time.sleep(PHASE)
+            marks[time.monotonic() - begin] = f"{name} recovers"
             program.broken(target).unlink()
-            time.sleep(STAY)
+            time.sleep(PHASE)
             end = time.monotonic()
             output, _ = client.communicate()
         finally:
@@ -87,28 +89,31 @@ def show() -> None:
         silences = lab.finish()
         moves = [event for event in lab.events if event.address == address and event.at > begin]
     marks |= {
-        event.at - begin: f"{program.name(event.node)} {'has' if event.present else 'lets go of'} "
+        event.at
+        - begin: f"{program.name(event.node)} {'acquires' if event.present else 'releases'} "
         f"{address}"
         for event in moves
     }
-    print(f"{address}, checked every {CHECK['interval']} ms, {LOOPS} busy loops beside it\n")
-    print("\n".join(story(output.splitlines(), begin, end, marks)))
+    print(f"{address}, checked every {CHECK['interval']} ms, with {LOOPS} busy loops\n")
+    print("\n".join(report_lines(output.splitlines(), begin, end, marks)))
     missed = [heard - fell for fell, heard in silences[address] if heard and fell > begin]
     longest = max(missed, default=0.0)
     print(f"\nlongest time without an answer to a probe: {longest * 1000:.0f} ms")
 
 
-def story(said: Sequence[str], begin: float, end: float, marks: dict[float, str]) -> list[str]:
-    """A line for each second and each mark.
+def report_lines(
+    output: Sequence[str], begin: float, end: float, marks: dict[float, str]
+) -> list[str]:
+    """Return one line per second and per mark.
 
-    :param said: lines of the client of the service.
-    :param marks: words, by the seconds since `begin`.
+    :param output: the output lines of the service's client.
+    :param marks: notes, by seconds since `begin`.
     """
     per: dict[int, Counter[str]] = {n: Counter() for n in range(int(end - begin) + 1)}
-    for line in said:
-        at, status, who = line.split()
+    for line in output:
+        at, status, node = line.split()
         if begin <= float(at) < end:
-            what = f"{status} by {who}" if status != "0" else "no answer"
+            what = f"{status} by {node}" if status != "0" else "no answer"
             per[int(float(at) - begin)][what] += 1
     found = [
         (
