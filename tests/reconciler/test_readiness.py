@@ -121,7 +121,7 @@ class ReadinessTests(SynchronousTestCase):
         assert_that(self.unsettled, empty())
 
     def assert_extended(self) -> None:
-        FakePeers(config(), self.membership.roster).say("flip1")
+        FakePeers(config(), self.membership.roster).publish("flip1")
         self.become(in_touch=True, settled=False)
         for _ in range(INDULGENCE - 1):
             self.clock.advance(PATIENCE)
