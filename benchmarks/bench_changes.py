@@ -31,14 +31,13 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from benchmarks.failover.sequence import (
+from benchmarks.failover.changes import (
     LIMIT,
     MIN_OBSERVATION,
     ChangeResult,
     ChangeSequence,
     NotApplied,
 )
-
 from benchmarks.failover.contenders import PROGRAMS
 from benchmarks.failover.flip_program import KEY, Flip
 from benchmarks.failover.lab import Lab

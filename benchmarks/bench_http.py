@@ -110,7 +110,7 @@ def abusive_clients(port: int) -> Iterator[None]:
     finally:
         for one in clients:
             one.kill()
-            one.open_connection()
+            one.join()
 
 
 @dataclass(frozen=True)
