@@ -99,7 +99,7 @@ class StopTests(NodeTestCase):
     """stopService."""
 
     def test_stop_leaves_no_ports_or_timers_and_a_clean_journal(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         machine = world["flip1"]
         reactor = machine.reactor
         assert reactor is not None
@@ -115,7 +115,7 @@ class StopTests(NodeTestCase):
 
     def test_node_announces_left_only_after_releasing_everything(self) -> None:
         """The node keeps gossiping while it releases its resources (R5)."""
-        world = self.story()
+        world = self.example_cluster()
         machine = world["flip1"]
         node = machine.running_node
         seen: list[tuple[Status, bool]] = []
@@ -134,7 +134,7 @@ class StopTests(NodeTestCase):
         assert_that({held for status, held in seen if status is Status.LEFT}, equal_to({False}))
 
     def test_node_that_left_regains_its_share_after_a_restart(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].leave()
         world.await_end(world["flip1"], 10)
         world["flip1"].start()

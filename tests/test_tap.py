@@ -50,7 +50,7 @@ from flip.programs.hooks import Hook
 from flip.reconciler.restart_ticket import MutedVips, RestartTicket
 from flip.reconciler.shutdown import Shutdown
 from flip.tap import BAD_CONFIGURATION, Options, makeService
-from tests.cluster.case import STORY
+from tests.cluster.case import EXAMPLE_CONFIG
 from tests.matchers import all_of, not_
 
 HOUR = 3600.0
@@ -125,7 +125,7 @@ class TapTestCase(SynchronousTestCase):
         path = self.directory / "flip.json"
         # A key of 32 bytes in base64 is used as is, which skips key stretching.
         settings = {"id": "flip", "key": "a" * 43 + "="} | paths | changes
-        path.write_text(json.dumps(STORY | settings))
+        path.write_text(json.dumps(EXAMPLE_CONFIG | settings))
         return str(path)
 
 
@@ -192,12 +192,12 @@ class MakeServiceTests(TapTestCase):
 
     def test_only_servers_of_an_exclusive_system_get_a_guard(self) -> None:
         """The guard process is not spawned until the node starts."""
-        exclusive = copy.deepcopy(STORY["cluster"])
+        exclusive = copy.deepcopy(EXAMPLE_CONFIG["cluster"])
         exclusive["system"]["ip"]["exclusive"] = True
         for id, cluster, needed in (
             ("flip", exclusive, True),
             ("flip2", exclusive, False),  # an arbiter
-            ("flip", STORY["cluster"], False),
+            ("flip", EXAMPLE_CONFIG["cluster"], False),
         ):
             guard = self.make(self.file(id=id, cluster=cluster)).node._guard
             assert_that(guard is not None, equal_to(needed))

@@ -24,7 +24,7 @@ from flip.simulation.faults import KINDS
 from flip.simulation.playback import RecordedRun, rehearse
 from flip.simulation.schedules import Schedule
 from tests.cli.case import CommandCase
-from tests.cluster.case import STORY
+from tests.cluster.case import EXAMPLE_CONFIG
 from tests.matchers import all_of, has_entries, has_item, has_items, is_not
 
 ADDRESS_FAULTS = (
@@ -353,7 +353,7 @@ class ScheduleTests(SimulateCase):
 
     def write_schedule(self, *faults: str) -> str:
         path = Path(self.mktemp())
-        Schedule({"id": "flip", **STORY}, 4, 20, faults).save(path)
+        Schedule({"id": "flip", **EXAMPLE_CONFIG}, 4, 20, faults).save(path)
         return str(path)
 
     def test_schedule_is_replayed_with_its_own_seed_and_faults(self) -> None:
@@ -419,7 +419,7 @@ class InvalidInputTests(SimulateCase):
         )  # fmt: skip
         path = Path(self.mktemp())
         for duration in (1e400, float("nan"), -1, 1e9):
-            Schedule({"id": "flip", **STORY}, 4, duration, ()).save(path)
+            Schedule({"id": "flip", **EXAMPLE_CONFIG}, 4, duration, ()).save(path)
             assert_that(self.flip("simulate", "--schedule", str(path)), equal_to(2))
 
     def test_configuration_is_required(self) -> None:

@@ -14,7 +14,7 @@ from flip.simulation.world import World
 from flip.wire.claims import Phase
 
 ONE, TWO = "192.168.0.1", "192.168.0.2"
-STORY: dict[str, Any] = {
+EXAMPLE_CONFIG: dict[str, Any] = {
     "quorum": 2,
     "key": "secret",
     "servers": {
@@ -36,7 +36,7 @@ SETTLING = 12.0  # seconds for any of these clusters to converge after the last 
 
 def larger(count: int, data: int, **settings: Any) -> dict[str, Any]:
     """Return a configuration in which `count` servers share one system of `data` data points."""
-    description = copy.deepcopy(STORY)
+    description = copy.deepcopy(EXAMPLE_CONFIG)
     description.pop("quorum")
     description["servers"] = {
         f"n{n}": {"ip": f"10.0.{n // 250}.{n % 250 + 1}", "port": 2200, "systems": ["ip"]}
@@ -48,7 +48,7 @@ def larger(count: int, data: int, **settings: Any) -> dict[str, Any]:
 
 def system(**settings: Any) -> dict[str, Any]:
     """Return the example configuration with these settings for its system."""
-    description = copy.deepcopy(STORY)
+    description = copy.deepcopy(EXAMPLE_CONFIG)
     description["cluster"]["system"]["ip"] |= settings
     return description
 
@@ -56,24 +56,24 @@ def system(**settings: Any) -> dict[str, Any]:
 class ClusterTestCase(SynchronousTestCase):
     """Base class for tests that run a simulated cluster."""
 
-    def cluster(self, description: Mapping[str, Any] = STORY, seed: int = 1) -> World:
+    def cluster(self, description: Mapping[str, Any] = EXAMPLE_CONFIG, seed: int = 1) -> World:
         """Return a cluster with no running nodes; an invariant violation fails the test."""
         world = World(description, seed)
         self.invariants = Invariants(world)
         self.addCleanup(world.close)
         return world
 
-    def story(self, seed: int = 1, **settings: Any) -> World:
+    def example_cluster(self, seed: int = 1, **settings: Any) -> World:
         """Start the example cluster, and wait until it has converged with all nodes active."""
         world = self.cluster(system(**settings), seed)
         world.start()
-        world.run_until(lambda: holdings(world) == ALL_ACTIVE and at_rest(world), SETTLING)
+        world.run_until(lambda: holdings(world) == ALL_ACTIVE and is_converged(world), SETTLING)
         return world
 
     def expect(self, world: World, expected: Mapping[str, Collection[str]]) -> None:
         """Assert that the cluster has converged on this placement."""
         assert_that(holdings(world), equal_to(expected), "\n".join(world.history))
-        assert_that(at_rest(world), equal_to(True), "\n".join(world.history))
+        assert_that(is_converged(world), equal_to(True), "\n".join(world.history))
 
     def await_holdings(
         self, world: World, expected: Mapping[str, Collection[str]], limit: float = SETTLING
@@ -87,7 +87,7 @@ def holdings(world: World) -> dict[str, set[str]]:
     return {machine.id: machine.held() for machine in world.machines.values()}
 
 
-def at_rest(world: World) -> bool:
+def is_converged(world: World) -> bool:
     """Return whether all rosters agree, and each node holds exactly its assigned data points."""
     nodes = [machine.node for machine in world.machines.values() if machine.node is not None]
     digest = nodes[0].parts.membership.roster.digest if nodes else None

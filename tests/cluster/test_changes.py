@@ -16,13 +16,13 @@ from flip.simulation.placement import Point
 from flip.simulation.world import World
 from tests.cluster.case import (
     ALL_ACTIVE,
+    EXAMPLE_CONFIG,
     ONE,
     SETTLING,
-    STORY,
     TWO,
     ClusterTestCase,
-    at_rest,
     holdings,
+    is_converged,
     larger,
 )
 from tests.matchers import has_item, not_
@@ -33,7 +33,7 @@ THREE = "192.168.0.3"
 
 def changed(**changes: Any) -> dict[str, Any]:
     """Return the example configuration with different data, priorities or top-level settings."""
-    description = copy.deepcopy(STORY)
+    description = copy.deepcopy(EXAMPLE_CONFIG)
     if "data" in changes:
         description["cluster"]["system"]["ip"]["data"] = changes.pop("data")
     for id, priority in changes.pop("priorities", {}).items():
@@ -65,12 +65,12 @@ class RollingChangeTests(ClusterTestCase):
 
     def test_added_data_point_is_served_after_a_rolling_restart(self) -> None:
         for clean in (True, False):
-            world = self.story()
+            world = self.example_cluster()
             base = self.rolling_restart(
                 world, changed(data=[TWO, ONE, THREE], config_version=1), clean=clean
             )
             self.await_holdings(world, planned(base))
-            assert_that(at_rest(world), equal_to(True))
+            assert_that(is_converged(world), equal_to(True))
             assert_that(self.invariants.overlaps.longest, equal_to(0.0))
 
     def test_outdated_node_keeps_what_the_new_file_does_not_reassign(self) -> None:
@@ -78,7 +78,7 @@ class RollingChangeTests(ClusterTestCase):
         acquisitions, but does not make an owner yield.
         """
         for clean in (True, False):
-            world = self.story()
+            world = self.example_cluster()
             machine = world["flip1"]
             if clean:
                 machine.leave()
@@ -95,14 +95,14 @@ class RollingChangeTests(ClusterTestCase):
     def test_removed_data_point_is_released_after_a_rolling_restart(self) -> None:
         """The release uses the recorded hooks (K5)."""
         for clean in (True, False):
-            world = self.story()
+            world = self.example_cluster()
             base = self.rolling_restart(world, changed(data=[ONE], config_version=1), clean=clean)
             self.await_holdings(world, planned(base))
             assert_that(holdings(world), equal_to({"flip": set(), "flip1": {ONE}, "flip2": set()}))
 
     def test_changed_priorities_swap_owners_without_overlap(self) -> None:
         for clean in (True, False):
-            world = self.story()
+            world = self.example_cluster()
             description = changed(priorities={"flip": 0, "flip1": 1}, config_version=1)
             base = self.rolling_restart(world, description, clean=clean)
             self.await_holdings(world, {"flip": {TWO}, "flip1": {ONE}, "flip2": set()})
@@ -110,7 +110,7 @@ class RollingChangeTests(ClusterTestCase):
             assert_that(self.invariants.overlaps.longest, equal_to(0.0))
 
     def test_rolling_change_converges_without_config_version(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         base = self.rolling_restart(world, changed(data=[TWO, ONE, THREE]), clean=True)
         self.await_holdings(world, planned(base))
         world.run(5)
@@ -172,7 +172,7 @@ class DisagreementTests(ClusterTestCase):
                     assert_that(len(held), equal_to(len(set(held))), f"{forgotten} {version} {id}")
 
     def test_higher_config_version_decides_the_placement(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         base = world.configure(changed(priorities={"flip": 0, "flip1": 1}, config_version=1))
         for id in ("flip", "flip2"):
             world[id].kill()
@@ -187,10 +187,10 @@ class ServersTests(ClusterTestCase):
     """Server lists that differ."""
 
     def test_unlisted_node_is_ignored_and_serves_nothing(self) -> None:
-        description = copy.deepcopy(STORY)
+        description = copy.deepcopy(EXAMPLE_CONFIG)
         description["servers"]["unlisted"] = {"ip": "10.0.0.4", "port": 2200, "systems": ["ip"]}
         world = self.cluster(description)
-        base = world.configure(STORY)
+        base = world.configure(EXAMPLE_CONFIG)
         for id in ("flip", "flip1", "flip2"):
             world[id].start(world.configuration_of(id, base))
         world["unlisted"].start()

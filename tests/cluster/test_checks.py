@@ -37,7 +37,7 @@ class ChecksCase(ClusterTestCase):
     """The example cluster with a health check."""
 
     def checked(self, **settings: Any) -> World:
-        return self.story(**{"check": CHECK, **settings})
+        return self.example_cluster(**{"check": CHECK, **settings})
 
     def three(self, **settings: Any) -> World:
         """Start three servers with six data points and a health check."""

@@ -44,7 +44,7 @@ class SurvivorTests(ClusterTestCase):
     """Three nodes, of which two are lost."""
 
     def lose_majority(self) -> World:
-        world = self.story()
+        world = self.example_cluster()
         for id in ("flip1", "flip2"):
             world[id].reboot()
         world.run(10)
@@ -89,7 +89,7 @@ class SurvivorTests(ClusterTestCase):
 
     def test_stopped_nodes_can_be_confirmed_down(self) -> None:
         """Otherwise they count as unreachable for the quorum."""
-        world = self.story()
+        world = self.example_cluster()
         for id in ("flip1", "flip2"):
             world[id].leave()
             world.run(1)
@@ -118,7 +118,7 @@ class RefusalTests(ClusterTestCase):
         return str(caught.exception)
 
     def test_responding_member_refuses_the_whole_request(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].reboot()
         world.run(5)
         assert_that(self.refused(world, "flip1", "flip2"), contains_string("flip2 still responds"))
@@ -126,11 +126,13 @@ class RefusalTests(ClusterTestCase):
         assert_that(OPERATOR in votes, equal_to(False))
 
     def test_node_cannot_confirm_itself_down(self) -> None:
-        assert_that(self.refused(self.story(), "flip"), contains_string("flip is this node"))
+        assert_that(
+            self.refused(self.example_cluster(), "flip"), contains_string("flip is this node")
+        )
 
     def test_unknown_id_is_refused_with_a_list_of_peers(self) -> None:
         text = "Unknown node 'flip3'; the peers are: flip1, flip2."
-        assert_that(self.refused(self.story(), "flip3"), contains_string(text))
+        assert_that(self.refused(self.example_cluster(), "flip3"), contains_string(text))
 
     def test_member_that_was_not_probed_yet_is_refused(self) -> None:
         world = self.cluster()
@@ -139,7 +141,7 @@ class RefusalTests(ClusterTestCase):
         assert_that(self.refused(world, "flip1"), contains_string("Try again in a moment"))
 
     def test_confirmation_requires_force_to_be_true(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].reboot()
         world.run(5)
         for force in (False, None, 1, "yes"):
@@ -149,7 +151,7 @@ class RefusalTests(ClusterTestCase):
             )
 
     def test_missing_or_non_string_ids_are_a_bad_request(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         for ids in ((), (7,), ("flip1", None)):
             assert_that(
                 calling(confirm).with_args(world, "flip", *ids), raises(BadRequest, "list of")

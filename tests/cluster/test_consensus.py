@@ -29,7 +29,7 @@ from flip.consensus.successors import with_file, with_new_seal, without_old_key
 from flip.errors import CannotAgree
 from flip.simulation import daemon
 from flip.simulation.world import World
-from tests.cluster.case import SETTLING, ClusterTestCase, at_rest, holdings, larger
+from tests.cluster.case import SETTLING, ClusterTestCase, holdings, is_converged, larger
 from tests.cluster.test_changes import OutageTimer
 from tests.cluster.test_confirm_down import confirm
 from tests.cluster.test_reload import planned
@@ -249,7 +249,7 @@ class MemberTests(ConsensusCase):
         world["n3"].start()
         world.run(15)
         after = holdings(world)
-        assert_that(at_rest(world), equal_to(True))
+        assert_that(is_converged(world), equal_to(True))
         assert_that(
             {id: len(data) for id, data in after.items()}, equal_to(dict.fromkeys(after, 2))
         )
@@ -402,7 +402,7 @@ class KeyTests(ConsensusCase):
         world, outages = self.rotated()
         assert_that(self.keys(world), equal_to({("a new one", "the old one")}))
         assert_that(outages.longest, equal_to(0.0))
-        assert_that(at_rest(world), equal_to(True))
+        assert_that(is_converged(world), equal_to(True))
 
     def test_offline_node_learns_the_new_key_using_the_old_one(self) -> None:
         world, _ = self.rotated(offline="n2")

@@ -9,14 +9,14 @@ from flip.simulation.world import World
 from tests.cluster.case import (
     ALL_ACTIVE,
     DETECTION,
+    EXAMPLE_CONFIG,
     FLIP1_DOWN,
     ONE,
     SETTLING,
-    STORY,
     TWO,
     ClusterTestCase,
-    at_rest,
     holdings,
+    is_converged,
     larger,
 )
 
@@ -28,7 +28,7 @@ class DelayedRefutationTests(ClusterTestCase):
 
     def late_refutation(self, receivers: list[str]) -> World:
         """Let flip1 refute a verdict and die; deliver the refutation to `receivers` 60 s later."""
-        world = self.story()
+        world = self.example_cluster()
         world.cut(["flip1"], world.others("flip1"))
         self.await_holdings(world, {"flip": {ONE, TWO}, "flip1": {TWO}, "flip2": set()})
         world.run(3)
@@ -76,7 +76,7 @@ class LastPacketTests(ClusterTestCase):
     """
 
     def test_run_known_from_one_packet_is_voted_down(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].reboot()
         hear_of_next_run(world, "flip1")
         world.await_served("flip", {ONE, TWO}, DETECTION + PROBE)
@@ -84,7 +84,7 @@ class LastPacketTests(ClusterTestCase):
         self.expect(world, FLIP1_DOWN)
 
     def test_brief_run_of_a_stopped_node_is_voted_down(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].leave()
         world.run(SETTLING)
         hear_of_next_run(world, "flip1")
@@ -98,7 +98,7 @@ class OldVotesTests(ClusterTestCase):
     """Failure votes require fresh evidence (M7)."""
 
     def test_isolated_node_suspects_no_peer_even_after_healing(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world.cut(["flip1"], world.others("flip1"))
         world.run(300)
         roster = world["flip1"].running_node.parts.membership.roster
@@ -111,7 +111,7 @@ class OldVotesTests(ClusterTestCase):
         self.await_holdings(world, ALL_ACTIVE)
 
     def test_last_survivor_loses_quorum_and_acquires_nothing(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip2"].reboot()
         world.run(60)
         self.expect(world, ALL_ACTIVE)
@@ -128,16 +128,16 @@ class QuorumTests(ClusterTestCase):
     def test_three_of_five_take_over_from_two_dead_nodes(self) -> None:
         world = self.cluster(larger(5, 10))
         world.start()
-        world.run_until(lambda: at_rest(world) and _served(world) == 10, 20)
+        world.run_until(lambda: is_converged(world) and _served(world) == 10, 20)
         for id in ("n0", "n1"):
             world[id].reboot()
-        world.run_until(lambda: _served(world) == 10 and at_rest(world), 20)
+        world.run_until(lambda: _served(world) == 10 and is_converged(world), 20)
         assert_that(sorted(len(world[id].held()) for id in ("n2", "n3", "n4")), equal_to([3, 3, 4]))
 
     def test_pair_without_a_tiebreaker_never_fails_over(self) -> None:
         world = self.cluster(larger(2, 4))
         world.start()
-        world.run_until(lambda: at_rest(world) and _served(world) == 4, 20)
+        world.run_until(lambda: is_converged(world) and _served(world) == 4, 20)
         before = holdings(world)
         world["n1"].reboot()
         world.run(60)
@@ -146,11 +146,11 @@ class QuorumTests(ClusterTestCase):
     def test_quorum_of_one_splits_in_a_partition_and_recovers(self) -> None:
         world = self.cluster(larger(2, 4, quorum=1))
         world.start()
-        world.run_until(lambda: at_rest(world) and _served(world) == 4, 20)
+        world.run_until(lambda: is_converged(world) and _served(world) == 4, 20)
         world.cut(["n0"], ["n1"])
         world.run_until(lambda: _served(world) == 8, 20)
         world.heal()
-        world.run_until(lambda: at_rest(world) and _served(world) == 4, 20)
+        world.run_until(lambda: is_converged(world) and _served(world) == 4, 20)
 
     def test_single_server_serves_everything(self) -> None:
         world = self.cluster(larger(1, 4))
@@ -158,8 +158,8 @@ class QuorumTests(ClusterTestCase):
         world.run_until(lambda: _served(world) == 4, 5)
 
     def test_only_the_majority_side_of_a_partition_has_quorum(self) -> None:
-        for alone in STORY["servers"]:
-            world = self.story()
+        for alone in EXAMPLE_CONFIG["servers"]:
+            world = self.example_cluster()
             world.cut([alone], world.others(alone))
             world.run(20)
             with_quorum = [

@@ -58,7 +58,7 @@ class ExclusiveTestCase(ClusterTestCase):
 
     def exclusive(self, seed: int = 1, **settings: object) -> World:
         """Start the cluster, and let it run for a moment after it has converged."""
-        world = self.story(seed, exclusive=True, **settings)
+        world = self.example_cluster(seed, exclusive=True, **settings)
         world.run(world.rng.uniform(1, 3))
         return world
 
@@ -167,7 +167,7 @@ class TakeoverTests(ExclusiveTestCase):
 
     def takeover(self, fault: Callable[[World], None], seed: int, **settings: object) -> float:
         """Return the seconds from a fault of flip1 until flip serves everything."""
-        world = self.story(seed, **settings)
+        world = self.example_cluster(seed, **settings)
         world.run(world.rng.uniform(1, 3))
         fault(world)
         began = world.now
@@ -415,7 +415,7 @@ class HandoverTests(ExclusiveTestCase):
 
     def handover(self, seed: int, **settings: object) -> float:
         """Return the seconds from the end of the owner's `down` to the next owner's `alive`."""
-        world = self.story(seed, **settings)
+        world = self.example_cluster(seed, **settings)
         world.run(world.rng.uniform(1, 3))
         world["flip1"].leave()
         world.await_served("flip1", set(), 1)

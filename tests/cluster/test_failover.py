@@ -15,8 +15,8 @@ from tests.cluster.case import (
     SETTLING,
     TWO,
     ClusterTestCase,
-    at_rest,
     holdings,
+    is_converged,
     larger,
 )
 from tests.samples import sampled
@@ -35,7 +35,7 @@ class FailoverTests(ClusterTestCase):
     @sampled(range(10))
     def test_failover_follows_a_crash_within_the_detection_time(self, seeds) -> None:
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             world["flip1"].reboot()
             took = self.await_holdings(world, FLIP1_DOWN)
             assert_that(took, less_than(DETECTION + 0.5))
@@ -46,7 +46,7 @@ class FailoverTests(ClusterTestCase):
             self.expect(world, FLIP1_DOWN)
 
     def test_returning_node_fails_back_without_overlap(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].reboot()
         self.await_holdings(world, FLIP1_DOWN)
         world.run(5)
@@ -60,7 +60,7 @@ class FailoverTests(ClusterTestCase):
     @sampled(range(5))
     def test_total_partition_moves_nothing_during_or_after(self, seeds) -> None:
         for seed in seeds:
-            self.check_total_partition(self.story(seed))
+            self.check_total_partition(self.example_cluster(seed))
 
     def check_total_partition(self, world: World) -> None:
         runs = {machine.id: len(machine.runs) for machine in world.machines.values()}
@@ -99,7 +99,7 @@ class StartTests(ClusterTestCase):
     @sampled(range(5))
     def test_mass_restart_releases_nothing(self, seeds) -> None:
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             for machine in world.machines.values():
                 machine.kill()
             world.run(3)
@@ -120,7 +120,7 @@ class StartTests(ClusterTestCase):
 
     def test_placement_is_restored_after_a_total_power_failure(self) -> None:
         """Scenario K1."""
-        world = self.story()
+        world = self.example_cluster()
         for machine in world.machines.values():
             machine.reboot()
         world.run(3)
@@ -129,7 +129,7 @@ class StartTests(ClusterTestCase):
 
     def test_node_serves_again_after_an_undetected_reboot(self) -> None:
         """Scenario K1."""
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].reboot()
         world.run(0.2)
         world["flip1"].start()
@@ -137,7 +137,7 @@ class StartTests(ClusterTestCase):
 
     def test_restarted_owner_keeps_the_resources_of_a_dead_member(self) -> None:
         """Scenario K7."""
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].reboot()
         self.await_holdings(world, FLIP1_DOWN)
         world.run(2)
@@ -151,7 +151,7 @@ class StartTests(ClusterTestCase):
 
     def test_placement_recovers_after_a_killed_node_left_resources(self) -> None:
         """Rule R4."""
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].kill()
         self.await_holdings(world, {"flip": {ONE, TWO}, "flip1": {TWO}, "flip2": set()})
         world.run(5)
@@ -163,7 +163,7 @@ class StartTests(ClusterTestCase):
 
     def test_node_without_a_database_cleans_up_foreign_resources(self) -> None:
         """Rule R4."""
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].kill()
         world["flip1"].lose_disk()
         world["flip1"].serve(("ip", ONE))
@@ -179,7 +179,7 @@ class LeaveTests(ClusterTestCase):
     @sampled(range(10))
     def test_stopping_node_hands_over_without_overlap_and_exits(self, seeds) -> None:
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             world["flip1"].leave()
             took = self.await_holdings(world, FLIP1_DOWN)
             assert_that(took, less_than(0.5))
@@ -190,7 +190,7 @@ class LeaveTests(ClusterTestCase):
             self.expect(world, FLIP1_DOWN)
 
     def test_handover_costs_only_two_hooks_and_a_message(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip"].hook_time = world["flip1"].hook_time = Uniform(0.01, 0.01)
         world["flip1"].leave()
         self.await_holdings(world, FLIP1_DOWN)
@@ -199,7 +199,7 @@ class LeaveTests(ClusterTestCase):
         assert_that(up - down, less_than(0.015))
 
     def test_node_that_cannot_release_exits_without_announcing_it_left(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].failing.add(("down", TWO))
         world["flip1"].leave()
         took = world.await_end(world["flip1"], 10)
@@ -209,14 +209,14 @@ class LeaveTests(ClusterTestCase):
         assert_that(world["flip"].state("flip1"), equal_to(State.DOWN))
 
     def test_last_nodes_to_stop_do_not_wait_for_a_next_owner(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         for id in ("flip1", "flip", "flip2"):
             done = world[id].leave()
             assert_that(world.await_fired(done, 5), less_than(3))
         assert_that(holdings(world), equal_to({id: set() for id in world.machines}))
 
     def test_stopped_node_gets_its_share_back_on_return(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].leave()
         world.run(5)
         world["flip1"].start()
@@ -233,7 +233,8 @@ class LargerTests(ClusterTestCase):
         world = self.cluster(larger(10, 10 * share))
         world.start()
         world.run_until(
-            lambda: at_rest(world) and all(len(h) == share for h in holdings(world).values()), 20
+            lambda: is_converged(world) and all(len(h) == share for h in holdings(world).values()),
+            20,
         )
         before = holdings(world)
         for id in ("n3", "n7"):
@@ -243,4 +244,4 @@ class LargerTests(ClusterTestCase):
         counts = [len(held) for id, held in holdings(world).items() if id not in ("n3", "n7")]
         assert_that(max(counts) - min(counts), less_than(2))
         world.start("n3", "n7")
-        world.run_until(lambda: holdings(world) == before and at_rest(world), 20)
+        world.run_until(lambda: holdings(world) == before and is_converged(world), 20)

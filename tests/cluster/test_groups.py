@@ -10,11 +10,11 @@ from hamcrest import assert_that, equal_to
 from flip.simulation.world import World
 from tests.cluster.case import (
     DETECTION,
+    EXAMPLE_CONFIG,
     SETTLING,
-    STORY,
     ClusterTestCase,
-    at_rest,
     holdings,
+    is_converged,
     system,
 )
 
@@ -30,7 +30,7 @@ class GroupTestCase(ClusterTestCase):
         world = self.cluster(system(data=[WEB, "10.1.0.9"], **settings), seed)
         world.start()
         self.await_holdings(world, {"flip": {"10.1.0.9"}, "flip1": {"web"}, "flip2": set()})
-        world.run_until(lambda: at_rest(world), SETTLING)
+        world.run_until(lambda: is_converged(world), SETTLING)
         return world
 
     def live(self, world: World, id: str) -> list[str]:
@@ -113,7 +113,7 @@ class ChangedTests(GroupTestCase):
             world.run(SETTLING)
         assert_that(self.live(world, "flip1"), equal_to([*MEMBERS[:2]]))
         assert_that(world["flip1"].has(("ip", "web"), "10.1.0.4"), equal_to(True))
-        assert_that(at_rest(world), equal_to(True))
+        assert_that(is_converged(world), equal_to(True))
 
     def test_members_of_a_split_group_are_served_individually(self) -> None:
         world = self.grouped()
@@ -147,7 +147,7 @@ class UnevenTests(ClusterTestCase):
     """Placement by weights and preferences."""
 
     def test_double_weight_gets_a_double_share_also_after_failback(self) -> None:
-        description = copy.deepcopy(STORY)
+        description = copy.deepcopy(EXAMPLE_CONFIG)
         description["servers"]["flip"]["weight"] = 2
         data = [f"d{n}" for n in range(6)]
         description["cluster"]["system"]["ip"]["data"] = data

@@ -108,7 +108,7 @@ class CauseTests(ClusterTestCase):
 
     def test_release_without_quorum_is_attributed_to_isolation_or_stop(self) -> None:
         for policy, reason in ("hold", "stopped"), ("release", "isolated"):
-            world = self.story(on_isolation=policy)
+            world = self.example_cluster(on_isolation=policy)
             log, events = world["flip1"].running_node.parts.events, []
             log.follow(events.append)
             world["flip2"].kill()

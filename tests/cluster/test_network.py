@@ -17,8 +17,8 @@ from tests.cluster.case import (
     SETTLING,
     TWO,
     ClusterTestCase,
-    at_rest,
     holdings,
+    is_converged,
     larger,
     system,
 )
@@ -44,7 +44,7 @@ class LossTests(ClusterTestCase):
     @sampled(range(3, 6))
     def test_thirty_percent_loss_causes_no_false_verdict(self, seeds) -> None:
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             world.network.loss = 0.3
             world.run(600)
             assert_that(downs(world), equal_to([]))
@@ -60,7 +60,7 @@ class LossTests(ClusterTestCase):
     @sampled(range(3))
     def test_failover_tolerates_duplicated_and_reordered_datagrams(self, seeds) -> None:
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             world.network.duplication = 0.5
             world.network.latency = Uniform(0.0005, 0.15)
             world["flip1"].reboot()
@@ -71,7 +71,7 @@ class LossTests(ClusterTestCase):
             self.expect(world, ALL_ACTIVE)
 
     def test_dead_member_is_detected_at_twenty_percent_loss(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world.network.loss = 0.2
         world["flip1"].reboot()
         assert_that(self.await_holdings(world, FLIP1_DOWN), less_than(2 * DETECTION))
@@ -91,7 +91,7 @@ class OneWayTests(ClusterTestCase):
     """Members that can only receive, or only send."""
 
     def test_member_that_cannot_receive_is_voted_down(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world.cut(world.others("flip1"), ["flip1"], one_way=True)
         world.await_served("flip", {ONE, TWO}, SETTLING)
         world.run(30)
@@ -104,7 +104,7 @@ class OneWayTests(ClusterTestCase):
         self.await_holdings(world, ALL_ACTIVE)
 
     def test_member_that_cannot_send_is_voted_down(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world.cut(["flip1"], world.others("flip1"), one_way=True)
         world.await_served("flip", {ONE, TWO}, SETTLING)
         world.run(30)
@@ -116,7 +116,7 @@ class OneWayTests(ClusterTestCase):
     def test_broken_link_between_two_nodes_moves_nothing(self) -> None:
         """The third node relays their probes."""
         for pair in PAIRS:
-            world = self.story()
+            world = self.example_cluster()
             world.cut(pair[:1], pair[1:])
             world.run(60)
             assert_that(downs(world), equal_to([]))
@@ -128,7 +128,7 @@ class OneWayTests(ClusterTestCase):
     def test_one_way_link_between_two_nodes_moves_nothing(self) -> None:
         for pair in PAIRS:
             for here, there in (pair, pair[::-1]):
-                world = self.story()
+                world = self.example_cluster()
                 world.cut([here], [there], one_way=True)
                 world.run(60)
                 assert_that(downs(world), equal_to([]))
@@ -139,14 +139,14 @@ class PartitionTests(ClusterTestCase):
     """Partitions between groups of nodes."""
 
     def test_majority_takes_over_while_the_minority_keeps_its_own(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world.cut(["flip1"], world.others("flip1"))
         world.await_served("flip", {ONE, TWO}, SETTLING)
         world.run(30)
         assert_that(world["flip1"].held(), equal_to({TWO}))
 
     def test_minority_releases_if_on_isolation_is_release(self) -> None:
-        world = self.story(on_isolation="release")
+        world = self.example_cluster(on_isolation="release")
         world.cut(["flip1"], world.others("flip1"))
         self.await_holdings(world, FLIP1_DOWN, 10)
         world.run(30)
@@ -160,7 +160,7 @@ class PartitionTests(ClusterTestCase):
     def test_remaining_owner_reannounces_after_the_other_releases(self, seeds) -> None:
         """Rule R6."""
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             world.cut(["flip1"], world.others("flip1"))
             world.await_served("flip", {ONE, TWO}, SETTLING)
             world.run(world.rng.uniform(0, 20))
@@ -187,7 +187,7 @@ class PartitionTests(ClusterTestCase):
     def test_total_partition_healing_in_any_order_moves_nothing(self, pauses) -> None:
         for order in permutations(PAIRS):
             for pause in pauses:
-                world = self.story()
+                world = self.example_cluster()
                 world.cut_all()
                 world.run(15)
                 for here, there in order:
@@ -208,7 +208,7 @@ class PartitionTests(ClusterTestCase):
         world = self.cluster(larger(4, 8))
         world.start()
         world.run_until(
-            lambda: at_rest(world) and all(len(h) == 2 for h in holdings(world).values()), 20
+            lambda: is_converged(world) and all(len(h) == 2 for h in holdings(world).values()), 20
         )
         before = holdings(world)
         world.cut(["n0", "n1"], ["n2", "n3"])
@@ -222,7 +222,7 @@ class PartitionTests(ClusterTestCase):
         world = self.cluster(larger(5, 10))
         world.start()
         world.run_until(
-            lambda: at_rest(world) and all(len(h) == 2 for h in holdings(world).values()), 20
+            lambda: is_converged(world) and all(len(h) == 2 for h in holdings(world).values()), 20
         )
         before = holdings(world)
         world.cut(["n0", "n1"], ["n2", "n3", "n4"])

@@ -19,8 +19,8 @@ from tests.cluster.case import (
     SETTLING,
     TWO,
     ClusterTestCase,
-    at_rest,
     holdings,
+    is_converged,
     larger,
 )
 from tests.matchers import has_item
@@ -38,7 +38,7 @@ class OrphanTests(ClusterTestCase):
     @sampled(range(10))
     def test_orphaned_down_hook_does_not_undo_the_next_runs_alive(self, seeds) -> None:
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             flip1 = world["flip1"]
             flip1.slow.add(("down", TWO))
             flip1.leave()
@@ -52,7 +52,7 @@ class OrphanTests(ClusterTestCase):
     @sampled(range(10))
     def test_graceful_stop_leaves_no_hook_running(self, seeds) -> None:
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             flip1 = world["flip1"]
             flip1.slow.add(("down", TWO))
             left = flip1.leave()
@@ -72,7 +72,7 @@ class StallTests(ClusterTestCase):
     @sampled(range(10))
     def test_node_keeps_and_reannounces_its_resources_after_a_long_stall(self, seeds) -> None:
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             self.invariants.overlaps.limit = 0.3
             world["flip1"].freeze()
             world.await_served("flip", {ONE, TWO}, SETTLING)
@@ -87,7 +87,7 @@ class StallTests(ClusterTestCase):
     @sampled(range(20))
     def test_stalled_node_regains_quorum_promptly_from_fresh_responses(self, seeds) -> None:
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             world.run(world.rng.uniform(0, 3))
             world["flip1"].freeze()
             world.run(10 + world.rng.uniform(0, 1))
@@ -100,7 +100,7 @@ class StallTests(ClusterTestCase):
     @sampled(range(10))
     def test_stall_shorter_than_the_probe_timeout_is_not_a_failure(self, seeds) -> None:
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             for _ in range(5):
                 world["flip1"].freeze()
                 world.run(1.2)
@@ -114,7 +114,7 @@ class StallTests(ClusterTestCase):
     @sampled(range(10))
     def test_stalled_node_does_not_suspect_peers_with_unread_responses(self, seeds) -> None:
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             world["flip2"].freeze()
             world.run(1.4)
             world["flip2"].thaw()
@@ -130,7 +130,7 @@ class SnapshotTests(ClusterTestCase):
     """A virtual machine that is reverted to a snapshot of its memory."""
 
     def test_reverted_node_recovers_from_reused_packet_numbers(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         seal = world["flip1"].running_node.parts.membership.protocol._seal
         known, seal._counter = seal._counter, 1_000_000
         world.run(5)
@@ -152,7 +152,7 @@ class FlappingTests(ClusterTestCase):
 
     def test_flapping_member_is_ineligible_for_increasing_periods(self) -> None:
         """Rule R8."""
-        world = self.story()
+        world = self.example_cluster()
         absences = []
         for _ in range(4):
             world.cut(["flip1"], world.others("flip1"))
@@ -160,7 +160,7 @@ class FlappingTests(ClusterTestCase):
             world.run(5)
             world.heal()
             healed = world.now
-            world.run_until(lambda: holdings(world) == ALL_ACTIVE and at_rest(world), 60)
+            world.run_until(lambda: holdings(world) == ALL_ACTIVE and is_converged(world), 60)
             absences.append(world.now - healed)
             world.run(5)
         assert_that(absences[3], greater_than(absences[0] + 2))
@@ -171,7 +171,7 @@ class ClockTests(ClusterTestCase):
     """The wall clock is used only to number incarnations."""
 
     def test_wall_clock_step_moves_nothing(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         for offset in (-3600.0, 7200.0, 0.0):
             world["flip1"].wall_offset = offset
             world.run(20)
@@ -179,7 +179,7 @@ class ClockTests(ClusterTestCase):
 
     def test_node_rejoins_without_its_disk_and_with_an_earlier_clock(self) -> None:
         """Scenario M4."""
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].reboot()
         world["flip1"].lose_disk()
         world["flip1"].wall_offset = -86400.0
@@ -190,7 +190,7 @@ class ClockTests(ClusterTestCase):
         self.expect(world, ALL_ACTIVE)
 
     def test_stopped_node_rejoins_with_an_earlier_clock(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].leave()
         world.run(5)
         world["flip1"].lose_disk()
@@ -205,7 +205,7 @@ class FullDiskTests(ClusterTestCase):
     def test_node_killed_with_a_full_disk_distrusts_its_database(self) -> None:
         """This holds whether or not the disk has space again."""
         for room in (False, True):
-            world = self.story()
+            world = self.example_cluster()
             flip = world["flip"]
             flip.disk.writable = False
             world["flip1"].kill()
@@ -239,7 +239,7 @@ class HookTests(ClusterTestCase):
         self.await_holdings(world, ALL_ACTIVE, 5)
 
     def test_quarantined_node_is_eligible_again_after_retry_after(self) -> None:
-        world = self.story(retry_after=5000)
+        world = self.example_cluster(retry_after=5000)
         world["flip1"].failing.add(("alive", TWO))
         world["flip1"].reboot()
         world.run(0.3)
@@ -249,7 +249,7 @@ class HookTests(ClusterTestCase):
         self.await_holdings(world, ALL_ACTIVE, 10)
 
     def test_only_remaining_server_keeps_retrying_alive(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].reboot()
         self.await_holdings(world, FLIP1_DOWN)
         world["flip"].failing.add(("alive", TWO))
@@ -268,10 +268,10 @@ class HookTests(ClusterTestCase):
         world.start()
         world.run(60)
         world["flip"].failing.clear()
-        world.run_until(lambda: TWO in world["flip"].held() and at_rest(world), 120)
+        world.run_until(lambda: TWO in world["flip"].held() and is_converged(world), 120)
 
     def test_hanging_down_blocks_the_handover_until_it_succeeds(self) -> None:
-        world = self.story(hook_timeout=3000)
+        world = self.example_cluster(hook_timeout=3000)
         world["flip1"].hanging.add(("down", TWO))
         world["flip1"].running_node.parts.reconciler.eligibility.exclude(
             "excluded by the test", None
@@ -289,7 +289,7 @@ class DuplicateIdTests(ClusterTestCase):
     @sampled(range(5))
     def test_younger_duplicate_exits_and_the_older_raises_an_alarm(self, seeds) -> None:
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             twin = Machine(world, world["flip1"].config, MemoryDisk("twin"))
             me = replace(twin.config.me, ip="10.0.0.9")
             servers = {**twin.config.servers, "flip1": me}
@@ -321,7 +321,7 @@ class LargeClusterTests(ClusterTestCase):
         world.start()
         nodes = [machine.running_node for machine in world.machines.values()]
         world.run_until(
-            lambda: all(node.parts.membership.settled for node in nodes) and at_rest(world),
+            lambda: all(node.parts.membership.settled for node in nodes) and is_converged(world),
             60,
         )
         return world

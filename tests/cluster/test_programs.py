@@ -26,7 +26,7 @@ from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
 from flip.wire.impairments import reported
-from tests.cluster.case import FLIP1_DOWN, STORY, TWO, ClusterTestCase
+from tests.cluster.case import EXAMPLE_CONFIG, FLIP1_DOWN, TWO, ClusterTestCase
 from tests.control.test_commands import ask
 
 OWNER, STANDBY = NODES = "flip1", "flip"
@@ -142,7 +142,7 @@ class ProgramCluster:
         return notifier
 
     def description(self):
-        found = copy.deepcopy(STORY)
+        found = copy.deepcopy(EXAMPLE_CONFIG)
         for id in NODES:
             names = [one.name for one in self.services.values() if id in one.nodes]
             found["servers"][id]["systems"] = names
@@ -544,7 +544,7 @@ class SubscriberTests(ClusterTestCase):
     def test_failover_works_although_the_membership_logger_raises(self):
         for method in "_changed", "_quorum_changed":
             self.patch(MembershipLogger, method, lambda *arguments: 1 / 0)
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].leave()
         self.await_holdings(world, FLIP1_DOWN)
         assert_that(bool(self.flushLoggedErrors(ZeroDivisionError)))
@@ -560,7 +560,7 @@ class SubscriberTests(ClusterTestCase):
 
     def test_leases_are_released_and_regained_although_logging_raises(self):
         self.break_logger()
-        world = self.story(exclusive=True)
+        world = self.example_cluster(exclusive=True)
         world["flip1"].wall_offset += 60
         world.fault("step flip1:+60s")
         world.await_served("flip1", set(), 1)

@@ -14,8 +14,8 @@ from tests.cluster.case import (
     SETTLING,
     TWO,
     ClusterTestCase,
-    at_rest,
     holdings,
+    is_converged,
     system,
 )
 
@@ -135,7 +135,7 @@ class HookTests(QuarantineCase):
             assert_that(self.moves(world, 20 * RETRY), equal_to(0))
 
     def test_previously_stable_owner_gets_exactly_one_more_attempt(self) -> None:
-        world = self.story(retry_after=RETRY * 1000)
+        world = self.example_cluster(retry_after=RETRY * 1000)
         world.run(70)
         world["flip1"].failing.add(("alive", TWO))
         world["flip1"].reboot()
@@ -185,7 +185,7 @@ class VanishingTests(QuarantineCase):
             del described["cluster"]["system"]["ip"][event]
         world = self.cluster(described)
         world.start()
-        world.run_until(lambda: holdings(world) == ALL_ACTIVE and at_rest(world), SETTLING)
+        world.run_until(lambda: holdings(world) == ALL_ACTIVE and is_converged(world), SETTLING)
         return world
 
     def remove(self, world: World, id: str, times: int, pause: float) -> None:
@@ -207,7 +207,7 @@ class VanishingTests(QuarantineCase):
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
     def test_node_whose_verify_hook_keeps_failing_is_quarantined(self) -> None:
-        world = self.story(verify="looks", check_interval=5000)
+        world = self.example_cluster(verify="looks", check_interval=5000)
         self.remove(world, "flip1", 10, 7)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
 

@@ -17,7 +17,7 @@ class ReannouncementTests(ClusterTestCase):
         traffic would be lost after the release (K9).
         """
         for seed in seeds:
-            world = self.story(seed)
+            world = self.example_cluster(seed)
             world.cut(("flip1",), world.others("flip1"))
             world.await_served("flip", {*ALL_ACTIVE["flip"], TWO}, 10)
             world.run(1)
@@ -37,7 +37,7 @@ class ReannouncementTests(ClusterTestCase):
             assert_that(winner[1][0], greater_than(released_at))
 
     def test_new_owner_reannounces_if_it_keeps_the_resource(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         for _ in range(2):  # voted down twice in ten minutes, flip1 is ineligible for a while
             world.cut(("flip1",), world.others("flip1"))
             world.await_served("flip", {*ALL_ACTIVE["flip"], TWO}, 10)

@@ -12,7 +12,7 @@ class RecordGapTests(ClusterTestCase):
         return sum(system.durations["alive", True].counts)
 
     def assert_no_reannouncement(self, peer):
-        world = self.story()
+        world = self.example_cluster()
         world.run(10)
         owner = world["flip"]
         before = self.alive_hooks(owner)

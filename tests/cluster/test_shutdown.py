@@ -20,7 +20,7 @@ from flip.reconciler.releases import RetryPolicy
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.faults.schedule import schedule_faults
-from tests.cluster.case import ONE, TWO, ClusterTestCase, at_rest, system
+from tests.cluster.case import ONE, TWO, ClusterTestCase, is_converged, system
 from tests.cluster.test_systemd_reporter import RecordingLink
 
 OWNER, NEXT_OWNER = "flip1", "flip"  # of TWO
@@ -31,7 +31,7 @@ class ShutdownTestCase(ClusterTestCase):
         """Start a cluster in which the owner serves, and return the owner's machine."""
         self.world = world = self.cluster(description)
         world.start()
-        world.run_until(lambda: world[OWNER].held() and at_rest(world), 300)
+        world.run_until(lambda: world[OWNER].held() and is_converged(world), 300)
         self.node = world[OWNER].running_node
         return world[OWNER]
 

@@ -26,7 +26,7 @@ def reconfigure(world, description):
 
 class StateHookTests(ClusterTestCase):
     def setUp(self):
-        self.world = self.story(**HOOKS)
+        self.world = self.example_cluster(**HOOKS)
         self.converge()
 
     def converge(self, seconds=10):
@@ -119,7 +119,7 @@ class LocalMoveTests(ClusterTestCase):
         ]
 
     def begin(self, **settings):
-        world = self.story(**settings)
+        world = self.example_cluster(**settings)
         world.run(5)
         journal = world["flip1"].running_node.journal
         newest = journal.newest_event

@@ -62,7 +62,7 @@ class ReporterTests(ClusterTestCase):
                     assert_that(record.status, equal_to(Status.ACTIVE))
 
     def test_status_line_shows_the_startup_and_then_the_cluster(self):
-        world = self.story()
+        world = self.example_cluster()
         link = self.restart(world, "flip1")
         self.await_ready(world, link)
         assert_that(link.values("STATUS"), has_item("Starting: waiting for a quorum"))
@@ -74,13 +74,13 @@ class ReporterTests(ClusterTestCase):
         assert_that(link.values("READY"), equal_to(["1"]))
 
     def test_ready_does_not_wait_for_a_deferred_failback(self):
-        world = self.story(failback="manual")
+        world = self.example_cluster(failback="manual")
         link = self.restart(world, "flip1")
         assert_that(self.await_ready(world, link), less_than(QUORUM_WAIT))
         assert_that(link.values("STATUS")[-1], contains_string("not eligible for ip"))
 
     def test_ready_does_not_wait_for_a_dead_peer(self):
-        world = self.story()
+        world = self.example_cluster()
         world["flip2"].reboot()
         world.run(SETTLING)
         self.await_ready(world, self.restart(world, "flip1"))
@@ -104,13 +104,13 @@ class ReporterTests(ClusterTestCase):
         assert_that(link.values("STATUS")[-1], contains_string("no quorum"))
 
     def test_stuck_startup_reports_ready_before_systemd_gives_up(self):
-        world = self.story()
+        world = self.example_cluster()
         link = self.restart(world, "flip1")
         self.patch(self.reporter._progress, "check", lambda: "a hook")
         assert_that(self.await_ready(world, link, 90), close_to(STARTUP_LIMIT, 0.3))
 
     def test_ready_is_repeated_until_it_is_delivered(self):
-        world = self.story()
+        world = self.example_cluster()
         link = self.restart(world, "flip1")
         link.error = BlockingIOError()
         world.run(SETTLING)
@@ -118,7 +118,7 @@ class ReporterTests(ClusterTestCase):
         self.await_ready(world, link, 2)
 
     def test_keep_alives_are_sent_only_while_the_event_loop_runs(self):
-        world = self.story()
+        world = self.example_cluster()
         link = self.restart(world, "flip1")
         world["flip1"].freeze()
         world.run(20)

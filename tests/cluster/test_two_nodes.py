@@ -14,7 +14,15 @@ from typing import Any, ClassVar
 from hamcrest import assert_that, equal_to, greater_than, has_length, less_than
 
 from flip.simulation.world import World
-from tests.cluster.case import DETECTION, ONE, SETTLING, TWO, ClusterTestCase, at_rest, holdings
+from tests.cluster.case import (
+    DETECTION,
+    ONE,
+    SETTLING,
+    TWO,
+    ClusterTestCase,
+    holdings,
+    is_converged,
+)
 from tests.samples import sampled
 
 PAGE = Path(__file__).parent.parent.parent / "docs" / "guides" / "two-nodes.md"
@@ -46,7 +54,7 @@ class TwoNodeCase(ClusterTestCase):
         }
         world = self.cluster(described | self.settings, seed)
         world.start()
-        world.run_until(lambda: self.divided(world) and at_rest(world), SETTLING)
+        world.run_until(lambda: self.divided(world) and is_converged(world), SETTLING)
         world.run(3)
         return world
 
@@ -343,7 +351,7 @@ class QuorumOneTests(TwoNodeCase):
         world.run(LATER)
         back = world.now
         world[B].start()
-        world.run_until(lambda: self.divided(world) and at_rest(world), SETTLING)
+        world.run_until(lambda: self.divided(world) and is_converged(world), SETTLING)
         announcements = [
             run for run in world[A].runs if run[0] >= back and run[1:] == ("alive", ONE)
         ]

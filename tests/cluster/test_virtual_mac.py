@@ -9,7 +9,7 @@ from hamcrest import assert_that, empty, equal_to
 from flip.simulation.faults import read
 from flip.simulation.faults.schedule import schedule_faults
 from flip.simulation.world import World
-from tests.cluster.case import ONE, SETTLING, TWO, ClusterTestCase, at_rest, system
+from tests.cluster.case import ONE, SETTLING, TWO, ClusterTestCase, is_converged, system
 from tests.cluster.test_restart import Changes
 
 MAC, OTHER = "00:00:5e:00:01:33", "00:00:5e:00:01:34"
@@ -48,7 +48,9 @@ class VirtualMacTests(ClusterTestCase):
         world = self.world
         world.run_until(
             lambda: (
-                world[id].held() == {ONE, TWO} and macs(world) == list(macvlans) and at_rest(world)
+                world[id].held() == {ONE, TWO}
+                and macs(world) == list(macvlans)
+                and is_converged(world)
             ),
             3 * SETTLING,
         )

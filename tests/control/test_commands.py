@@ -26,7 +26,7 @@ class CommandTests(ClusterTestCase):
     """`status` and `retry`."""
 
     def test_status_describes_the_queried_node(self) -> None:
-        assert_that(ask(self.story(), "flip1", "status"), has_entries(id="flip1"))
+        assert_that(ask(self.example_cluster(), "flip1", "status"), has_entries(id="flip1"))
 
     def test_retry_makes_a_node_that_gave_up_acquire_again(self) -> None:
         world = self.cluster()
@@ -39,10 +39,10 @@ class CommandTests(ClusterTestCase):
         self.await_holdings(world, ALL_ACTIVE, 2)
 
     def test_retry_is_accepted_without_a_system(self) -> None:
-        assert_that(ask(self.story(), "flip", "retry"), equal_to(None))
+        assert_that(ask(self.example_cluster(), "flip", "retry"), equal_to(None))
 
     def test_retry_of_an_unknown_system_lists_the_known_ones(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         for system in ("web", 7, ["ip"]):
             with self.assertRaises(BadRequest) as caught:
                 ask(world, "flip", "retry", system=system)
@@ -54,7 +54,7 @@ class ReleaseTests(ClusterTestCase):
 
     def stuck(self) -> World:
         """Return a cluster in which flip keeps flip1's resource because its `down` hook fails."""
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].kill()
         world.run(10)
         world["flip"].failing.add(("down", TWO))
@@ -83,13 +83,13 @@ class ReleaseTests(ClusterTestCase):
         assert_that(holdings(world)["flip"], equal_to({ONE, TWO}))
 
     def test_release_requires_a_system_and_a_data_point(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         for request in ({}, {"system": "ip"}, {"system": "ip", "datum": 7}):
             release = calling(ask).with_args(world, "flip", "release", force=True, **request)
             assert_that(release, raises(BadRequest, "must be a string"))
 
     def test_held_resource_cannot_be_force_released(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         release = calling(ask).with_args(
             world, "flip", "release", system="ip", datum=ONE, force=True
         )

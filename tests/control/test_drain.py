@@ -18,7 +18,7 @@ class DrainTests(ClusterTestCase):
     """`drain` and `undrain`."""
 
     def drained(self, **settings: Any) -> World:
-        world = self.story(**settings)
+        world = self.example_cluster(**settings)
         ask(world, "flip1", "drain", system="ip")
         self.await_holdings(world, DRAINED, 2)
         return world
@@ -61,7 +61,7 @@ class DrainTests(ClusterTestCase):
         self.await_holdings(world, ALL_ACTIVE, 2)
 
     def test_drain_is_refused_for_an_unknown_system_or_an_arbiter(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         for command in ("drain", "undrain"):
             request = calling(ask).with_args(world, "flip", command, system="web")
             assert_that(request, raises(BadRequest, "Its systems: ip"))
@@ -74,7 +74,7 @@ class CheckTests(ClusterTestCase):
 
     def test_status_shows_the_health_and_the_reason_for_a_failure(self) -> None:
         check = {"tcp": "127.0.0.1:80", "interval": 500, "timeout": 200, "rise": 2, "fall": 3}
-        world = self.story(check=check)
+        world = self.example_cluster(check=check)
         status = ask(world, "flip1", "status")["systems"]["ip"]
         assert_that(status["check"], has_entries(fit=True, reason=None))
         world["flip1"].ailing.fails.add("ip")

@@ -45,7 +45,7 @@ class HealedTests(ClusterTestCase):
 
     def recovery_time(self, seed: int, alone: float) -> float:
         """Isolate a node for `alone` seconds, and return how long it takes to regain quorum."""
-        world = self.story(seed)
+        world = self.example_cluster(seed)
         world.cut(("flip1",), world.others("flip1"))
         world.run(alone)
         membership = world["flip1"].running_node.parts.membership
@@ -54,7 +54,7 @@ class HealedTests(ClusterTestCase):
         return world.run_until(lambda: membership.in_touch, 2)
 
     def test_isolated_node_sends_few_datagrams_per_period(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world.cut(("flip1",), world.others("flip1"))
         world.run(10)
         address = world["flip1"].address

@@ -32,7 +32,7 @@ class GrantsTests(ClusterTestCase):
 
     def exclusive(self) -> World:
         """Return the converged example cluster with an exclusive system."""
-        world = self.story(exclusive=True)
+        world = self.example_cluster(exclusive=True)
         world.run(2)
         return world
 
@@ -41,7 +41,7 @@ class GrantsTests(ClusterTestCase):
         return point
 
     def test_ordinary_system_reports_no_grants_and_no_guard(self) -> None:
-        answer = ask(self.story(), "flip")
+        answer = ask(self.example_cluster(), "flip")
         assert_that(answer["systems"]["ip"]["grants"], none())
         assert_that(answer["voting"], equal_to({"silent": 0.0, "granted": {}}))
         assert_that(answer["guard"], none())

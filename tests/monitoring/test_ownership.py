@@ -26,7 +26,7 @@ class WhereTests(ClusterTestCase):
     """Querying the example cluster for the owners of its data points."""
 
     def test_every_node_reports_the_owner_and_the_next_owner(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         for id in ("flip", "flip1", "flip2"):
             answer = ask(world, id, TWO)
             assert_that(answer, has_entries(in_touch=True, more=0))
@@ -37,7 +37,7 @@ class WhereTests(ClusterTestCase):
             assert_that(point, expected)
 
     def test_since_is_the_event_in_which_the_owner_acquired_it(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].kill()
         world.run(10)
         for id in ("flip", "flip2"):
@@ -49,7 +49,7 @@ class WhereTests(ClusterTestCase):
             assert_that(stayed["since"]["reason"], equal_to("vacant"))
 
     def test_since_is_unknown_if_the_last_event_names_a_different_owner(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         node = world["flip2"].node
         assert node is not None
         about = EventDetails("ip", (TWO,), None, "flip", "down")
@@ -58,7 +58,7 @@ class WhereTests(ClusterTestCase):
         assert_that(point["since"], equal_to(None))
 
     def test_assigned_node_reports_why_it_cannot_serve(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip"].failing.add(("alive", TWO))
         world["flip1"].kill()
         world.run(4)
@@ -67,7 +67,7 @@ class WhereTests(ClusterTestCase):
         assert_that(point["servers"].get("flip1"), equal_to(None))
 
     def test_owner_is_marked_unreached_without_quorum(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].kill()
         world["flip2"].kill()
         world.run(10)

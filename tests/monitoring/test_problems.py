@@ -20,7 +20,7 @@ class ClusterProblemTests(ClusterTestCase):
     """The problems that real nodes report, in virtual time."""
 
     def test_healthy_cluster_reports_no_problems(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world.run(10)
         for id in ("flip", "flip2"):
             status = ask(world, id)
@@ -29,7 +29,7 @@ class ClusterProblemTests(ClusterTestCase):
             assert_that(headline(status, []), equal_to(line))
 
     def test_quorum_loss_is_critical_and_suggests_confirm_down(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].kill()
         world["flip2"].kill()
         world.run(31)
@@ -49,7 +49,7 @@ class ClusterProblemTests(ClusterTestCase):
         assert_that(28 < status["members"]["flip1"]["unreached"] < 32)
 
     def test_only_warnings_remain_after_confirm_down(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].kill()
         world["flip2"].kill()
         world.run(10)
@@ -62,7 +62,7 @@ class ClusterProblemTests(ClusterTestCase):
         assert_that(severity(found), equal_to(Severity.WARNING))
 
     def test_one_node_down_is_a_warning_with_its_risks(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].kill()
         world.run(10)
         found, *risks = troubles(ask(world, "flip"))
@@ -77,7 +77,7 @@ class ClusterProblemTests(ClusterTestCase):
         )
 
     def test_hook_that_fails_everywhere_is_critical(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         for id in ("flip", "flip1"):
             world[id].failing.add(("alive", ONE))
         world["flip"].kill()

@@ -42,7 +42,7 @@ class ContractTests(ClusterTestCase):
     """The fields that scripts rely on."""
 
     def test_every_node_reports_the_documented_fields(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world.run(1)
         for id, held in (("flip", [ONE]), ("flip1", [TWO])):
             answer = ask(world, id)
@@ -85,7 +85,7 @@ class ContractTests(ClusterTestCase):
         assert_that(answer["systems"]["ip"]["waiting"], has_entries({ONE: waiting}))
 
     def test_down_peer_is_reported_with_its_voters(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].kill()
         world.run(10)
         for id in ("flip", "flip2"):
@@ -97,7 +97,7 @@ class ContractTests(ClusterTestCase):
         assert_that(kinds, all_of(has_item("probably-down"), has_item("down")))
 
     def test_last_ack_is_an_age_in_seconds(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world.run(20)
         members = ask(world, "flip")["members"]
         assert_that(members["flip"]["last_ack"], equal_to(0))
@@ -108,7 +108,7 @@ class ProblemTests(ClusterTestCase):
     """Conditions that need an operator."""
 
     def test_failed_alive_hook_is_reported_with_its_reason(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip"].failing.add(("alive", TWO))
         world["flip1"].kill()
         world.run(4)
@@ -134,7 +134,7 @@ class ProblemTests(ClusterTestCase):
         assert_that(found["in_touch"], equal_to(True))
 
     def test_witness_is_null_if_none_is_configured(self) -> None:
-        assert_that(ask(self.story(), "flip")["witness"], equal_to(None))
+        assert_that(ask(self.example_cluster(), "flip")["witness"], equal_to(None))
 
     def test_quarantined_node_reports_the_data_point_and_the_reason(self) -> None:
         world = self.cluster()
@@ -150,7 +150,7 @@ class ProblemTests(ClusterTestCase):
         )
 
     def test_failing_down_hook_raises_an_alarm_and_blocks_the_next_owner(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].kill()
         world.run(10)
         world["flip"].failing.add(("down", TWO))
@@ -166,7 +166,7 @@ class ProblemTests(ClusterTestCase):
 
     def test_outdated_node_reports_that_it_waits_for_the_configuration(self) -> None:
         """Rule R7."""
-        world = self.story()
+        world = self.example_cluster()
         newer = world.configure(system(data=[TWO, ONE, "192.168.0.3"]) | {"config_version": 1})
         world["flip2"].kill()
         world["flip2"].start(world.configuration_of("flip2", newer))
@@ -177,7 +177,7 @@ class ProblemTests(ClusterTestCase):
         assert_that(ask(world, "flip")["systems"]["ip"]["waiting"].items(), waiting)
 
     def test_unwritable_database_alarm_clears_without_a_further_write(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         node = world["flip"].node
         assert node is not None
         world["flip"].disk.writable = False
@@ -188,7 +188,7 @@ class ProblemTests(ClusterTestCase):
         assert_that(ask(world, "flip")["alarms"], empty())
 
     def test_unwritable_grant_store_is_not_a_database_error(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         node = world["flip"].running_node
         self.patch(world["flip"].disk, "save", _refuse)
         node.journal.durable()
@@ -197,7 +197,7 @@ class ProblemTests(ClusterTestCase):
         assert_that(answer["journal"]["error"], none())
 
     def test_blocked_disk_raises_an_alarm_until_it_responds(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip"].disk.latency = 30.0
         world["flip"].running_node.journal.durable()
         world.run(STUCK + 1)

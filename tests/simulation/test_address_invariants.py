@@ -26,7 +26,7 @@ from flip.simulation.machine import Machine
 from flip.simulation.world import Violation, World
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
-from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, at_rest, holdings, system
+from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, holdings, is_converged, system
 from tests.simulation.rule import nothing
 from tests.simulation.violations import violation_of
 
@@ -58,7 +58,7 @@ class AddressInvariantTests(ClusterTestCase):
         world = self.cluster(vip_config(config={"interface": "eth0", **config}))
         world.start()
         world.run_until(lambda: holdings(world) == ALL_ACTIVE, 12)
-        world.run_until(lambda: at_rest(world), 12)
+        world.run_until(lambda: is_converged(world), 12)
         return world
 
     def assert_broken(self, seconds: float, expected: Matcher) -> None:
@@ -178,7 +178,7 @@ class EligibilityInvariantTests(ClusterTestCase):
     """A converged cluster with a health check."""
 
     def setUp(self) -> None:
-        self.world = self.story(check=CHECK)
+        self.world = self.example_cluster(check=CHECK)
         check = self.world.base.systems["ip"].check
         assert check is not None
         self.diagnosis = diagnosis_bound(check)

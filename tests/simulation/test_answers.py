@@ -12,7 +12,7 @@ from flip.simulation.report.answers import Answers, NodeFailure, Ownership
 from flip.simulation.report.failures import Opinion, detect
 from flip.simulation.report.recording import ProcessState, Recording, View
 from flip.simulation.report.series import Interval, Series
-from tests.cluster.case import ONE, STORY, TWO, ClusterTestCase, system
+from tests.cluster.case import EXAMPLE_CONFIG, ONE, TWO, ClusterTestCase, system
 from tests.matchers import contains_exactly, has_properties
 
 ALL = frozenset({"flip", "flip1", "flip2"})
@@ -26,7 +26,7 @@ class RecordingCase(ClusterTestCase):
         self.recording = self.blank()
 
     def blank(self, **settings: object) -> Recording:
-        recording = Recording(self.cluster(system(**settings) if settings else STORY))
+        recording = Recording(self.cluster(system(**settings) if settings else EXAMPLE_CONFIG))
         recording.end = 100.0
         self._sound(recording, 0.5, ALL)
         for life in recording.life.values():

@@ -26,10 +26,10 @@ from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
 from tests.cluster.case import (
     ALL_ACTIVE,
+    EXAMPLE_CONFIG,
     FLIP1_DOWN,
     ONE,
     SETTLING,
-    STORY,
     TWO,
     ClusterTestCase,
     holdings,
@@ -136,7 +136,7 @@ class CheckTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         path = Path(self.mktemp())
-        path.write_text(json.dumps({"id": "flip", **STORY}))
+        path.write_text(json.dumps({"id": "flip", **EXAMPLE_CONFIG}))
         self.config: Config = load(path, environ={})
 
     def check(self, *texts: str, duration: float = 60) -> None:

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.interruption import interruptible
 from flip.simulation.world import World
-from tests.cluster.case import STORY
+from tests.cluster.case import EXAMPLE_CONFIG
 from tests.matchers import raises
 
 
@@ -21,7 +21,7 @@ class InterruptibleTests(SynchronousTestCase):
     def setUp(self) -> None:
         before = signal.signal(signal.SIGINT, signal.default_int_handler)
         self.addCleanup(signal.signal, signal.SIGINT, before)
-        self.world = World(STORY)
+        self.world = World(EXAMPLE_CONFIG)
         self.addCleanup(self.world.close)
 
     def test_interrupt_ends_the_run_even_if_a_deferred_swallows_it(self) -> None:

@@ -36,9 +36,9 @@ from flip.simulation.world import Violation, World
 from flip.wire.claims import Phase
 from tests.cluster.case import (
     ALL_ACTIVE,
+    EXAMPLE_CONFIG,
     FLIP1_DOWN,
     ONE,
-    STORY,
     TWO,
     ClusterTestCase,
     holdings,
@@ -52,7 +52,7 @@ class InvariantTests(ClusterTestCase):
     """Faults planted in a converged cluster."""
 
     def setUp(self) -> None:
-        self.world = self.story()
+        self.world = self.example_cluster()
 
     def test_handover_to_a_long_dead_node_is_a_violation(self) -> None:
         """Rule K7."""
@@ -269,7 +269,7 @@ class PersistentOverlapTests(SynchronousTestCase):
     """Lasting faults are violations, whether or not the nodes know of them."""
 
     def test_lasting_overlap_unknown_to_both_nodes_is_a_violation(self) -> None:
-        world = World(STORY, 1)
+        world = World(EXAMPLE_CONFIG, 1)
         self.addCleanup(world.close)
         truth = GroundTruth(world)
         world.observe(truth)
@@ -314,6 +314,6 @@ class UnguardedOverlapTests(SynchronousTestCase):
 
 def exclusive_config() -> dict[str, Any]:
     """Return the example configuration with an exclusive system."""
-    config = deepcopy(STORY)
+    config = deepcopy(EXAMPLE_CONFIG)
     config["cluster"]["system"]["ip"]["exclusive"] = True
     return config

@@ -12,7 +12,7 @@ from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address, Assigned, Kernel, Link, RemoveAddress
 from flip.simulation.kernel import AT_ONCE, PROBE_LIMIT, SimulatedKernel
 from flip.simulation.world import World
-from tests.cluster.case import STORY
+from tests.cluster.case import EXAMPLE_CONFIG
 
 ONE, TWO = Address("eth0", "10.9.0.1", 32), Address("eth0", "10.9.0.2", 32)
 MANY = [Address("eth0", f"10.9.1.{number}", 32) for number in range(AT_ONCE + 5)]
@@ -39,7 +39,7 @@ class KernelTests(SynchronousTestCase):
     """One machine, a process on it, and the kernel."""
 
     def setUp(self) -> None:
-        self.world = World(STORY, 1)
+        self.world = World(EXAMPLE_CONFIG, 1)
         self.addCleanup(self.world.close)
         for id in ("flip", "flip1"):
             self.world[id].stack.plug_in("eth0")

@@ -15,7 +15,7 @@ from flip.programs.runner import HookCall, HookResult
 from flip.simulation.distributions import LogNormal, Uniform
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.world import World
-from tests.cluster.case import ALL_ACTIVE, ONE, STORY, TWO, ClusterTestCase, larger
+from tests.cluster.case import ALL_ACTIVE, EXAMPLE_CONFIG, ONE, TWO, ClusterTestCase, larger
 
 TIMEOUT = 2.0
 
@@ -24,7 +24,7 @@ class HookTests(SynchronousTestCase):
     """Hooks on virtual time."""
 
     def setUp(self) -> None:
-        self.world = World(STORY, 1)
+        self.world = World(EXAMPLE_CONFIG, 1)
         self.addCleanup(self.world.close)
         self.machine = self.world["flip1"]
         self.hooks = SimulatedHooks(self.machine, self.machine.spawn("daemon"))
@@ -95,7 +95,7 @@ class ProcessTests(ClusterTestCase):
     """The effects of faults on the separate processes of a machine."""
 
     def setUp(self) -> None:
-        self.world = self.story()
+        self.world = self.example_cluster()
         self.machine = self.world["flip1"]
         self.ticks: list[float] = []
         self.other = self.machine.spawn("other")
@@ -159,9 +159,9 @@ class ProcessTests(ClusterTestCase):
 class DegradedMachineTests(ClusterTestCase):
     """Real nodes on degraded machines."""
 
-    def story(self, seed: int = 1, **settings: Any) -> World:
+    def example_cluster(self, seed: int = 1, **settings: Any) -> World:
         """Return the converged example cluster, without invariant checks."""
-        world = World(STORY, seed)
+        world = World(EXAMPLE_CONFIG, seed)
         self.addCleanup(world.close)
         world.start()
         self.await_holdings(world, ALL_ACTIVE)
@@ -169,7 +169,7 @@ class DegradedMachineTests(ClusterTestCase):
         return world
 
     def test_five_percent_drift_leaves_all_members_alive(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip"].drift, world["flip1"].drift = 0.05, -0.05
         world.run(60)
         self.expect(world, ALL_ACTIVE)
@@ -177,7 +177,7 @@ class DegradedMachineTests(ClusterTestCase):
         assert_that(states, equal_to({State.ALIVE}))
 
     def test_slow_node_keeps_its_resource_until_it_cannot_answer(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].slowness = 0.01
         world.run(30)
         self.expect(world, ALL_ACTIVE)
@@ -187,14 +187,14 @@ class DegradedMachineTests(ClusterTestCase):
     def test_failover_to_a_slow_machine_takes_longer(self) -> None:
         seconds = []
         for slowness in (0.0, 0.05):
-            world = self.story()
+            world = self.example_cluster()
             world["flip"].slowness = slowness
             world["flip1"].kill()
             seconds.append(world.await_served("flip", {ONE, TWO}, 30))
         assert_that(seconds[0], less_than(seconds[1]))
 
     def test_node_with_a_lost_disk_rejoins_and_reacquires(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].kill()
         world["flip1"].lose_disk()
         assert_that(world["flip1"].disk.recorded(), none())

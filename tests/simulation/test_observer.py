@@ -10,7 +10,7 @@ from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point
 from flip.simulation.world import World
-from tests.cluster.case import ONE, STORY, TWO, ClusterTestCase
+from tests.cluster.case import EXAMPLE_CONFIG, ONE, TWO, ClusterTestCase
 from tests.matchers import contains_exactly, has_item, has_items, is_not
 
 
@@ -47,7 +47,7 @@ class ObserverTests(ClusterTestCase):
     """The notifications that a world sends."""
 
     def setUp(self) -> None:
-        self.world = self.story()
+        self.world = self.example_cluster()
         self.observer = EventRecorder()
         self.world.observe(self.observer)
 
@@ -102,7 +102,7 @@ class ObserverTests(ClusterTestCase):
             def hook_started(self, machine: Machine, call: HookCall) -> None:
                 raise NotImplementedError
 
-        world = World(STORY)
+        world = World(EXAMPLE_CONFIG)
         world.observe(Hooks())
         assert_that(world.observers.stepped, empty())
         assert_that(world.observers.hook_started, has_length(1))

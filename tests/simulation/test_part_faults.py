@@ -19,9 +19,9 @@ from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
 from tests.cluster.case import (
     ALL_ACTIVE,
+    EXAMPLE_CONFIG,
     FLIP1_DOWN,
     ONE,
-    STORY,
     TWO,
     ClusterTestCase,
     holdings,
@@ -142,34 +142,34 @@ class OperatorTests(FaultTestCase):
     """Operator commands."""
 
     def test_node_hands_over_while_it_is_drained(self) -> None:
-        world = self.faulty(STORY, "drain flip1@5-10")
+        world = self.faulty(EXAMPLE_CONFIG, "drain flip1@5-10")
         world.run(3)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
         world.run(5)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
     def test_drain_of_a_stopped_node_is_retried_until_superseded(self) -> None:
-        world = self.faulty(STORY, "kill flip1@4.5-9", "drain flip1@5-7")
+        world = self.faulty(EXAMPLE_CONFIG, "kill flip1@4.5-9", "drain flip1@5-7")
         world.run(10)
         assert_that(world["flip1"].standing("ip"), equal_to(EligibilityState.FIT))
-        world = self.faulty(STORY, "kill flip1@4.5-9", "drain flip1@5-20")
+        world = self.faulty(EXAMPLE_CONFIG, "kill flip1@4.5-9", "drain flip1@5-20")
         world.run(10)
         assert_that(world["flip1"].standing("ip"), equal_to(EligibilityState.DRAINED))
 
     def test_last_node_acquires_everything_after_confirm_down(self) -> None:
-        world = self.faulty(STORY, "reboot flip1,flip2@5", "confirm-down flip1,flip2@12")
+        world = self.faulty(EXAMPLE_CONFIG, "reboot flip1,flip2@5", "confirm-down flip1,flip2@12")
         world.run(7)
         assert_that(holdings(world)["flip"], equal_to({ONE}))
         world.run(8)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
 
     def test_confirm_down_of_a_responsive_node_moves_nothing(self) -> None:
-        world = self.faulty(STORY, "confirm-down flip1@5")
+        world = self.faulty(EXAMPLE_CONFIG, "confirm-down flip1@5")
         world.run(8)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
     def test_survivor_of_two_takes_over_only_if_it_reaches_the_witness(self) -> None:
-        pair: dict[str, Any] = {**STORY, "servers": dict(STORY["servers"])}
+        pair: dict[str, Any] = {**EXAMPLE_CONFIG, "servers": dict(EXAMPLE_CONFIG["servers"])}
         del pair["servers"]["flip2"], pair["quorum"]
         pair["witness"] = {"ping": [WITNESS]}
         for fault, held in (("link", {ONE, TWO}), ("no-witness", {ONE})):
@@ -212,7 +212,7 @@ class ValidationTests(SynchronousTestCase):
             "no-witness flip@5": '"flip" has no witness configured',
             "confirm-down flip,flip1,flip2@5": "no node is left to run the command",
         }.items():
-            self.assert_refused(STORY, text, reason)
+            self.assert_refused(EXAMPLE_CONFIG, text, reason)
 
     def test_address_provider_accepts_fail_hook_but_not_hang_hook(self) -> None:
         self.assert_refused(addresses(), "hang-hook flip/alive@5", "no data points that use hooks")

@@ -27,13 +27,13 @@ from flip.simulation.report.recording import FaultMark, ProcessState, Recording
 from flip.simulation.report.timeline import timeline
 from flip.simulation.schedules import Schedule
 from flip.simulation.world import World
-from tests.cluster.case import ONE, STORY, TWO, larger
+from tests.cluster.case import EXAMPLE_CONFIG, ONE, TWO, larger
 from tests.matchers import has_item, has_items, is_not
 
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-def run(*faults: str, config: Any = STORY, duration: float = 60) -> RecordedRun:
+def run(*faults: str, config: Any = EXAMPLE_CONFIG, duration: float = 60) -> RecordedRun:
     return rehearse(Schedule(config, 1, duration, faults))
 
 
@@ -138,7 +138,7 @@ class PictureTests(SynchronousTestCase):
         assert_that(rows, equal_to({"flip": colour(0), "flip1": pale(colour(0))}))
 
     def test_replicated_data_point_is_labelled_with_a_node_count(self) -> None:
-        config = copy.deepcopy(STORY)
+        config = copy.deepcopy(EXAMPLE_CONFIG)
         config["cluster"]["system"]["ip"]["type"] = "replicate"
         picture = drawn(run(config=config))
         assert_that([text for text in texts(picture) if text == "on 2 nodes"], has_length(2))
@@ -210,7 +210,7 @@ class PictureTests(SynchronousTestCase):
         assert_that(draw(*run("kill flip1@20")), equal_to(draw(*run("kill flip1@20"))))
 
     def test_markup_in_names_is_escaped(self) -> None:
-        config = copy.deepcopy(STORY)
+        config = copy.deepcopy(EXAMPLE_CONFIG)
         config["servers"]["<b>&\"'"] = config["servers"].pop("flip2")
         config["cluster"]["system"]["ip"]["data"] = ["</svg><script>", "a\x07b"]
         recorded = run("kill <b>&\"'@20", config=config)

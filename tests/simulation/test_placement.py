@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.placement import uplink
 from flip.simulation.scaling import configured
-from tests.cluster.case import STORY, system
+from tests.cluster.case import EXAMPLE_CONFIG, system
 
 
 class UplinkTests(SynchronousTestCase):
@@ -26,4 +26,4 @@ class UplinkTests(SynchronousTestCase):
             assert_that(uplink(configured(description)), equal_to(near))
 
     def test_system_with_hooks_has_no_uplink(self) -> None:
-        assert_that(uplink(configured(STORY)), none())
+        assert_that(uplink(configured(EXAMPLE_CONFIG)), none())

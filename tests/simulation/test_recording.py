@@ -22,7 +22,7 @@ from flip.simulation.report.recording import ProcessState
 from flip.simulation.report.series import Interval, total
 from flip.simulation.report.timeline import timeline
 from flip.simulation.schedules import Schedule, play
-from tests.cluster.case import DETECTION, ONE, STORY, TWO, larger, system
+from tests.cluster.case import DETECTION, EXAMPLE_CONFIG, ONE, TWO, larger, system
 from tests.matchers import contains_exactly, has_item, has_properties, is_not
 
 
@@ -30,7 +30,7 @@ class RecordingTests(SynchronousTestCase):
     """Recordings of a real cluster under faults."""
 
     def run_example(self, *faults: str, duration: float = 60, **settings: object) -> RecordedRun:
-        config = system(**settings) if settings else STORY
+        config = system(**settings) if settings else EXAMPLE_CONFIG
         return rehearse(Schedule(config, 1, duration, faults))
 
     def point(self, recorded: RecordedRun, datum: str) -> Ownership:
@@ -168,8 +168,8 @@ class RecordingTests(SynchronousTestCase):
         assert_that(self.point(found, ONE).owners, equal_to(["flip1"]))
 
     def test_slow_alive_hook_delays_placement_by_its_duration(self) -> None:
-        slow = rehearse(Schedule(STORY, 1, 20, ()), hook_time=Uniform(2.0, 2.0))
-        fast = rehearse(Schedule(STORY, 1, 20, ()))
+        slow = rehearse(Schedule(EXAMPLE_CONFIG, 1, 20, ()), hook_time=Uniform(2.0, 2.0))
+        fast = rehearse(Schedule(EXAMPLE_CONFIG, 1, 20, ()))
         late = self.point(slow, ONE).placed, self.point(fast, ONE).placed
         assert_that((late[0] or 0) - (late[1] or 0), close_to(1.98, 0.05))
 
@@ -182,7 +182,7 @@ class RecordingTests(SynchronousTestCase):
         one, two = (self.run_example("kill flip1@20", "loss 10%@30-50") for _ in range(2))
         assert_that(one.answers.as_json(), equal_to(two.answers.as_json()))
         assert_that(one.recording.views, equal_to(two.recording.views))
-        other = rehearse(Schedule(STORY, 2, 60, ("kill flip1@20", "loss 10%@30-50")))
+        other = rehearse(Schedule(EXAMPLE_CONFIG, 2, 60, ("kill flip1@20", "loss 10%@30-50")))
         assert_that(other.answers.failures, is_not(equal_to(one.answers.failures)))
 
     def test_error_logged_by_a_node_is_reported_as_a_violation(self) -> None:
@@ -209,7 +209,7 @@ class RecordingTests(SynchronousTestCase):
         assert_that(found.answers.data[0].placed or 9, less_than(1.0))
 
     def test_replay_runs_like_a_campaign_and_ends_faults_at_the_end(self) -> None:
-        schedule = Schedule(STORY, 5, 30, ("kill flip1@10", "loss 10%@5"))
+        schedule = Schedule(EXAMPLE_CONFIG, 5, 30, ("kill flip1@10", "loss 10%@5"))
         found = replay(schedule)
         assert_that(found.answers.duration, equal_to(play(schedule).simulated))
         assert_that(found.answers.violation, none())

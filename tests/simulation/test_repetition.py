@@ -11,9 +11,9 @@ from flip.simulation.playback import rehearse
 from flip.simulation.repetition import AnswerDistribution, repeated, spread, spreads
 from flip.simulation.report.answers import Answers
 from flip.simulation.schedules import Schedule
-from tests.cluster.case import DETECTION, STORY
+from tests.cluster.case import DETECTION, EXAMPLE_CONFIG
 
-SCHEDULE = Schedule(STORY, 3, 30, ("kill flip1@10",))
+SCHEDULE = Schedule(EXAMPLE_CONFIG, 3, 30, ("kill flip1@10",))
 
 
 class SpreadTests(SynchronousTestCase):

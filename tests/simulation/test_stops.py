@@ -11,7 +11,7 @@ from tests.cluster.case import ONE, TWO, ClusterTestCase
 
 class StopLimitTests(ClusterTestCase):
     def setUp(self):
-        self.world = self.story(hook_timeout=15000)
+        self.world = self.example_cluster(hook_timeout=15000)
         self.limit = StopLimit(self.world)
 
     def delay_stop(self, id):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hamcrest import assert_that, calling, close_to, empty, equal_to
 
 from flip.simulation.world import Violation, World
-from tests.cluster.case import ALL_ACTIVE, STORY, TWO, ClusterTestCase, system
+from tests.cluster.case import ALL_ACTIVE, EXAMPLE_CONFIG, TWO, ClusterTestCase, system
 from tests.matchers import raises
 
 
@@ -58,7 +58,7 @@ class ConfigurationTests(ClusterTestCase):
         assert_that(delays, equal_to([0.0, 0.9]))
 
     def test_world_without_invariants_allows_several_owners(self) -> None:
-        world = World(STORY, 1)
+        world = World(EXAMPLE_CONFIG, 1)
         self.addCleanup(world.close)
         assert_that(world.observers.stepped, empty())
         for machine in world.machines.values():
@@ -66,7 +66,7 @@ class ConfigurationTests(ClusterTestCase):
         world.run(60)
 
     def test_world_with_invariants_raises_on_a_second_owner(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip"].serve(("ip", TWO))
         assert_that(calling(world.run).with_args(60), raises(Violation))
 

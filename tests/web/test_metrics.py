@@ -36,7 +36,7 @@ class MetricsTests(ClusterTestCase):
     """The metrics of a node."""
 
     def test_healthy_cluster_reports_no_alarms_or_unserved_resources(self) -> None:
-        found = scrape(self.story(), "flip")
+        found = scrape(self.example_cluster(), "flip")
         expected = {
             "flip_in_touch": 1,
             "flip_settled": 1,
@@ -53,7 +53,7 @@ class MetricsTests(ClusterTestCase):
         assert_that(found, has_entries(expected))
 
     def test_failover_updates_member_hook_and_datagram_metrics(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         before = scrape(world, "flip")
         world["flip1"].kill()
         world.run(10)
@@ -77,7 +77,7 @@ class MetricsTests(ClusterTestCase):
         assert_that(found["flip_event_loop_lag_seconds_sum"], close_to(0, 0.001))
 
     def test_failed_hooks_are_counted_separately(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].failing |= {("alive", ONE)}
         world["flip"].kill()
         world.run(10)
@@ -85,7 +85,7 @@ class MetricsTests(ClusterTestCase):
         assert_that(scrape(world, "flip1")[name], greater_than(0))
 
     def test_moves_are_counted_with_their_cause_and_unserved_time(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         parts = world["flip"].running_node.parts
         site = site_of(world, "flip")
         site.begin()
@@ -109,14 +109,14 @@ class MetricsTests(ClusterTestCase):
             'flip_hook_duration_seconds_count{event="down",result="failed",system="ip"}',
             'flip_datagrams_dropped_total{reason="unauthentic_packet"}',
         )
-        assert_that(scrape(self.story(), "flip"), has_entries(dict.fromkeys(names, 0)))
+        assert_that(scrape(self.example_cluster(), "flip"), has_entries(dict.fromkeys(names, 0)))
 
     def test_missing_library_gets_501_with_the_install_command(self) -> None:
         missing = mock.patch.dict(sys.modules, {"prometheus_client": None})
         missing.start()
         self.addCleanup(missing.stop)
         sys.modules.pop("flip.web.metrics", None)
-        site = site_of(self.story(), "flip")
+        site = site_of(self.example_cluster(), "flip")
         answer = get(site, "/metrics")
         assert_that(answer.code, equal_to(501))
         assert_that(answer.json["error"], contains_string("pip install prometheus_client"))

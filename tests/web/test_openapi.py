@@ -19,7 +19,7 @@ class OpenApiTests(ClusterTestCase):
     """A node's OpenAPI document, compared with its responses."""
 
     def setUp(self) -> None:
-        self.world = self.story()
+        self.world = self.example_cluster()
         self.site = site_of(self.world, "flip")
         self.document: dict[str, Any] = get(self.site, "/v1/openapi.json").json
 

@@ -29,7 +29,7 @@ class PageTests(ClusterTestCase):
     """The page at /."""
 
     def test_every_referenced_file_is_served_with_the_right_type(self) -> None:
-        site = site_of(self.story(), "flip")
+        site = site_of(self.example_cluster(), "flip")
         page = get(site, "/")
         assert_that(page.headers["Content-Type"], contains_string("text/html"))
         named = re.findall(r'(?:src|href)="([^":]+)"', page.body.decode())
@@ -45,7 +45,9 @@ class PageTests(ClusterTestCase):
         """No data point name can become markup or code."""
         script = scripts()
         assert_that(DANGEROUS.findall(script), empty())
-        policy = get(site_of(self.story(), "flip"), "/").headers["Content-Security-Policy"]
+        policy = get(site_of(self.example_cluster(), "flip"), "/").headers[
+            "Content-Security-Policy"
+        ]
         assert_that(policy, contains_string("default-src 'none'; script-src 'self'"))
         assert_that(policy, contains_string("require-trusted-types-for 'script'"))
         assert_that(policy, not_(contains_string("unsafe")))

@@ -24,7 +24,7 @@ class PrometheusTests(ClusterTestCase):
     """The alert rules and the dashboard."""
 
     def test_rules_and_dashboard_use_only_exported_metrics(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world["flip1"].kill()  # for an alarm
         world.run(10)
         known = {name.partition("{")[0] for name in scrape(world, "flip")}

@@ -32,7 +32,7 @@ class SiteTests(ClusterTestCase):
     """The endpoints of a node."""
 
     def test_status_equals_the_json_output_of_flip_status(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         answer = get(site_of(world, "flip"), "/v1/status")
         assert_that(answer.code, equal_to(200))
         assert_that(answer.headers, has_entries({"Content-Type": "application/json"}))
@@ -60,7 +60,7 @@ class SiteTests(ClusterTestCase):
         assert_that(get(site_of(world, "flip"), "/v1/ready").code, equal_to(503))
 
     def test_health_is_503_with_the_problems_when_a_node_is_down(self) -> None:
-        world = self.story()
+        world = self.example_cluster()
         world.run(10)
         site = site_of(world, "flip")
         answer = get(site, "/v1/health")
@@ -74,17 +74,17 @@ class SiteTests(ClusterTestCase):
         assert_that(trouble["cure"], contains_string("flip1"))
 
     def test_where_returns_the_owner_and_next_owner_and_checks_its_query(self) -> None:
-        site = site_of(self.story(), "flip2")
+        site = site_of(self.example_cluster(), "flip2")
         answer = get(site, "/v1/where?what=192.168.0.2")
         (point,) = answer.json["points"]
         expected = {"servers": {"flip1": "held"}, "next": "flip"}
         assert_that(point, has_entries(datum="192.168.0.2", **expected))
         for query in ("", "?what=", "?what=a&what=b", "?what=a&more=b", "?what=%FF", "?who=a"):
-            answer = get(site_of(self.story(), "flip2"), f"/v1/where{query}")
+            answer = get(site_of(self.example_cluster(), "flip2"), f"/v1/where{query}")
             assert_that(answer.code, equal_to(200 if query == "?what=" else 400), query)
 
     def test_unknown_path_or_method_gets_the_valid_alternatives(self) -> None:
-        site = site_of(self.story(), "flip")
+        site = site_of(self.example_cluster(), "flip")
         assert_that(get(site, "/v2").code, equal_to(404))
         assert_that(get(site, "/v2").json["error"], contains_string("/v1/status"))
         answer = get(site, "/v1/status", method="POST")
@@ -92,7 +92,7 @@ class SiteTests(ClusterTestCase):
 
     def test_http_1_0_needs_no_host_header_but_a_given_one_is_checked(self):
         """Load balancers send such requests."""
-        site = site_of(self.story(), "flip")
+        site = site_of(self.example_cluster(), "flip")
         for head, code in (
             (b"GET /v1/ready HTTP/1.0", 200),
             (b"OPTIONS /v1/ready HTTP/1.0", 200),
@@ -104,7 +104,7 @@ class SiteTests(ClusterTestCase):
 
     def test_unknown_host_header_gets_421(self) -> None:
         """This prevents DNS rebinding attacks from a web page."""
-        site = site_of(self.story(), "flip", "web.example")
+        site = site_of(self.example_cluster(), "flip", "web.example")
         for host, code in (
             ("localhost", 200),
             ("127.0.0.1:2280", 200),
