@@ -1,4 +1,4 @@
-"""How late the kernel removes the VIPs of a killed daemon, against the bound that flip assumes.
+"""The delay until the kernel removes the VIPs of a killed daemon, against flip's assumed bound.
 
 Each trial is one node with an IPv4 and an IPv6 VIP in a network namespace of its own, so that no
 other address makes the kernel scan sooner. Lateness counts from the end of the last lifetime that

@@ -1,7 +1,7 @@
 """The idle CPU of a minimal Twisted program that exchanges the same datagrams as three flip nodes.
 
 It only encrypts, decodes and answers pings, so it is a lower bound for any flip that probes as
-often. Real nodes run beside it. Linux only: python -m benchmarks.idle_floor
+often. Real nodes run at the same time. Linux only: python -m benchmarks.idle_floor
 """
 
 from __future__ import annotations
