@@ -47,6 +47,7 @@ from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.trial import MEMORY
 from flip.control.client import request
 from tests.network.namespaces import unavailable
+from tests.waiting import wait_until
 
 SERVERS, ADDRESSES = 5, 50
 EXTRA_ADDRESS = "10.78.9.9"  # added and removed, but never probed
@@ -137,8 +138,7 @@ class Cluster:
         self._write()
         self._program.start(SERVERS)
         self._nodes.append(SERVERS)
-        while not self._control(SERVERS).exists():
-            time.sleep(0.05)
+        wait_until(self._control(SERVERS).exists, "the node starts", LIMIT)
         self.await_ready()
 
     def stop(self) -> None:
@@ -162,8 +162,7 @@ class Cluster:
         self._write()
         self._lab.boot(node)
         self._nodes.append(node)
-        while not self._control(node).exists():
-            time.sleep(0.05)
+        wait_until(self._control(node).exists, "the node starts", LIMIT)
         self.await_ready()
 
     def replace(self, node: int) -> None:

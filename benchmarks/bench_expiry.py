@@ -34,7 +34,7 @@ class SingleNode(AddressLan):
         self.hosts = {NODE: self.lan.hosts[0]}
         self.configuration["servers"] = {NODE: self.servers[NODE] | {"ip": "127.0.0.1"}}
 
-    def start(self, *ids: str, path: object = None) -> None:
+    def start(self, *ids: str, **options: object) -> None:
         super().start(NODE)
 
     def has_converged(self) -> bool:

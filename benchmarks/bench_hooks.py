@@ -13,7 +13,8 @@ import sys
 import time
 from pathlib import Path
 
-from tests.end_to_end.processes import Cluster
+from tests.end_to_end.cluster import Cluster
+from tests.waiting import wait_until
 
 COUNT, CONCURRENCY = 1000, 4
 OWNER, NEXT_OWNER = "flip1", "flip"
@@ -23,18 +24,16 @@ POLL = 0.005  # seconds
 
 
 def span(marks: Path) -> float:
-    """Return the seconds from the first hook's mark to the last one's.
+    """Return the seconds from the first hook's mark to the last one's."""
 
-    :raises TimeoutError: not all marks appear in time.
-    """
-    times, deadline = [], time.monotonic() + LIMIT
-    for count in (1, COUNT):
-        while not marks.exists() or marks.stat().st_size < count:
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"not {count} hooks have written to {marks}")
-            time.sleep(POLL)
-        times.append(time.monotonic())
-    return times[1] - times[0]
+    def wait_for(count: int) -> float:
+        what = f"{count} hooks have written to {marks}"
+        return wait_until(
+            lambda: marks.exists() and marks.stat().st_size >= count, what, LIMIT, POLL
+        )
+
+    wait_for(1)
+    return wait_for(COUNT)
 
 
 def measure(program: str) -> tuple[float, float]:

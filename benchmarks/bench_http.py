@@ -24,7 +24,8 @@ from multiprocessing import Process
 
 from benchmarks.bench_idle import cpu, rss
 from flip.demo.scenario import ALL_ACTIVE, IDS
-from tests.end_to_end.processes import LOOPBACK, Cluster, tie_to_parent
+from tests.end_to_end.cluster import LOOPBACK, Cluster
+from tests.launcher import tie_to_parent
 from tests.ports import free_ports
 
 LOADED = IDS[0]

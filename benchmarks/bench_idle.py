@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 
 from flip.demo.scenario import ALL_ACTIVE, IDS
-from tests.end_to_end.processes import LOOPBACK, Cluster
+from tests.end_to_end.cluster import LOOPBACK, Cluster
 from tests.ports import free_ports
 
 CPU = 0.7  # percent of one core

@@ -15,7 +15,7 @@ from flip.demo.scenario import ALL_ACTIVE, IDS
 from flip.process.reactor import daemon_reactor
 from flip.wire.messages import Ack, Ping, decode_datagram, encode
 from flip.wire.seal import PROTOCOL_VERSION, Seal, Transport
-from tests.end_to_end.processes import LOOPBACK, Cluster
+from tests.end_to_end.cluster import LOOPBACK, Cluster
 from tests.ports import free_ports
 
 INTERVAL = 0.1  # seconds

@@ -14,6 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli import COMMANDS
 from flip.config.settings import TOP
+from tests.launcher import Process, node_command
 from tests.ports import free_ports
 from tests.required import require
 from tests.waiting import wait_until
@@ -80,17 +81,12 @@ class ContentTests(SynchronousTestCase):
         }
         # Early versions of Python 3.11, such as Debian 12's, have bugs in regular expressions.
         file.write_text(f"// A comment.\n{json.dumps(configuration)[:-1]}, /* Another. */}}")
-        daemon = subprocess.Popen(
-            [self.python, self.bin / "twistd", "--nodaemon", "--pidfile=", "flip", "-c", file],
-            env=ENVIRONMENT,
-            cwd=directory,
-            stdout=subprocess.DEVNULL,
-        )
-        self.addCleanup(daemon.wait)
-        self.addCleanup(daemon.terminate)
+        command = node_command(file, runner=[self.python, self.bin / "twistd"])
+        daemon = Process(command, directory / "log", environ=ENVIRONMENT, inherit=False)
+        self.addCleanup(daemon.close)
 
         def holds():
-            assert daemon.poll() is None, "the daemon has exited"
+            assert daemon.running, daemon.log.read_text()
             if not (directory / "control.sock").exists():
                 return False
             status = json.loads(run(*flip, "status", "--json", "-c", file))

@@ -11,6 +11,7 @@ from typing import Any
 
 from benchmarks.failover.network import INTERFACE, Network
 from benchmarks.failover.programs import Program
+from tests.launcher import BIN, node_command
 
 ROOT = Path(__file__).parents[2]
 PORT = 2200
@@ -91,12 +92,10 @@ class Flip(Program):
 
     def command(self, node: int) -> Sequence[str]:
         # Run this checkout's flip, regardless of the environment.
-        twistd = Path(sys.executable).with_name("twistd")
         return [
             "env", f"PYTHONPATH={self._root}", "PYTHONDONTWRITEBYTECODE=1", "FLIP_RUNTIME_DIR=",
-            f"PATH={twistd.parent}{os.pathsep}{os.environ['PATH']}",
-            str(twistd), "-n", "--pidfile=", "flip",
-            "-c", str(self.file), "--id", self.name(node),
+            f"PATH={BIN}{os.pathsep}{os.environ['PATH']}",
+            *node_command(self.file, self.name(node)),
         ]  # fmt: skip
 
     @property

@@ -9,18 +9,19 @@ from __future__ import annotations
 import json
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from hamcrest import assert_that, contains_string, empty, equal_to, less_than, not_
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.launcher import SLOWDOWN, Process, node_command, tail
 from tests.network.namespaces import Host, Lan
+from tests.waiting import Condition, wait_until
 
 LIMIT = 400  # seconds for each step
 # The third byte of each link's subnet, and its interfaces on the node and on the client.
@@ -106,12 +107,12 @@ class DriverTests(SynchronousTestCase):
             self.fail(f"does this kernel have the drivers bonding, 8021q and vrf? {done.stderr}")
         return done.stdout
 
-    def until(self, true: Callable[[], object], what: str) -> None:
-        deadline = time.monotonic() + LIMIT
-        while not true():
-            if time.monotonic() > deadline or self.daemon.poll() is not None:
-                self.fail(f"expected that {what}; log:\n{(self.directory / 'log').read_text()}")
-            time.sleep(1)
+    def until(self, condition: Condition, what: str) -> None:
+        log = self.daemon.log
+        wait_until(
+            lambda: condition() or not self.daemon.running, lambda: f"{what}\n{tail(log)}", LIMIT, 1
+        )
+        assert self.daemon.running, log.read_text()
 
     def start(self) -> None:
         config = {
@@ -122,10 +123,9 @@ class DriverTests(SynchronousTestCase):
             "cluster": {"system": {f"ip{link}": system(link) for link in LINKS}},
         }
         (self.directory / "flip.json").write_text(json.dumps(config))
-        twistd = (sys.executable, "-c", "from twisted.scripts.twistd import run; run()")
-        args = (*twistd, "-n", "--pidfile=", "flip", "-c", f"{self.directory}/flip.json")
-        with (self.directory / "log").open("w") as log:
-            self.daemon = self.node.popen(*args, "--id", "a", stdout=log, stderr=log)
+        command = self.node.command(*node_command(self.directory / "flip.json", "a"))
+        self.daemon = Process(command, self.directory / "log")
+        self.addCleanup(self.daemon.close)
 
     def await_answer(self, ip: str, *options: str) -> None:
         ping = ("ping", "-c1", "-W2", *options, ip)
@@ -188,8 +188,8 @@ class DriverTests(SynchronousTestCase):
             self.node.popen("ip", "-4", "monitor", "address", "route", stdout=events)
         ips = [vips(VRF, host)[0] for host in (10, 11)]
         clients = [self.connect(self.client, ip) for ip in ips]
-        self.daemon.terminate()
-        self.daemon.wait(LIMIT)
+        self.daemon.send(signal.SIGTERM)
+        self.daemon.wait(LIMIT / SLOWDOWN)
         for ip, client in zip(ips, clients, strict=True):
             assert_that(client.communicate(timeout=LIMIT)[0], contains_string("reset by peer"))
             seen = (self.directory / "events").read_text()

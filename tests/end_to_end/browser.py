@@ -13,7 +13,9 @@ import subprocess
 import tempfile
 from typing import Any
 
-from tests.end_to_end.processes import LOOPBACK, tie_to_parent
+from tests.end_to_end.cluster import LOOPBACK
+from tests.launcher import tie_to_parent
+from tests.waiting import wait_until
 
 PROGRAM = "chromium"
 # Keeps Chromium from contacting any other host.
@@ -93,8 +95,11 @@ class Browser:
         self._process.wait()
         os.close(self._commands)
         self._answers.close()
-        while os.path.exists(self._folder):  # its child processes may still be writing
-            shutil.rmtree(self._folder, ignore_errors=True)
+        wait_until(self._remove_profile, "the browser's child processes stop writing")
+
+    def _remove_profile(self) -> bool:
+        shutil.rmtree(self._folder, ignore_errors=True)
+        return not os.path.exists(self._folder)
 
     def _read(self) -> bytes:
         """Return the next zero-terminated message."""

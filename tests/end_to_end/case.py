@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.demo.records import overlaps
 from flip.demo.scenario import ALL_ACTIVE, IDS
 from flip.demo.workspace import TRACEBACK
-from tests.end_to_end.processes import FAST, LOOPBACK, Cluster
+from tests.end_to_end.cluster import FAST, LOOPBACK, Cluster
 
 LONG_TIMEOUT = 60_000  # a `ping_timeout` in milliseconds that a busy machine never reaches
 

@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from flip.demo.scenario import IDS, SYSTEM
-from tests.end_to_end.processes import FAST, LOOPBACK, Cluster, NotInTime
+from tests.end_to_end.cluster import FAST, LOOPBACK, Cluster
+from tests.waiting import wait_until
 
 # Milliseconds. An isolated node releases this long before its lease ends, so the hook must not take
 # longer on a busy machine.
@@ -187,14 +188,14 @@ class ExclusiveCluster(Cluster):
         """Return the seconds from `since` to the first matching record.
 
         :param node: None matches any node except the owner at `since`.
-        :raises NotInTime: there is no such record.
+        :raises AssertionError: there is no such record.
         """
         holders = {s.node for s in self.spans() if s.datum == datum and s.began <= since < s.ended}
         for line in sorted(self.lines()):
             right = line.node not in holders if node is None else line.node == node
             if line.at > since and right and line[2:] == (event, datum, phase):
                 return (line.at - since) / 1e9
-        raise NotInTime(f"no {event} {datum} {phase} of {node} since {since}: {self.lines()}")
+        raise AssertionError(f"no {event} {datum} {phase} of {node} since {since}: {self.lines()}")
 
     def delay(self, event: str, id: str, seconds: float) -> None:
         """Delay a node's hooks for one event from now on; 0 removes the delay."""
@@ -224,10 +225,9 @@ class ExclusiveCluster(Cluster):
         for node in self.nodes.values():
             node.close()
         # The guards now release, and need their hooks until then. A hanging hook delays them.
-        deadline = time.monotonic() + 3
-        while (left := self.guards()) and time.monotonic() < deadline:
-            time.sleep(0.02)
-        for pid in left:
+        with suppress(AssertionError):
+            wait_until(lambda: not self.guards(), "the guards exit", 3)
+        for pid in self.guards():
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         super().close()

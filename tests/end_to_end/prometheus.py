@@ -13,7 +13,7 @@ from urllib.error import URLError
 from urllib.parse import quote
 from urllib.request import urlopen
 
-from tests.end_to_end.processes import LOOPBACK, Cluster
+from tests.end_to_end.cluster import LOOPBACK, Cluster
 from tests.ports import free_ports
 
 PROGRAM = "prometheus"

@@ -8,7 +8,7 @@ from hamcrest import assert_that, empty, equal_to
 
 from flip.demo.scenario import ALL_ACTIVE, DATA, IDS
 from tests.end_to_end.case import DaemonTestCase
-from tests.end_to_end.processes import LOOPBACK
+from tests.end_to_end.cluster import LOOPBACK
 from tests.end_to_end.prometheus import PROGRAM, Prometheus
 from tests.ports import free_ports
 from tests.required import require

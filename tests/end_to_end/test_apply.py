@@ -9,7 +9,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 
 from flip.demo.scenario import ALL_ACTIVE, IDS
 from tests.end_to_end.case import DaemonTestCase
-from tests.end_to_end.processes import Cluster
+from tests.end_to_end.cluster import Cluster
 
 THREE = "192.168.0.3"
 
@@ -81,12 +81,12 @@ class ApplyTests(DaemonTestCase):
             assert_that((done.returncode, done.stderr), equal_to((0, "")))
         printed = json.loads(cluster.flip("config", *options).stdout)
         assert_that(("key" in printed, printed["key_file"]), equal_to((False, str(key))))
-        write_changed = cluster.root / "changed.json"
-        write_changed.write_text(json.dumps(printed | {"ping_timeout": 400}))
-        refused = cluster.flip("apply", *options, str(write_changed), "--yes")
+        changed = cluster.root / "changed.json"
+        changed.write_text(json.dumps(printed | {"ping_timeout": 400}))
+        refused = cluster.flip("apply", *options, str(changed), "--yes")
         assert_that(refused.stderr, contains_string("flip key --show"))
         key.write_text(cluster.flip("key", *options, "--show").stdout)
-        done = cluster.flip("apply", *options, str(write_changed), "--yes")
+        done = cluster.flip("apply", *options, str(changed), "--yes")
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
 
     def test_majority_commits_and_the_absent_node_catches_up(self) -> None:

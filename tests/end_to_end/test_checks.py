@@ -11,7 +11,7 @@ from hamcrest import assert_that, contains_string, equal_to
 
 from flip.demo.scenario import ALL_ACTIVE
 from tests.end_to_end.case import DaemonTestCase
-from tests.end_to_end.processes import Cluster
+from tests.end_to_end.cluster import Cluster
 
 ONE, TWO = "192.168.0.1", "192.168.0.2"
 DEFAULT = {"flip": {ONE}, "flip1": {TWO}}

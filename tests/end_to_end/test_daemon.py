@@ -26,7 +26,8 @@ from hamcrest import (
 from flip.demo.cluster import environment
 from flip.demo.scenario import ALL_ACTIVE, FLIP1_BACK, FLIP1_KILLED, IDS
 from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
-from tests.end_to_end.processes import Cluster, tie_to_parent
+from tests.end_to_end.cluster import Cluster
+from tests.launcher import BIN, FOREGROUND, node_command, tie_to_parent
 from tests.matchers import all_of, has_entries, not_
 
 ONE, TWO = "192.168.0.1", "192.168.0.2"
@@ -165,10 +166,8 @@ class FailoverTests(DaemonTestCase):
             f'[ -e {armed} ] || exec {usual} "$@"; trap "echo interrupted >> {log}" INT\n'
             f"sleep 0.5; echo ended >> {log}",
         )
-        path = cluster.write()
-        args = cluster.command("flip1", path)
-        node = cluster.spawn(args, log=cluster.workspace.log("flip1"), group=True)
-        cluster.nodes["flip1"] = node
+        cluster.start("flip1", group=True)
+        node = cluster.nodes["flip1"]
         cluster.start("flip", "flip2")
         cluster.await_row(ALL_ACTIVE)
         armed.touch()
@@ -186,9 +185,8 @@ class StartupErrorTests(DaemonTestCase):
         cluster.configuration["ping_timeuot"] = 300
         cluster.servers["flip1"]["port"] = 0
         path = cluster.write()
-        for args in (cluster.command("flip1", path), cluster.command("flip1", path, "--nodaemon")):
-            if "--nodaemon" in args:
-                args.remove("-n")
+        for options in (FOREGROUND, ("--pidfile=",)):
+            args = node_command(path, "flip1", options)
             log = cluster.root / "refused.log"
             log.write_text("")
             assert_that(cluster.spawn(args, log=log).wait(10), equal_to(2))
@@ -236,7 +234,7 @@ class StartupErrorTests(DaemonTestCase):
     def refused(self, cluster: Cluster, id: str, *, status: int, path: Path | None = None) -> str:
         """Start a node that must exit with `status`, and return its output."""
         log = cluster.root / "refused.log"
-        args = cluster.command(id, path or cluster.write())
+        args = node_command(path or cluster.write(), id)
         assert_that(cluster.spawn(args, log=log).wait(10), equal_to(status))
         output = log.read_text()
         assert_that(output, not_(contains_string("Traceback")))
@@ -260,7 +258,7 @@ class DuplicateIdTests(DaemonTestCase):
             cluster=cloned,
         )
         log = cluster.root / "double.log"
-        duplicate = cluster.spawn(cluster.command("flip1", path), log=log)
+        duplicate = cluster.spawn(node_command(path, "flip1"), log=log)
         assert_that(duplicate.wait(20), equal_to(2), log.read_text())
         assert_that(
             log.read_text(), contains_string("duplicate node ID flip1: this process started later")
@@ -276,8 +274,7 @@ class TwistdTests(DaemonTestCase):
         cluster = self.cluster()
         path = cluster.write()
         pidfile, log = cluster.root / "flip1.pid", cluster.root / "flip1.log"
-        args = cluster.command("flip1", path, f"--pidfile={pidfile}", f"--logfile={log}")
-        args.remove("-n")
+        args = node_command(path, "flip1", (f"--pidfile={pidfile}", f"--logfile={log}"))
         launcher = cluster.spawn(args, log=cluster.root / "launcher.log")
         assert_that(launcher.wait(10), equal_to(0))
         pid = int(pidfile.read_text())
@@ -295,8 +292,7 @@ class TwistdTests(DaemonTestCase):
         cluster.wait(lambda: cluster.status("flip"), 10, "flip responds")
         path = cluster.write("shared.json", state_dir=str(cluster.root / "flip" / "state"))
         pidfile, log = cluster.root / "flip1.pid", cluster.root / "flip1.log"
-        args = cluster.command("flip1", path, f"--pidfile={pidfile}", f"--logfile={log}")
-        args.remove("-n")
+        args = node_command(path, "flip1", (f"--pidfile={pidfile}", f"--logfile={log}"))
         output = cluster.root / "launcher.log"
         assert_that(cluster.spawn(args, log=output).wait(10), equal_to(1))
         assert_that(output.read_text(), contains_string("state directory is in use by another"))
@@ -307,7 +303,7 @@ class TwistdTests(DaemonTestCase):
 
     def test_closing_the_terminal_shuts_down_gracefully(self) -> None:
         cluster = self.cluster(ping_timeout=LONG_TIMEOUT)
-        args = cluster.command("flip1", cluster.write())
+        args = node_command(cluster.write(), "flip1")
         environ = environment(os.environ)
         pid, terminal = pty.fork()
         if pid == 0:
@@ -334,8 +330,7 @@ class TwistdTests(DaemonTestCase):
         cluster = self.cluster()
         tac = Path(__file__).parents[2] / "etc" / "flip.tac"
         cluster.start("flip", "flip2")
-        args = cluster.command("flip1", Path())
-        args = [*args[: args.index("flip")], "-y", str(tac)]
+        args = [str(BIN / "twistd"), *FOREGROUND, "-y", str(tac)]
         environ = {"FLIP_CONFIG": str(cluster.root / "flip.json"), "FLIP_ID": "flip1"}
         cluster.nodes["flip1"] = cluster.spawn(
             args, log=cluster.workspace.log("flip1"), environ=environ

@@ -9,7 +9,6 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 from hamcrest import (
@@ -18,12 +17,12 @@ from hamcrest import (
     empty,
     equal_to,
     greater_than,
-    has_length,
     less_than,
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.end_to_end.processes import tie_to_parent
+from tests.launcher import tie_to_parent
+from tests.waiting import wait_until
 
 CHECKOUT = Path(__file__).resolve().parent.parent.parent
 COMMAND = (sys.executable, "-c", "import sys; from flip.cli import main; sys.exit(main())", "demo")
@@ -62,10 +61,7 @@ class DemoTests(SynchronousTestCase):
 
     def wait_for_nodes(self, count: int) -> None:
         """Wait until exactly `count` nodes run."""
-        deadline = time.monotonic() + LIMIT
-        while len(self.nodes()) != count and time.monotonic() < deadline:
-            time.sleep(0.05)
-        assert_that(self.nodes(), has_length(count))
+        wait_until(lambda: len(self.nodes()) == count, lambda: f"{count}: {self.nodes()}", LIMIT)
 
     def test_demo_prints_the_readme_rows_and_cleans_up(self) -> None:
         process = self.start()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import socket
-import subprocess
 from http.client import HTTPConnection, HTTPResponse
 from typing import Any
 from unittest import mock
@@ -13,8 +12,8 @@ from unittest import mock
 from hamcrest import assert_that, calling, empty, equal_to, has_item, has_items, not_none
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.end_to_end.processes import BIN, LOOPBACK
-from tests.end_to_end.single_node import SingleNode
+from tests.end_to_end.cluster import LOOPBACK
+from tests.end_to_end.single_node import ID, SingleNode
 from tests.matchers import has_entries, raises
 from tests.ports import free_ports
 
@@ -34,9 +33,7 @@ class HttpTests(SynchronousTestCase):
         self.node.configuration.pop("http", None)
         if http is not None:
             self.node.configuration["http"] = http
-        self.node.path.write_text(json.dumps(self.node.configuration))
-        args = [str(BIN / "flip"), "reload", "-c", str(self.node.path)]
-        done = subprocess.run(args, capture_output=True, text=True)
+        done = self.node.flip("reload", "-c", str(self.node.write()))
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
 
     def get(self, port: int, path: str, **headers: str) -> HTTPResponse:
@@ -48,9 +45,9 @@ class HttpTests(SynchronousTestCase):
 
     def test_web_modules_are_imported_only_when_http_is_enabled(self) -> None:
         with mock.patch.dict(os.environ, PYTHONPROFILEIMPORTTIME="1"):
-            self.node.start("-n")
+            self.node.launch("-n")
         self.node.await_served()
-        assert_that(self.node.status(), not_none())
+        assert_that(self.node.status(ID), not_none())
         assert_that(self.imported(), has_item("flip.web.service"))
         assert_that(self.imported() & {*WEB_MODULES}, empty())
         self.reload({"listen": f"{LOOPBACK}:{free_ports(LOOPBACK, 1)[0]}"})
@@ -66,11 +63,11 @@ class HttpTests(SynchronousTestCase):
     def test_reload_opens_moves_and_closes_the_listener(self) -> None:
         """The event stream reports the change."""
         first, second = free_ports(LOOPBACK, 2)
-        self.node.start("-n")
+        self.node.launch("-n")
         self.node.await_served()
         self.reload({"listen": f"{LOOPBACK}:{first}"})
         status = json.loads(self.get(first, "/v1/status").read())
-        assert_that(status["systems"]["s"], has_entries(held=["p1"]))
+        assert_that(status["systems"]["ip"], has_entries(held=["p1"]))
         stream = self.get(first, "/v1/events?after=0", Accept="text/event-stream")
         lines = iter(stream.readline, b"")
         assert_that(any(b"configuration changed: " in line for line in lines))
@@ -84,7 +81,7 @@ class HttpTests(SynchronousTestCase):
         """A refused reload leaves the listener working."""
         [port] = free_ports("0.0.0.0", 1)
         self.node.configuration["http"] = {"listen": f"{LOOPBACK}:{port}"}
-        self.node.start("-n")
+        self.node.launch("-n")
         self.node.await_served()
         wildcard, second = {"listen": f"0.0.0.0:{port}"}, ("127.0.0.2", port)
         with socket.create_server(second):

@@ -9,7 +9,7 @@ from hamcrest import assert_that, equal_to
 from flip.demo.scenario import DATA, IDS
 from tests.end_to_end.browser import PROGRAM, Browser
 from tests.end_to_end.case import DaemonTestCase
-from tests.end_to_end.processes import LOOPBACK
+from tests.end_to_end.cluster import LOOPBACK
 from tests.ports import free_ports
 from tests.required import require
 

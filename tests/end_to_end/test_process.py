@@ -11,9 +11,10 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.cluster import environment
-from tests.end_to_end.single_node import SingleNode
+from tests.end_to_end.single_node import ID, SingleNode
+from tests.launcher import node_command
 
-STOP_LIMIT = 200.0  # seconds
+STOP_LIMIT = 20.0  # seconds
 
 
 class ProcessTests(SynchronousTestCase):
@@ -24,16 +25,16 @@ class ProcessTests(SynchronousTestCase):
         self.addCleanup(self.node.close)
 
     def test_sigquit_releases_resources(self) -> None:
-        process = self.node.start("-n")
+        process = self.node.launch("-n")
         self.node.await_served()
-        process.send_signal(signal.SIGQUIT)
+        process.send(signal.SIGQUIT)
         assert_that(process.wait(STOP_LIMIT), equal_to(128 + signal.SIGQUIT))
         assert_that(self.node.held, empty())
 
     def test_twist_runs_a_node(self) -> None:
-        process = self.node.start(program="twist")
+        process = self.node.launch(program="twist")
         self.node.await_served()
-        process.send_signal(signal.SIGTERM)
+        process.send(signal.SIGTERM)
         assert_that(process.wait(STOP_LIMIT), equal_to(-signal.SIGTERM))
         assert_that(self.node.held, empty())
 
@@ -41,25 +42,26 @@ class ProcessTests(SynchronousTestCase):
         """After a reboot, any process may have that PID."""
         pidfile = self.node.root / "pid"
         pidfile.write_text(f"{os.getppid()}")
-        self.node.start("-n", f"--pidfile={pidfile}")
+        self.node.launch("-n", f"--pidfile={pidfile}")
         self.node.await_served()
 
     def test_sighup_reloads_a_daemon_started_from_a_terminal(self) -> None:
         pidfile = self.node.root / "pid"
-        command = self.node.command(f"--pidfile={pidfile}", f"--logfile={self.node.log}")
-        terminal, kill = pty.openpty()
-        for fd in (terminal, kill):
+        options = f"--pidfile={pidfile}", f"--logfile={self.node.log}"
+        command = node_command(self.node.write(), options=options)
+        terminal, tty = pty.openpty()
+        for fd in (terminal, tty):
             self.addCleanup(os.close, fd)
         subprocess.run(
-            command, stdin=kill, stdout=kill, stderr=kill, env=environment(os.environ), check=True
+            command, stdin=tty, stdout=tty, stderr=tty, env=environment(os.environ), check=True
         )
         pid = int(pidfile.read_text())
         self.addCleanup(self.kill, pid)
         self.node.await_served()
         os.kill(pid, signal.SIGHUP)
-        self.node.await_log("flip.json: no changes")
+        self.node.await_log(ID, "flip.json: no changes")
         os.kill(pid, signal.SIGTERM)
-        self.node.wait(lambda: not pidfile.exists(), "removes its pidfile")
+        self.node.wait(lambda: not pidfile.exists(), 20, "the pidfile is removed")
         assert_that(self.node.held, empty())
 
     def kill(self, pid: int) -> None:

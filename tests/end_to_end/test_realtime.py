@@ -13,8 +13,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.demo.scenario import ALL_ACTIVE, IDS
 from flip.process import realtime
 from tests.end_to_end.case import DaemonTestCase
+from tests.end_to_end.cluster import Cluster
 from tests.end_to_end.exclusive import ExclusiveCluster
-from tests.end_to_end.processes import Cluster
 from tests.matchers import has_item
 
 PRIORITY = 7
@@ -99,12 +99,9 @@ class NotPermittedTests(DaemonTestCase):
 
     def test_node_runs_and_its_alarm_names_the_missing_permission(self) -> None:
         cluster = self.cluster(realtime=PRIORITY)
-        path = cluster.write()
         without = ["setpriv", "--bounding-set=-sys_nice", "--inh-caps=-sys_nice"]
-        for id in IDS:
-            log = cluster.workspace.log(id)
-            args = [*without, *cluster.command(id, path)]
-            cluster.nodes[id] = cluster.spawn(args, log=log)
+        self.patch(cluster, "prefix", lambda id: without)
+        cluster.start()
         cluster.await_row(ALL_ACTIVE)
         status = cluster.status("flip1")
         assert status is not None

@@ -9,8 +9,8 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 
 from flip.demo.scenario import ALL_ACTIVE, IDS
 from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
+from tests.end_to_end.cluster import Cluster
 from tests.end_to_end.exclusive import CLOCK, ExclusiveCluster, overlaps
-from tests.end_to_end.processes import Cluster
 
 THREE = "192.168.0.3"
 

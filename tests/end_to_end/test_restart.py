@@ -32,11 +32,7 @@ class RestartTests(DaemonTestCase):
         self.path = nodes.write()
         nodes.start(*(id for id in IDS if id != "flip1"), path=self.path)
         path = os.pathsep.join(filter(None, (str(site), os.environ.get("PYTHONPATH"))))
-        nodes.nodes["flip1"] = nodes.spawn(
-            nodes.command("flip1", self.path),
-            nodes.workspace.log("flip1"),
-            environ={"PYTHONPATH": path},
-        )
+        nodes.start("flip1", path=self.path, environ={"PYTHONPATH": path})
         nodes.await_row(ALL_ACTIVE)
         self.before = nodes.status("flip1")
         self.trigger.touch()

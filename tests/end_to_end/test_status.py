@@ -7,10 +7,10 @@ from signal import SIGSTOP
 from hamcrest import assert_that, contains_string, equal_to, starts_with
 
 from flip.control.socket_discovery import VARIABLE
-from flip.demo.scenario import ALL_ACTIVE, IDS
+from flip.demo.scenario import ALL_ACTIVE
 from flip.monitoring.problems import Severity, severity, troubles
 from tests.end_to_end.case import DaemonTestCase
-from tests.end_to_end.processes import Cluster
+from tests.end_to_end.cluster import Cluster
 
 
 class LostQuorumTests(DaemonTestCase):
@@ -18,12 +18,8 @@ class LostQuorumTests(DaemonTestCase):
 
     def test_survivor_reports_lost_quorum_the_remedy_and_unreachable_peers(self) -> None:
         cluster = self.cluster()
-        path = cluster.write()
         environ = {VARIABLE: str(cluster.root / "run")}
-        for id in IDS:
-            args = cluster.command(id, path)
-            log = cluster.workspace.log(id)
-            cluster.nodes[id] = cluster.spawn(args, log=log, environ=environ)
+        cluster.start(environ=environ)
         cluster.await_row(ALL_ACTIVE)
 
         several = cluster.flip("health", environ=environ)

@@ -12,7 +12,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.identity import is_local
 from flip.tap import BAD_CONFIGURATION
-from tests.end_to_end.processes import Cluster
+from tests.end_to_end.cluster import Cluster
+from tests.launcher import node_command
 
 LIMIT = 60  # seconds
 
@@ -30,8 +31,8 @@ class NotifyTests(SynchronousTestCase):
 
     def start(self, path):
         environ = {"NOTIFY_SOCKET": self.receiver.getsockname(), "WATCHDOG_USEC": "15000000"}
-        log = self.cluster.workspace.log("flip")
-        return self.cluster.spawn(self.cluster.command("flip", path), log, environ=environ)
+        self.cluster.start("flip", path=path, environ=environ)
+        return self.cluster.nodes["flip"]
 
     def receive(self, name):
         """Return the next message that has this field."""
@@ -69,7 +70,7 @@ class NotifyTests(SynchronousTestCase):
         for server in self.cluster.servers.values():
             server["ip"] = next(foreign)
         del self.cluster.configuration["id"]
-        args = self.cluster.command("flip", self.cluster.write())[:-2]
+        args = node_command(self.cluster.write())
         environ = {"NOTIFY_SOCKET": self.receiver.getsockname()}
         node = self.cluster.spawn(args, self.cluster.workspace.log("flip"), environ=environ)
         assert_that(self.receive("STATUS")["STATUS"], contains_string("no server has this host"))

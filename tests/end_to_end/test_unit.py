@@ -15,7 +15,7 @@ from flip.config.sections.realtime import USUAL
 from flip.monitoring.systemd_reporter import INTERVAL, STARTUP_LIMIT
 from flip.tap import BAD_CONFIGURATION, Options
 from flip.wire.messages import RESTART_GRACE
-from tests.end_to_end.processes import BIN
+from tests.launcher import BIN
 from tests.required import require
 
 UNIT = Path(__file__).parents[2] / "etc" / "flip@.service"

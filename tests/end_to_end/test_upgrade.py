@@ -14,7 +14,7 @@ from flip.demo.scenario import ALL_ACTIVE, DATA, IDS
 from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.exclusive import ExclusiveCluster, overlaps
-from tests.end_to_end.processes import BIN
+from tests.launcher import BIN
 from tests.required import require
 
 FORCE = ("--yes", "--force")
@@ -40,9 +40,8 @@ class ReleaseTestCase(DaemonTestCase):
         self.path = self.nodes.write()
 
     def start(self, id, *, old):
-        cluster, environ = self.nodes, {"PYTHONPATH": str(self.old)} if old else {}
-        args = cluster.command(id, self.path)
-        cluster.nodes[id] = cluster.spawn(args, log=cluster.workspace.log(id), environ=environ)
+        environ = {"PYTHONPATH": str(self.old)} if old else {}
+        self.nodes.start(id, path=self.path, environ=environ)
 
     def flip(self, id, *args, old=False):
         """Run a command that must succeed; return its output."""
@@ -240,8 +239,7 @@ class RestartTests(ReleaseTestCase):
         cluster = self.nodes
         for id in IDS:
             environ = {"PYTHONPATH": str(self.install(id, old=old))}
-            args = cluster.command(id, self.path)
-            cluster.nodes[id] = cluster.spawn(args, cluster.workspace.log(id), environ=environ)
+            cluster.start(id, path=self.path, environ=environ)
         cluster.wait(lambda: all(self.placement().values()), 20, "every node serves")
         self.await_agreement(*self.data)
 

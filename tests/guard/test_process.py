@@ -33,10 +33,10 @@ from flip.guard.messages import (
 )
 from flip.programs.call import Hook, HookCall
 from tests.programs.test_protection import protect
+from tests.waiting import LIMIT, wait_until
 
 PROGRAM = str(Path(flip.guard.__file__).parent)
 CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-LIMIT = 100.0  # seconds that anything may take on a busy machine
 POINT: Point = ("ip", "a b")
 DONE = "exit 0"
 
@@ -116,10 +116,7 @@ class GuardTestCase(SynchronousTestCase):
         self.wait(lambda: text in self.ran())
 
     def wait(self, condition: Any) -> None:
-        deadline = time.monotonic() + LIMIT
-        while not condition():
-            assert time.monotonic() < deadline, f"{self.ran()} {self.errors.read_text()}"
-            time.sleep(0.005)
+        wait_until(condition, lambda: f"{self.ran()} {self.errors.read_text()}")
 
 
 class HookTests(GuardTestCase):

@@ -11,10 +11,10 @@ from tempfile import TemporaryDirectory
 from flip.cli.installation.keygen import new_key
 from tests.hosts import connections
 from tests.hosts.traffic import Pings
+from tests.launcher import BIN, node_command
 from tests.network.namespaces import Lan
 from tests.waiting import LIMIT, wait_until
 
-BIN = Path(sys.executable).parent
 VIP, VIP6, MAC = "10.77.0.100", "fd77::100", "00:00:5e:00:01:33"
 CONNECTIONS = 20
 REMOTE = "10.99.0.1"  # an address of the client, which the hosts reach only by a virtual route
@@ -104,7 +104,7 @@ class CutoverLab:
         """Return the options that replace systemctl."""
         conf, main, child = (self.path(id, name) for name in ("keepalived.conf", "main", "vrrp"))
         daemons = {
-            "flip": f"{BIN}/twistd -n --pidfile= flip -c {self.path(id, 'flip.json')}",
+            "flip": shlex.join(node_command(self.path(id, "flip.json"))),
             "other": f"keepalived -n -l -G -P -f {conf} -p {main} -r {child}",
         }
         options, pause = {}, "sleep 2; " if id in self.slow else ""

@@ -4,7 +4,7 @@ import subprocess
 
 from tests.end_to_end.browser import Browser
 from tests.end_to_end.case import DaemonTestCase
-from tests.end_to_end.processes import LOOPBACK
+from tests.end_to_end.cluster import LOOPBACK
 from tests.ports import free_ports
 
 CURL = ("curl", "--disable", "--silent", "--show-error", "--fail", "--noproxy", "*")

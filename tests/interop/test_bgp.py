@@ -10,7 +10,7 @@ from pathlib import Path
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.end_to_end.processes import FAST
+from tests.end_to_end.cluster import FAST
 from tests.network.lan import LanCluster
 from tests.network.namespaces import unavailable
 from tests.required import require

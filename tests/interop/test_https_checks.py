@@ -8,17 +8,21 @@ from threading import Thread
 
 from hamcrest import assert_that, contains_string, equal_to, matches_regexp, none
 from twisted.internet import reactor
-from twisted.internet.task import deferLater
 from twisted.internet.tcp import Client
 from twisted.trial.unittest import TestCase
 
 from flip.checks.http import HttpProbe
 from flip.config import Check
 from flip.errors import CheckFailed
+from tests.waiting import wait_in_reactor
 from tests.web.certificates import write_pem
 
 NAME = "www.example.com"
 TIMEOUT = 60.0  # seconds; never reached
+
+
+def is_disconnected():
+    return not any(isinstance(one, Client) for one in reactor.getReaders())
 
 
 class Page(BaseHTTPRequestHandler):
@@ -70,8 +74,7 @@ class HttpsCheckTests(TestCase):
         except CheckFailed as error:
             return error.details
         finally:
-            while any(isinstance(one, Client) for one in reactor.getReaders()):
-                await deferLater(reactor, 0.01)
+            await wait_in_reactor(reactor, is_disconnected, "the probe disconnects")
             for timer in set(reactor.getDelayedCalls()) - timers:
                 if timer.getTime() > reactor.seconds() + TIMEOUT:
                     timer.cancel()  # the limit on the connection's lifetime

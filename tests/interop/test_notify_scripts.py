@@ -7,7 +7,8 @@ from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.importer import notify
-from tests.end_to_end.processes import Cluster
+from tests.end_to_end.cluster import Cluster
+from tests.launcher import node_command
 from tests.network.namespaces import Lan, unavailable
 from tests.required import require
 
@@ -168,4 +169,4 @@ class FlipTests(Scenario, SynchronousTestCase):
         )
 
     def command(self, id):
-        return self.cluster.command(id, self.file)
+        return node_command(self.file, id)

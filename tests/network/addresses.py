@@ -11,8 +11,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from flip.demo.scenario import IDS
-from tests.end_to_end.processes import Cluster
-from tests.network.namespaces import Host, Lan
+from tests.network.cluster import NamespaceCluster
 
 # Timers that tolerate a busy machine, where a long stall would cost a node its quorum.
 TOLERANT: dict[str, Any] = {"gossip_interval": 300, "ping_timeout": 1200}  # milliseconds
@@ -38,7 +37,7 @@ class Span(NamedTuple):
     end: float
 
 
-class AddressLan(Cluster):
+class AddressLan(NamespaceCluster):
     """Three nodes with the address provider, each in its own namespace; a context manager.
 
     :param data: the data points.
@@ -53,12 +52,7 @@ class AddressLan(Cluster):
         system: Mapping[str, Any] | None = None,
         **settings: Any,
     ) -> None:
-        self.lan = Lan(len(IDS) + 1)
-        *hosts, self.client = self.lan.hosts
-        self.hosts: dict[str, Host] = dict(zip(IDS, hosts, strict=True))
         super().__init__(**settings)
-        for id, host in self.hosts.items():
-            self.servers[id] |= {"ip": host.address, "port": 2200}
         del self.system["alive"], self.system["down"]
         self.system.update(
             {"provider": "address", "data": list(data), **(system or {})},
@@ -68,31 +62,18 @@ class AddressLan(Cluster):
         self._monitors: dict[str, tuple[subprocess.Popen[Any], Path]] = {}
         self._marks = 0
 
-    def __enter__(self) -> AddressLan:
-        try:
-            self.lan.__enter__()
-            for id, host in self.hosts.items():
-                path = self.root / f"{id}.events"
-                args = ("ip", "-ts", "-o", "monitor", "address")
-                with path.open("w") as output:
-                    self._monitors[id] = host.popen(*args, stdout=output), path
-            self.prepare()
-            self.start()
-            self.await_all()
-        except BaseException:
-            self.close()
-            raise
-        return self
+    def boot(self) -> None:
+        for id, host in self.hosts.items():
+            path = self.root / f"{id}.events"
+            args = ("ip", "-ts", "-o", "monitor", "address")
+            with path.open("w") as output:
+                self._monitors[id] = host.popen(*args, stdout=output), path
+        self.prepare()
+        self.start()
+        self.await_all()
 
     def prepare(self) -> None:
         """Configure the hosts before the nodes start."""
-
-    def command(self, id: str, path: Path, *options: str) -> list[str]:
-        return self.hosts[id].command(*super().command(id, path, *options))
-
-    def close(self) -> None:
-        super().close()
-        self.lan.close()
 
     def addresses(self, id: str, interface: str | None = None) -> set[str]:
         """Return the VIPs that a host has."""

@@ -14,15 +14,12 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from flip.demo.scenario import IDS
-from tests.end_to_end.processes import Cluster
 from tests.network import echo
-from tests.network.namespaces import Host, Lan
+from tests.network.cluster import NamespaceCluster
 from tests.waiting import LIMIT
 
-DEFAULT_VIP = {
-    "flip": "10.77.0.101",
-    "flip1": "10.77.0.102",
-}  # the VIP of which each node is the default owner
+# The VIP of which each node is the default owner.
+DEFAULT_VIP = {"flip": "10.77.0.101", "flip1": "10.77.0.102"}
 PORT = 7  # echo's
 ECHO = str(Path(echo.__file__).resolve())
 
@@ -63,50 +60,30 @@ class Answers(list[Answer]):
 IN_FLIGHT = 20  # requests that may have been in flight when the client stopped
 
 
-class LanCluster(Cluster):
+class LanCluster(NamespaceCluster):
     """Three nodes with the real hooks, and a client; a context manager.
 
-    :ivar hosts: the namespace of each node.
     :ivar services: the echo service of each host.
-    :ivar client: a host without a node, which uses the VIPs.
     """
 
     def __init__(self, **settings: Any) -> None:
-        self.lan = Lan(len(IDS) + 1)
-        *hosts, self.client = self.lan.hosts
-        self.hosts: dict[str, Host] = dict(zip(IDS, hosts, strict=True))
         self.services: dict[str, subprocess.Popen[Any]] = {}
         super().__init__(**settings)
-        for id, host in self.hosts.items():
-            self.servers[id] |= {"ip": host.address, "port": 2200}
         data = sorted(DEFAULT_VIP.values(), reverse=True)
         hooks = {"alive": "ip_up", "down": "ip_down"}
         self.system.update(**hooks, data=data, config={"interface": "eth0"})
 
-    def __enter__(self) -> LanCluster:
-        try:
-            self.lan.__enter__()
-            self.client.pin_neighbours()
-            for id in self.hosts:
-                self.serve(id)
-            self.start()
-            self.await_default_placement()
-        except BaseException:
-            self.close()
-            raise
-        return self
+    def boot(self) -> None:
+        self.client.pin_neighbours()
+        for id in self.hosts:
+            self.serve(id)
+        self.start()
+        self.await_default_placement()
 
     def serve(self, id: str) -> None:
         """Start the service of a host, which answers for all its addresses."""
         args = (sys.executable, ECHO, "answer", id, str(PORT))
         self.services[id] = self.hosts[id].popen(*args)
-
-    def command(self, id: str, path: Path, *options: str) -> list[str]:
-        return self.hosts[id].command(*super().command(id, path, *options))
-
-    def close(self) -> None:
-        super().close()
-        self.lan.close()
 
     def addresses(self, id: str) -> set[str]:
         """Return the VIPs on a host's interface."""

@@ -9,7 +9,6 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -23,6 +22,7 @@ from tests.matchers import all_of, has_entries, has_item, has_items, not_
 from tests.network import kernel_agent
 from tests.network.namespaces import Host, Lan, unavailable
 from tests.required import require
+from tests.waiting import wait_until
 
 PROGRAM = str(Path(kernel_agent.__file__).resolve())
 ROOT = str(Path(__file__).parent.parent.parent)
@@ -119,13 +119,6 @@ class AddressesTests(KernelTestCase):
         shown = host.run("ip", "-j", "-d", "addr", "show", "dev", interface).stdout
         return {entry["local"]: entry for entry in json.loads(shown)[0]["addr_info"]}
 
-    def until(self, true: Callable[[], bool], limit: float = 100) -> None:
-        """Wait for something that others do."""
-        deadline = time.monotonic() + limit
-        while not true():
-            assert time.monotonic() < deadline, f"not in {limit} s"
-            time.sleep(0.02)
-
     def test_added_and_removed_addresses_match_the_kernels_listing(self) -> None:
         require("ping")
         agent = self.agent()
@@ -221,7 +214,7 @@ class AddressesTests(KernelTestCase):
         renewed = time.monotonic()
         agent.ask("add", [other4, other6], 2)
         agent.close()
-        self.until(lambda: not {"10.77.9.2", "fd77::9:2"} & set(self.listing(self.one)))
+        wait_until(lambda: not {"10.77.9.2", "fd77::9:2"} & set(self.listing(self.one)), "expiry")
         assert_that(time.monotonic() - renewed, at_least(1.9))
         # An expired address does not take the subnet route of the host's own address with it.
         routes = self.one.run("ip", "-6", "route", "show", "dev", "eth0").stdout
@@ -231,7 +224,7 @@ class AddressesTests(KernelTestCase):
         one, two = self.agent(), self.agent(self.two)
         one.ask("add", [FOUR, SIX])
         for ip in ("10.77.9.1", "fd77::9:1"):
-            self.until(partial(self.add_stale_neighbour, self.two, ip))
+            wait_until(partial(self.add_stale_neighbour, self.two, ip), "the entry is added")
         two.ask("capture", "eth0")
         one.ask("announce", [FOUR, SIX])
         mac = bytes.fromhex(self.one.mac().replace(":", ""))
@@ -246,9 +239,9 @@ class AddressesTests(KernelTestCase):
             captured.extend(two.ask("captured"))
             return {frame.hex() for frame in expected} <= set(captured)
 
-        self.until(all_captured)
+        wait_until(all_captured, "all frames arrive")
         for ip in ("10.77.9.1", "fd77::9:1"):
-            self.until(lambda ip=ip: self.two.neighbour(ip) == self.one.mac())  # type: ignore[misc]
+            wait_until(lambda ip=ip: self.two.neighbour(ip) == self.one.mac(), f"{ip} is updated")
 
     def test_probe_finds_the_owner_without_changing_its_neighbour_table(self) -> None:
         one, two = self.agent(), self.agent(self.two)
@@ -271,7 +264,7 @@ class AddressesTests(KernelTestCase):
         )
         self.one.run("sh", "-c", script)
         one, two = self.agent(), self.agent(self.two)
-        self.until(lambda: bool(one.ask("links")["br0"] == [True, True]))
+        wait_until(lambda: one.ask("links")["br0"] == [True, True], "the bridge is up")
         assert_that(one.ask("links"), has_entries(v0=[True, False], lo=[True, False]))
         bridged, silent = ["br0", "10.77.9.1", 32], ["v0", "10.77.9.2", 32]
         two.ask("capture", "eth0")
@@ -283,7 +276,7 @@ class AddressesTests(KernelTestCase):
             captured.extend(two.ask("captured"))
             return any(OWN4.hex() in frame for frame in captured)
 
-        self.until(request_captured)
+        wait_until(request_captured, "the announcement arrives")
         assert_that(two.ask("probe", FOUR), equal_to(self.mac_of(self.one, "br0")))
         two.ask("add", [FOUR])
         assert_that(one.ask("probe", bridged), equal_to(self.two.mac()))
@@ -368,7 +361,7 @@ class AddressesTests(KernelTestCase):
         agent.ask("stall", 0.1)
         agent.ask("remove", [["eth0", "10.1.0.1", 32]])
         count = len(self.listing(self.one))
-        self.until(lambda: len(on_eth0(agent)) == count)
+        wait_until(lambda: len(on_eth0(agent)) == count, "the agent knows all addresses")
         assert_that(count, at_least(12_000))
 
     def test_two_capabilities_suffice_and_a_missing_one_is_named(self) -> None:

@@ -9,7 +9,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.workspace import TRACEBACK
-from tests.end_to_end.processes import FAST
+from tests.end_to_end.cluster import FAST
 from tests.network.lan import DEFAULT_VIP, PORT, LanCluster
 from tests.network.namespaces import unavailable
 

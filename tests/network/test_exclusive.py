@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import signal
 import sys
-from pathlib import Path
-from typing import Any
 
 from hamcrest import assert_that, empty, less_than
 from twisted.trial.unittest import SynchronousTestCase
@@ -13,28 +11,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.demo.scenario import IDS
 from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.exclusive import ExclusiveCluster, format_measurements, now, overlaps
-from tests.network.namespaces import Host, Lan, unavailable
+from tests.network.cluster import NamespaceCluster
+from tests.network.namespaces import unavailable
 
 
-class ExclusiveLan(ExclusiveCluster):
-    """Three nodes, each in its own namespace.
-
-    :ivar hosts: the namespace of each node.
-    """
-
-    def __init__(self, **settings: Any) -> None:
-        self.lan = Lan(len(IDS))
-        self.hosts: dict[str, Host] = dict(zip(IDS, self.lan.hosts, strict=True))
-        super().__init__(**settings)
-        for id, host in self.hosts.items():
-            self.servers[id] |= {"ip": host.address, "port": 2200}
-
-    def command(self, id: str, path: Path, *options: str) -> list[str]:
-        return self.hosts[id].command(*super().command(id, path, *options))
-
-    def close(self) -> None:
-        super().close()
-        self.lan.close()
+class ExclusiveLan(NamespaceCluster, ExclusiveCluster):
+    """Three nodes with an exclusive system, each in its own namespace."""
 
 
 class PartitionTests(SynchronousTestCase):
@@ -45,8 +27,7 @@ class PartitionTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.cluster = ExclusiveLan()
         self.addCleanup(self.cluster.close)
-        self.cluster.lan.__enter__()
-        self.cluster.start()
+        self.cluster.__enter__()
         self.cluster.await_default_placement()
 
     def check_partition(self, *, stopped: bool) -> None:

@@ -15,14 +15,14 @@ from shutil import rmtree
 from tempfile import mkdtemp
 from typing import NamedTuple
 
-from hamcrest import assert_that, contains_string, empty, equal_to
+from hamcrest import assert_that, contains_string, empty
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip
-from tests.end_to_end.processes import BIN
+from tests.launcher import BIN, Process, node_command
 from tests.network.namespaces import Lan, unavailable
 from tests.required import require
-from tests.waiting import LIMIT
+from tests.waiting import wait_until
 
 ENVIRON = {**os.environ, "PYTHONPATH": str(Path(flip.__file__).parent.parent)}
 STABLE_FOR = 1.5  # seconds for which owners must be stable, so that an unexpected move shows
@@ -150,8 +150,9 @@ class Site:
         lan = case.enterContext(Lan(len(ids) + 1))
         *hosts, self.witness = lan.hosts
         self.hosts, self.directory = dict(zip(ids, hosts, strict=True)), directory
+        self._case = case
         self.commands: dict[str, list[str]] = {}
-        self._running: dict[str, subprocess.Popen[bytes]] = {}
+        self._running: dict[str, Process] = {}
         for id in ids:
             self._ip(id, "link add svc up type veth peer name svc-end", "link set svc-end up")
 
@@ -166,16 +167,16 @@ class Site:
         elif verb == "crash":
             self._crash(id)
         else:
-            with open(self.directory / f"{self.hosts[id].namespace}.log", "ab") as log:
-                self._running[id] = self.hosts[id].popen(
-                    *self.commands[id], stdout=log, stderr=log, env=ENVIRON, start_new_session=True
-                )
+            host = self.hosts[id]
+            log = self.directory / f"{host.namespace}.log"
+            self._running[id] = Process(host.command(*self.commands[id]), log, group=True)
+            self._case.addCleanup(self._running[id].close)
 
     def _crash(self, id: str) -> None:
         """Kill a node, and leave its host as a reboot would."""
         process = self._running.pop(id)
         os.killpg(process.pid, signal.SIGKILL)
-        process.wait()
+        process.close()
         for path in self.directory.glob(f"{id}.*pid"):
             path.unlink()
         for interface, address in self._addresses(id):
@@ -260,7 +261,7 @@ class SideBySideTests(SynchronousTestCase):
             paths = json.dumps({"state_dir": "state", "control": "control"})
             file.write_text(file.read_text().replace("\n{", f"\n{paths[:-1]},", 1))
             host.run(str(BIN / "flip"), "check", "-c", str(file), env=ENVIRON)
-            self.new.commands[id] = [str(BIN / "twistd"), "-n", "--pidfile=", "flip", "-c", file]
+            self.new.commands[id] = node_command(file)
         return (self.directory / "a" / "import-report.txt").read_text()
 
     def instances_in(self, report, topic):
@@ -275,9 +276,11 @@ class SideBySideTests(SynchronousTestCase):
 
     def await_owners(self, step, old, new):
         """Wait until both programs have had the expected owners for a while."""
-        start = since = time.monotonic()
-        while time.monotonic() - since < STABLE_FOR:
-            wrong = {
+        since, wrong = time.monotonic(), {}
+
+        def stable():
+            nonlocal since, wrong
+            found = {
                 (program, name): f"{owner} instead of {expected[name]}"
                 for program, site, expected in (
                     ("keepalived", self.old, old),
@@ -286,8 +289,8 @@ class SideBySideTests(SynchronousTestCase):
                 for name, owner in site.owners(self.setups).items()
                 if owner != expected[name]
             }
-            if wrong:
-                since = time.monotonic()
-            if since - start > LIMIT:
-                assert_that(wrong, equal_to({}), f"after {step}: {wrong}")
-            time.sleep(0.2)
+            if found:
+                since, wrong = time.monotonic(), found
+            return time.monotonic() - since >= STABLE_FOR
+
+        wait_until(stable, lambda: f"the owners after {step}: {wrong}", interval=0.2)

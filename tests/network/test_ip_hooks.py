@@ -66,8 +66,8 @@ class IpHooksTests(SynchronousTestCase):
 
     def succeed(self, host: Host, event: str, datum: str, *before: str) -> None:
         """Run a hook that must succeed without output."""
-        succeed = self.hook(host, event, datum, *before)
-        assert_that((succeed.returncode, succeed.stderr, succeed.stdout), equal_to((0, "", "")))
+        done = self.hook(host, event, datum, *before)
+        assert_that((done.returncode, done.stderr, done.stdout), equal_to((0, "", "")))
 
     def announcing(self, host: Host) -> list[int]:
         """Return the PIDs of the processes that hooks left to repeat announcements."""
@@ -285,9 +285,9 @@ class IpHooksTests(SynchronousTestCase):
     def test_disabled_ipv6_is_not_reported_as_a_missing_capability(self) -> None:
         """The kernel reports "permission denied"."""
         self.one.run("sh", "-c", "echo 1 > /proc/sys/net/ipv6/conf/eth0/disable_ipv6")
-        succeed = self.hook(self.one, "up", ADDRESS6)
-        assert_that(succeed.returncode, equal_to(1))
-        assert_that(succeed.stderr, contains_string("IPv6 is disabled on eth0"))
+        done = self.hook(self.one, "up", ADDRESS6)
+        assert_that(done.returncode, equal_to(1))
+        assert_that(done.stderr, contains_string("IPv6 is disabled on eth0"))
         self.succeed(self.one, "down", ADDRESS6)
 
     def test_announcement_of_a_router_has_the_router_flag(self) -> None:
@@ -303,27 +303,27 @@ class IpHooksTests(SynchronousTestCase):
     def test_up_fails_without_a_carrier(self) -> None:
         self.one.run("ip", "link", "add", "v0", "type", "veth", "peer", "name", "v1")
         self.one.run("ip", "link", "set", "v0", "up")
-        succeed = self.hook(self.one, "up", ADDRESS, config='{"interface": "v0"}')
-        assert_that(succeed.returncode, equal_to(1))
-        assert_that(succeed.stderr, contains_string("has no carrier"))
+        done = self.hook(self.one, "up", ADDRESS, config='{"interface": "v0"}')
+        assert_that(done.returncode, equal_to(1))
+        assert_that(done.stderr, contains_string("has no carrier"))
 
     def test_other_copies_of_the_address_are_reported_and_kept(self) -> None:
         self.one.run("ip", "addr", "add", f"{ADDRESS}/24", "dev", "eth0")
         self.one.run("ip", "addr", "add", f"{ADDRESS}/32", "dev", "lo")
         for event in ("up", "down"):
-            succeed = self.hook(self.one, event, ADDRESS)
-            assert_that(succeed.returncode, equal_to(0))
+            done = self.hook(self.one, event, ADDRESS)
+            assert_that(done.returncode, equal_to(0))
             text = f"also on this host as {ADDRESS}/32 on lo, {ADDRESS}/24 on eth0"
-            assert_that(succeed.stderr, contains_string(text))
+            assert_that(done.stderr, contains_string(text))
         assert_that(self.one.addresses(), has_item(f"{ADDRESS}/24"))
         assert_that(self.one.addresses("lo"), has_item(f"{ADDRESS}/32"))
 
     def test_ipv6_address_with_a_different_prefix_length_conflicts(self) -> None:
         """Linux keeps one prefix length per IPv6 address."""
         self.one.run("ip", "addr", "add", f"{ADDRESS6}/64", "dev", "eth0", "nodad")
-        succeed = self.hook(self.one, "up", ADDRESS6)
-        assert_that(succeed.returncode, equal_to(2))
-        assert_that(succeed.stderr, contains_string(f"conflicts with {ADDRESS6}/64 on eth0"))
+        done = self.hook(self.one, "up", ADDRESS6)
+        assert_that(done.returncode, equal_to(2))
+        assert_that(done.stderr, contains_string(f"conflicts with {ADDRESS6}/64 on eth0"))
 
     def test_net_admin_is_required_and_net_raw_only_for_announcements(self) -> None:
         nobody = ["setpriv", "--reuid", "65534", "--clear-groups"]
@@ -331,21 +331,21 @@ class IpHooksTests(SynchronousTestCase):
         args = [python, "-IS", str(OWN / "ip_up"), ADDRESS, CONFIG]
         if self.one.run(*nobody, *args[:-2], check=False).returncode != 2:
             self.skipTest("nobody cannot run the hooks here: needs setpriv and /usr/bin/python3")
-        succeed = self.one.run(*nobody, *args, check=False)
-        assert_that(succeed.returncode, equal_to(1))
-        assert_that(succeed.stderr, contains_string("CAP_NET_ADMIN is missing"))
+        done = self.one.run(*nobody, *args, check=False)
+        assert_that(done.returncode, equal_to(1))
+        assert_that(done.stderr, contains_string("CAP_NET_ADMIN is missing"))
         some = [*nobody, "--inh-caps", "+net_admin", "--ambient-caps", "+net_admin"]
-        succeed = self.one.run(*some, *args, check=False)
-        assert_that(succeed.returncode, equal_to(0))
+        done = self.one.run(*some, *args, check=False)
+        assert_that(done.returncode, equal_to(0))
         assert_that(
-            succeed.stderr, all_of(contains_string("NOT ANNOUNCED"), contains_string("CAP_NET_RAW"))
+            done.stderr, all_of(contains_string("NOT ANNOUNCED"), contains_string("CAP_NET_RAW"))
         )
         assert_that(self.one.addresses(), has_item(f"{ADDRESS}/32"))
         every = "+net_admin,+net_raw"
-        succeed = self.one.run(
+        done = self.one.run(
             *nobody, "--inh-caps", every, "--ambient-caps", every, *args, check=False
         )
-        assert_that((succeed.returncode, succeed.stderr), equal_to((0, "")))
+        assert_that((done.returncode, done.stderr), equal_to((0, "")))
 
     def test_hook_uses_little_cpu_and_does_not_wait(self) -> None:
         """A failover waits for the hook."""

@@ -321,13 +321,11 @@ class UnprivilegedTests(AddressTestCase):
         """Return a cluster whose nodes run as the user nobody, with only these capabilities."""
 
         class Unprivileged(AddressLan):
-            def command(self, id: str, path: Any, *options: str) -> list[str]:
+            def prefix(self, id: str) -> list[str]:
                 args = ["setpriv", "--bounding-set", f"-all,{capabilities}", "--inh-caps"]
                 args += [f"-all,{capabilities}", "--ambient-caps", f"-all,{capabilities}"]
                 args += ["--reuid", str(NOBODY), "--clear-groups", "--"]
-                whole = super().command(id, path, *options)
-                at = whole.index(self.hosts[id].namespace) + 1
-                return [*whole[:at], *args, *whole[at:]]
+                return self.hosts[id].command(*args)
 
         cluster = Unprivileged(**TOLERANT)
         self.addCleanup(cluster.close)

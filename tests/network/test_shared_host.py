@@ -24,8 +24,8 @@ class OneHost(AddressLan):
             self.servers[id]["ip"] = f"10.77.0.{number}"
             self.host.run("ip", "addr", "add", f"10.77.0.{number}/24", "dev", "eth0")
 
-    def command(self, id, path, *options):
-        return self.host.command(*super(AddressLan, self).command(id, path, *options))
+    def prefix(self, id):
+        return self.host.command()
 
     def has_converged(self):
         statuses = [self.status(id) for id in IDS]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import signal
-from pathlib import Path
 from typing import Any
 
 from hamcrest import assert_that, empty, equal_to
@@ -34,10 +33,9 @@ class VirtualMacLan(AddressLan):
         for ip in VIPS:
             self.client.run("ip", "neigh", "add", ip, "lladdr", MAC, "dev", "eth0")
 
-    def command(self, id: str, path: Path, *options: str) -> list[str]:
-        enter = self.hosts[id].command()  # `ip netns exec` also gives it mounts of its own
-        args = super().command(id, path, *options)[len(enter) :]
-        return [*enter, "sh", "-c", SANDBOX, "sh", *args]
+    def prefix(self, id: str) -> list[str]:
+        # `ip netns exec` also gives the node its own mount namespace.
+        return self.hosts[id].command("sh", "-c", SANDBOX, "sh")
 
     def addresses(self, id: str, interface: str | None = None) -> set[str]:
         links = json.loads(self.hosts[id].run("ip", "-j", "addr").stdout)

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import flip
 from flip.demo.workspace import TRACEBACK
-from tests.end_to_end.processes import FAST
+from tests.end_to_end.cluster import FAST
 from tests.network.lan import DEFAULT_VIP, LanCluster
 from tests.network.namespaces import Host, Lan, unavailable
 
@@ -71,8 +71,8 @@ class TwoNodes(LanCluster):
         del self.servers["flip2"]
         self.configuration["witness"] = {"ping": [self.client.address, self.client.address6]}
 
-    def start(self, *ids: str, path: Path | None = None) -> None:
-        super().start(*(ids or PAIR), path=path)
+    def start(self, *ids: str, **options: Any) -> None:
+        super().start(*(ids or PAIR), **options)
 
     def await_default_placement(self, limit: float = 30) -> None:
         self.await_addresses({"flip": {ONE}, "flip1": {TWO}}, limit)

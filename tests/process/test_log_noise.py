@@ -8,11 +8,11 @@ import signal
 from hamcrest import assert_that, contains_string, empty, has_item
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.end_to_end.processes import LOOPBACK
+from tests.end_to_end.cluster import LOOPBACK
 from tests.end_to_end.single_node import SingleNode
 from tests.ports import free_ports
 
-LIMIT = 60.0  # seconds
+LIMIT = 10.0  # seconds
 SIGNALLED = "Received SIGTERM, shutting down."
 NOISE = (
     "starting up",
@@ -38,9 +38,9 @@ class LogNoiseTests(SynchronousTestCase):
 
     def run_node(self, *options: str, program: str = "twistd") -> str:
         """Run the node from start to exit, and return its output."""
-        process = self.node.start(*options, program=program)
-        self.node.wait(lambda: self.node.held or process.poll() is not None, "starts", LIMIT)
-        process.send_signal(signal.SIGTERM)
+        process = self.node.launch(*options, program=program)
+        self.node.wait(lambda: self.node.held or not process.running, LIMIT, "the node starts")
+        process.send(signal.SIGTERM)
         process.wait(LIMIT)
         return self.node.log.read_text()
 

@@ -46,7 +46,7 @@ from flip.programs.running_hooks import RunningHooks
 from tests.matchers import all_of, has_entries, has_item, is_not, not_
 from tests.programs.sessions import expected_session
 from tests.programs.test_protection import protect
-from tests.waiting import wait_until
+from tests.waiting import wait_in_reactor, wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -134,8 +134,9 @@ class ProcessTests(TestCase):
     async def exists(self, name: str) -> str:
         """Wait for a file that a hook writes, and return its content."""
         path = self.directory / name
-        while not path.exists() or not path.read_text().endswith("\n"):
-            await deferLater(reactor, 0.01)
+        await wait_in_reactor(
+            reactor, lambda: path.exists() and path.read_text().endswith("\n"), name
+        )
         return path.read_text()
 
     async def test_success_fires_with_the_duration(self) -> None:
@@ -295,14 +296,15 @@ class ProcessTests(TestCase):
 
     async def assert_ends(self, pid: int) -> None:
         """Wait until a process is gone or is a zombie."""
-        for _ in range(3000):
+
+        def ended() -> bool:
             try:
-                if Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0] == "Z":
-                    return
+                return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0] == "Z"
             except FileNotFoundError:
-                return
-            await deferLater(reactor, 0.01)
-        self.fail(f"process {pid} still runs")
+                return True
+
+        # The limit is shorter than the hooks' sleeps, which must not end by themselves.
+        await wait_in_reactor(reactor, ended, f"process {pid} ends", 30)
 
     async def test_background_child_survives_and_does_not_delay_the_result(self) -> None:
         started = time.monotonic()
@@ -373,8 +375,7 @@ class ProcessTests(TestCase):
         run.cancel()
         error = await self.assertFailure(run, HookFailed)
         assert_that(str(error), contains_string("cancelled"))
-        while self.runner_still_waits(pid):
-            await deferLater(reactor, 0.01)
+        await wait_in_reactor(reactor, lambda: not self.runner_still_waits(pid), "the hook ends")
 
     async def test_end_all_terminates_hooks_and_refuses_new_ones(self) -> None:
         text = "trap 'echo bye; exit 0' TERM; echo $$ > pid; sleep 77 & wait"

@@ -6,15 +6,11 @@ Everything blocks, so no reactor is needed. The hooks are the demo's, which reco
 from __future__ import annotations
 
 import copy
-import ctypes
 import json
 import os
-import signal
 import subprocess
-import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -24,83 +20,19 @@ from flip.demo.records import HookRun
 from flip.demo.scenario import CONFIGURATION, IDS, SYSTEM, Observation, Row
 from flip.demo.workspace import Workspace
 from flip.errors import ControlUnavailable
+from tests.launcher import BIN, SLOWDOWN, Process, node_command, tail
 from tests.ports import free_ports
+from tests.waiting import Condition, Description, wait_until
 
-BIN = Path(sys.executable).parent  # where pip puts twistd and flip
 LOOPBACK = "127.0.0.1"
 FAST = {"gossip_interval": 100, "ping_timeout": 300}  # milliseconds
-POLL = 0.02  # seconds
-SLOWDOWN = 10  # how many times slower a busy machine may be than an idle one
-PR_SET_PDEATHSIG = 1
-
-_prctl = getattr(ctypes.CDLL(None), "prctl", None)
-
-
-class NotInTime(AssertionError):
-    """A wait timed out; the message includes the nodes' logs."""
-
-
-class NodeProcess:
-    """One run of a node.
-
-    :ivar log: the file that receives its output.
-    :ivar began: its start time, in nanoseconds of the wall clock.
-    """
-
-    def __init__(
-        self,
-        args: Sequence[str],
-        log: Path,
-        *,
-        environ: Mapping[str, str] | None = None,
-        group: bool = False,
-    ) -> None:
-        """
-        :param args: the command.
-        :param group: start it in a process group of its own, as a shell does with a job.
-        """
-        self.log = log
-        self.began = time.time_ns()
-        with log.open("ab") as output:
-            self.process = subprocess.Popen(
-                args,
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-                cwd=log.parent,
-                env=environment(os.environ) | dict(environ or {}),
-                preexec_fn=tie_to_parent,
-                process_group=0 if group else None,
-            )
-        self.pid = self.process.pid
-
-    @property
-    def running(self) -> bool:
-        return self.process.poll() is None
-
-    def send(self, number: int) -> None:
-        """Send a signal, unless the process has exited."""
-        self.process.send_signal(number)
-
-    def wait(self, limit: float) -> int:
-        """Return the exit status, negative for a signal; `limit` is for an idle machine.
-
-        :raises NotInTime: the process is still running.
-        """
-        try:
-            return self.process.wait(limit * SLOWDOWN)
-        except subprocess.TimeoutExpired:
-            raise NotInTime(f"no exit within {limit * SLOWDOWN} s\n{tail(self.log)}") from None
-
-    def close(self) -> None:
-        """Kill the process."""
-        self.process.kill()
-        self.process.wait()
 
 
 class Cluster:
     """The demo's three nodes: a directory, a configuration and processes; a context manager.
 
+    :param host: the address of all three nodes.
+    :param settings: top-level settings that override the demo's.
     :ivar configuration: the file's content; change it before `start`.
     :ivar workspace: the directory, with the hooks' records.
     :ivar nodes: the latest process of each node.
@@ -108,14 +40,11 @@ class Cluster:
     """
 
     def __init__(self, host: str = LOOPBACK, **settings: Any) -> None:
-        """:param host: the address of all three nodes.
-        :param settings: top-level settings that override the demo's.
-        """
         self.workspace = Workspace.make()
         self.root = self.workspace.root
-        self.nodes: dict[str, NodeProcess] = {}
+        self.nodes: dict[str, Process] = {}
         self.deaths: dict[str, list[int]] = {id: [] for id in IDS}
-        self._processes: list[NodeProcess] = []
+        self._processes: list[Process] = []
         self.configuration: dict[str, Any] = copy.deepcopy(CONFIGURATION) | settings
         self.configuration["state_dir"] = str(self.root / "{id}" / "state")
         self.configuration["control"] = str(self.root / "{id}" / "control")
@@ -148,27 +77,26 @@ class Cluster:
         return path
 
     def hook(self, name: str, script: str) -> str:
-        """Write an executable shell script; returns its path."""
+        """Write an executable shell script; return its path."""
         path = self.root / "hooks" / name
         path.write_text(f"#!/bin/sh\n{script}\n")
         path.chmod(0o700)
         return str(path)
 
-    def start(self, *ids: str, path: Path | None = None) -> None:
-        """Start nodes, all of them when none is named."""
+    def start(self, *ids: str, path: Path | None = None, **options: Any) -> None:
+        """Start nodes, all of them when none is named; `options` are those of `Process`."""
         path = path or self.write()
         for id in ids or IDS:
-            args = self.command(id, path)
-            self.nodes[id] = self.spawn(args, log=self.workspace.log(id))
+            command = [*self.prefix(id), *node_command(path, id)]
+            self.nodes[id] = self.spawn(command, self.workspace.log(id), **options)
 
-    def command(self, id: str, path: Path, *options: str) -> list[str]:
-        """Return the command line of a node; `options` are twistd's."""
-        args = [str(BIN / "twistd"), "-n", "--pidfile=", *options, "flip"]
-        return [*args, "-c", str(path), "--id", id]
+    def prefix(self, id: str) -> list[str]:
+        """Return the command that runs a node's command, for example in a namespace."""
+        return []
 
-    def spawn(self, args: Sequence[str], log: Path, **options: Any) -> NodeProcess:
+    def spawn(self, args: Sequence[str], log: Path, **options: Any) -> Process:
         """Start any process; it is killed when the cluster is closed."""
-        process = NodeProcess(args, log, **options)
+        process = Process(args, log, **options)
         self._processes.append(process)
         return process
 
@@ -229,22 +157,13 @@ class Cluster:
 
         self.wait(matches, limit, lambda: f"{row.name}: {'; '.join(found)}")
 
-    def wait(
-        self, condition: Callable[[], Any], limit: float, what: str | Callable[[], str]
-    ) -> float:
-        """Wait until `condition` holds; returns the seconds that took.
-
-        :param limit: seconds that it may take on an idle machine.
-        :raises NotInTime: it did not.
-        """
-        began = time.monotonic()
-        while not condition():
-            if time.monotonic() - began > limit * SLOWDOWN:
-                text = what if isinstance(what, str) else what()
-                logs = "\n".join(f"--- {id}\n{tail(self.workspace.log(id))}" for id in IDS)
-                raise NotInTime(f"not within {limit * SLOWDOWN} s: {text}\n{logs}")
-            time.sleep(POLL)
-        return time.monotonic() - began
+    def wait(self, condition: Condition, limit: float, what: Description) -> float:
+        """Call `wait_until` with a `limit` for an idle machine; a failure includes the logs."""
+        try:
+            return wait_until(condition, what, limit * SLOWDOWN)
+        except AssertionError as error:
+            logs = (f"--- {id}\n{tail(self.workspace.log(id))}" for id in IDS)
+            raise AssertionError("\n".join((str(error), *logs))) from error
 
     def logged(self, id: str) -> str:
         """Return the log of all runs of a node."""
@@ -277,21 +196,3 @@ class Cluster:
         for process in self._processes:
             process.close()
         self.workspace.remove()
-
-
-def tail(log: Path, lines: int = 25) -> str:
-    """Return the last lines of a log."""
-    with suppress(FileNotFoundError):
-        return "\n".join(log.read_text(errors="replace").splitlines()[-lines:])
-    return "(no log)"
-
-
-def tie_to_parent() -> None:
-    """Make a child die with the test process (Linux only); runs between fork and exec.
-
-    Also restores the signals that a test run in the background, or under nohup, ignores.
-    """
-    for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
-        signal.signal(number, signal.SIG_DFL)
-    if _prctl is not None and sys.platform == "linux":
-        _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
