@@ -11,7 +11,7 @@ import statistics
 import sys
 import time
 
-from flip.allocation.preferences import NO_WISHES, PlacementPreferences
+from flip.allocation.preferences import NO_PREFERENCES, PlacementPreferences
 from flip.allocation.topology import shard
 
 TARGETS = {(1_000, 10): 0.002, (100_000, 1_000): 0.5}  # (data, servers): seconds
@@ -23,7 +23,7 @@ def measure(points: int, ring: int, down: int, *, uneven: bool) -> list[float]:
     data = [f"10.{n >> 16}.{n >> 8 & 255}.{n & 255}" for n in range(points)]
     servers = [f"server{n}" for n in range(ring)]
     eligible = set(servers[down:])
-    preferences = NO_WISHES
+    preferences = NO_PREFERENCES
     if uneven:
         weights = {server: 1 + place % 7 for place, server in enumerate(servers)}
         preferences = PlacementPreferences(

@@ -305,7 +305,7 @@ class Node(OrderedService):
         membership = Membership(
             config, reactor, rng, seal, birth=birth, boot=boot, raised=raised, echo=self._echo
         )
-        membership.on_doubled(self._duplicate_id)
+        membership.on_duplicate(self._duplicate_id)
         log = MembershipLogger(config, membership, journal)
         self._alarms = AlarmRegistry(reactor, journal, lambda: derived_alarms(self.parts))
         consensus = None

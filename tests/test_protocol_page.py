@@ -43,7 +43,7 @@ class ProtocolPageTests(SynchronousTestCase):
         sealed = seal.Seal((key,), "flip", 7, ("flip",)).seal(payload, seal.Transport.UDP, "a")
         assert_that(self.example("version1"), equal_to(sealed))
         newer = seal.Seal((key,), "flip", 7, ("flip",))
-        newer.speak("flip1", 2)
+        newer.set_version("flip1", 2)
         sealed = newer.seal(payload, seal.Transport.UDP, "flip1")
         assert_that(self.example("version2"), equal_to(sealed))
 
@@ -91,7 +91,7 @@ class ProtocolPageTests(SynchronousTestCase):
         for words in (
             f"sliding window of {replay.WIDTH} per",
             f"{dissemination.RETRANSMISSIONS} x ceil(log2(members + 1)) packets",
-            f"at most {exchange.ERRANDS} indirect probes",
+            f"at most {exchange.MAX_INDIRECT_PROBES} indirect probes",
             f"at most {frames.CHUNK:,} bytes",
             f"at most {frames.LARGEST >> 20} MiB",
             f"accepts {sync.CONNECTIONS} connections",
@@ -100,6 +100,6 @@ class ProtocolPageTests(SynchronousTestCase):
         ):
             assert_that(" ".join(self.page.split()), contains_string(words))
         assert_that(
-            [seal.LIVES, datagram.COMPLAINT_PAUSE, datagram.SHOW_PAUSE, frames.TIME_LIMIT],
+            [seal.KEPT_RUNS, datagram.LOG_PAUSE, datagram.SHOW_PAUSE, frames.TIME_LIMIT],
             equal_to([4, 10, 1, 10]),  # spelled out on the page
         )

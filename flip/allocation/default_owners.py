@@ -14,37 +14,37 @@ from flip.allocation.preferences import PlacementPreferences
 from flip.allocation.topology import shard
 
 
-def rehome(
+def assign_default_owners(
     data: Sequence[str],
     servers: Sequence[str],
-    wishes: PlacementPreferences,
+    preferences: PlacementPreferences,
     old: Mapping[str, str],
 ) -> dict[str, str]:
     """Return the default owner of each data point, keeping the previous one where possible.
 
-    :param wishes: the weights and preferences, excluding the previous default owners.
+    :param preferences: the weights and preferences, excluding the previous default owners.
     :param old: the previous default owners; entries for removed servers are ignored.
     """
     dealt = {
         datum: server
-        for server, share in shard(data, servers, frozenset(servers), wishes).items()
+        for server, share in shard(data, servers, frozenset(servers), preferences).items()
         for datum in share
     }
     if not old:
         return dealt
     known = frozenset(servers)
-    free = [datum for datum in data if wishes.prefer.get(datum) not in known]
+    free = [datum for datum in data if preferences.prefer.get(datum) not in known]
     quota = Counter(dealt[datum] for datum in free)
-    homes, unassigned = dict(dealt), free
+    owners, unassigned = dict(dealt), free
     for wanted in (old, dealt):  # if the previous owner has no room, try the computed one
         unassigned, waiting = [], unassigned
         for datum in waiting:
-            home = wanted.get(datum)
-            if home is not None and quota[home] > 0:
-                homes[datum] = home
-                quota[home] -= 1
+            owner = wanted.get(datum)
+            if owner is not None and quota[owner] > 0:
+                owners[datum] = owner
+                quota[owner] -= 1
             else:
                 unassigned.append(datum)
     left = (server for server in servers for _ in range(quota[server]))
-    homes.update(zip(unassigned, left, strict=True))
-    return homes
+    owners.update(zip(unassigned, left, strict=True))
+    return owners

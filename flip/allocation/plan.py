@@ -6,11 +6,11 @@ from collections.abc import Collection, Mapping
 from itertools import zip_longest
 from typing import NamedTuple
 
-from flip.allocation.preferences import wishes
-from flip.allocation.topology import TOPOLOGIES, Division
+from flip.allocation.preferences import preferences_of
+from flip.allocation.topology import TOPOLOGIES, Placement
 from flip.config import Config
 
-Plan = dict[str, Division]
+Plan = dict[str, Placement]
 
 
 def plan(config: Config, unavailable: Mapping[str, Collection[str]] | Collection[str] = ()) -> Plan:
@@ -26,10 +26,10 @@ def plan(config: Config, unavailable: Mapping[str, Collection[str]] | Collection
         out = unavailable.get(name, ()) if isinstance(unavailable, Mapping) else unavailable
         servers = config.servers_of(name)
         eligible = set(servers).difference(out)
-        division = TOPOLOGIES[system.type].divide(
-            system.data, servers, eligible, wishes(config, name)
+        placement = TOPOLOGIES[system.type].place(
+            system.data, servers, eligible, preferences_of(config, name)
         )
-        answer[name] = {server: division.get(server, []) for server in config.servers}
+        answer[name] = {server: placement.get(server, []) for server in config.servers}
     return answer
 
 
@@ -69,9 +69,9 @@ def _exchanges(old: list[str], new: list[str]) -> list[tuple[str | None, str | N
     return [*lost, *((None, server) for server in new if server not in old)]
 
 
-def _owners(division: Division) -> dict[str, list[str]]:
+def _owners(placement: Placement) -> dict[str, list[str]]:
     owners: dict[str, list[str]] = {}
-    for server, data in division.items():
+    for server, data in placement.items():
         for datum in data:
             owners.setdefault(datum, []).append(server)
     return owners

@@ -31,10 +31,10 @@ class PlacementPreferences:
         return bool(self.weights or self.prefer)
 
 
-NO_WISHES = PlacementPreferences()
+NO_PREFERENCES = PlacementPreferences()
 
 
-def wishes(config: Config, system: str) -> PlacementPreferences:
+def preferences_of(config: Config, system: str) -> PlacementPreferences:
     """Return the placement preferences that a configuration defines for a system."""
     weights = {id: config.servers[id].weight for id in config.servers_of(system)}
     found = config.systems[system]
@@ -44,11 +44,11 @@ def wishes(config: Config, system: str) -> PlacementPreferences:
     )
 
 
-def divide(
+def weighted_shard(
     data: Sequence[str],
     servers: Sequence[str],
     eligible: Collection[str],
-    wishes: PlacementPreferences,
+    preferences: PlacementPreferences,
 ) -> dict[str, list[str]]:
     """Place data points by weight and preference; see `flip.allocation.topology.shard`.
 
@@ -56,35 +56,35 @@ def divide(
     data point goes to the server with the lowest load relative to its weight. O(data log servers).
     """
     ring = len(servers)
-    weights = [wishes.weights.get(server, 1) for server in servers]
+    weights = [preferences.weights.get(server, 1) for server in servers]
     live = [place for place, server in enumerate(servers) if server in eligible]
     if not live:
         return {server: [] for server in servers}
-    homes, load = _homes(data, servers, weights, wishes.prefer)
-    division: dict[str, list[str]] = {server: [] for server in servers}
+    owners, load = _default_owners(data, servers, weights, preferences.prefer)
+    placement: dict[str, list[str]] = {server: [] for server in servers}
     if len(live) == ring:
-        shares = [*division.values()]
-        for datum, home in zip(data, homes, strict=True):
-            shares[home].append(datum)
-        return division
+        shares = [*placement.values()]
+        for datum, owner in zip(data, owners, strict=True):
+            shares[owner].append(datum)
+        return placement
     is_live = [server in eligible for server in servers]
     waiting: list[list[int]] = [[] for _ in servers]
     rank = [0] * ring
-    for item, home in enumerate(homes):
-        if not is_live[home]:
-            waiting[(home + 1 + rank[home] % (ring - 1)) % ring].append(item)
-            rank[home] += 1
+    for item, owner in enumerate(owners):
+        if not is_live[owner]:
+            waiting[(owner + 1 + rank[owner] % (ring - 1)) % ring].append(item)
+            rank[owner] += 1
     found = Counter(_deal(sum(rank), load, weights, live))
     taken = walk(waiting, [found[place] for place in range(ring)])
-    for datum, home in zip(data, homes, strict=True):
-        if is_live[home]:
-            division[servers[home]].append(datum)
+    for datum, owner in zip(data, owners, strict=True):
+        if is_live[owner]:
+            placement[servers[owner]].append(datum)
     for server, items in zip(servers, taken, strict=True):
-        division[server] += [data[item] for item in sorted(items)]
-    return division
+        placement[server] += [data[item] for item in sorted(items)]
+    return placement
 
 
-def _homes(
+def _default_owners(
     data: Sequence[str],
     servers: Sequence[str],
     weights: Sequence[int],
@@ -97,9 +97,9 @@ def _homes(
     found = Counter(preferred)
     load = [found[place] for place in ring]
     dealt = _deal(preferred.count(None), load, weights, ring)
-    homes = [next(dealt) if place is None else place for place in preferred]
-    found = Counter(homes)
-    return homes, [found[place] for place in ring]
+    owners = [next(dealt) if place is None else place for place in preferred]
+    found = Counter(owners)
+    return owners, [found[place] for place in ring]
 
 
 def _deal(

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from flip.allocation.overflow import walk
-from flip.allocation.preferences import NO_WISHES, PlacementPreferences, divide
+from flip.allocation.preferences import NO_PREFERENCES, PlacementPreferences, weighted_shard
 
-Division = dict[str, list[str]]
+Placement = dict[str, list[str]]
 
 
 class PlacementFunction(Protocol):
@@ -26,21 +26,21 @@ class PlacementFunction(Protocol):
         data: Sequence[str],
         servers: Sequence[str],
         eligible: Collection[str],
-        wishes: PlacementPreferences = ...,
-    ) -> Division: ...
+        preferences: PlacementPreferences = ...,
+    ) -> Placement: ...
 
 
 @dataclass(frozen=True)
 class Topology:
     """The placement policy selected by a system's ``type``.
 
-    :ivar divide: the placement function. Its result includes every server, even with no data
+    :ivar place: the placement function. Its result includes every server, even with no data
         points.
     :ivar single_owner: whether a data point is assigned to at most one server at a time.
     """
 
     name: str
-    divide: PlacementFunction
+    place: PlacementFunction
     single_owner: bool
 
 
@@ -48,8 +48,8 @@ def shard(
     data: Sequence[str],
     servers: Sequence[str],
     eligible: Collection[str],
-    wishes: PlacementPreferences = NO_WISHES,
-) -> Division:
+    preferences: PlacementPreferences = NO_PREFERENCES,
+) -> Placement:
     """Distribute data points evenly, keeping each on its default owner while that is eligible.
 
     Data points are assigned round robin to all servers, which determines their default owners. An
@@ -63,23 +63,23 @@ def shard(
     has its own data points first, then those it took over, both in configuration order. O(data +
     servers).
 
-    With `wishes`, a preferred server is the default owner and shares are proportional to weight.
+    With `preferences`, a preferred server is the default owner, and shares follow the weights.
     """
-    if wishes:
-        return divide(data, servers, eligible, wishes)
+    if preferences:
+        return weighted_shard(data, servers, eligible, preferences)
     ring = len(servers)
     live = [place for place, server in enumerate(servers) if server in eligible]
     if not live:
         return {server: [] for server in servers}
-    division = {server: list(data[place::ring]) for place, server in enumerate(servers)}
+    placement = {server: list(data[place::ring]) for place, server in enumerate(servers)}
     if len(live) < ring:
         dead = [place for place, server in enumerate(servers) if server not in eligible]
         taken = walk(_wait(len(data), ring, dead), _room(len(data), ring, live))
         for place in dead:
-            division[servers[place]] = []
+            placement[servers[place]] = []
         for place in live:
-            division[servers[place]] += [data[item] for item in sorted(taken[place])]
-    return division
+            placement[servers[place]] += [data[item] for item in sorted(taken[place])]
+    return placement
 
 
 def _room(count: int, ring: int, live: Sequence[int]) -> list[int]:
@@ -99,9 +99,9 @@ def _wait(count: int, ring: int, dead: Sequence[int]) -> list[list[int]]:
     waiting: list[list[int]] = [[] for _ in range(ring)]
     for row, first in enumerate(range(0, count, ring)):
         step = 1 + row % (ring - 1)
-        for home in dead:
-            if first + home < count:
-                waiting[(home + step) % ring].append(first + home)
+        for owner in dead:
+            if first + owner < count:
+                waiting[(owner + step) % ring].append(first + owner)
     return waiting
 
 
@@ -109,8 +109,8 @@ def failover(
     data: Sequence[str],
     servers: Sequence[str],
     eligible: Collection[str],
-    wishes: PlacementPreferences = NO_WISHES,
-) -> Division:
+    preferences: PlacementPreferences = NO_PREFERENCES,
+) -> Placement:
     """Assign all data points to the first eligible server."""
     first = next((server for server in servers if server in eligible), None)
     return {server: list(data) if server == first else [] for server in servers}
@@ -120,8 +120,8 @@ def replicate(
     data: Sequence[str],
     servers: Sequence[str],
     eligible: Collection[str],
-    wishes: PlacementPreferences = NO_WISHES,
-) -> Division:
+    preferences: PlacementPreferences = NO_PREFERENCES,
+) -> Placement:
     """Assign all data points to every eligible server."""
     return {server: list(data) if server in eligible else [] for server in servers}
 

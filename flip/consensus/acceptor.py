@@ -38,16 +38,16 @@ class Acceptor:
         self._step = step
         self._base = base
 
-    def told(self, question: ConsensusRequest) -> ConsensusResponse:
+    def exchange_revision(self, question: ConsensusRequest) -> ConsensusResponse:
         """Answer `RequestType.TELL`: adopt the sender's revision, or return a later one.
 
         Two different revisions share a number only after a forced reconfiguration on both sides of
         a partition. The greater digest then wins on every node.
         """
-        page, number, document = self._acceptor_store.page, question.number, question.document
-        diverged = number == page.number and document != page.document
+        state, number, document = self._acceptor_store.state, question.number, question.document
+        diverged = number == state.number and document != state.document
         if document and (
-            number > page.number or (diverged and digest(document) > digest(page.document))
+            number > state.number or (diverged and digest(document) > digest(state.document))
         ):
             self.adopt(number, document)
         return self._committed(question)
@@ -57,11 +57,11 @@ class Acceptor:
 
         :raises OSError: the vote cannot be made durable.
         """
-        page, ballot = self._acceptor_store.page, question.ballot
-        if question.number != page.number + 1:
+        state, ballot = self._acceptor_store.state, question.ballot
+        if question.number != state.number + 1:
             return self._committed(question)
-        if ballot < page.promised:
-            return self.reply(question, promised=page.promised)
+        if ballot < state.promised:
+            return self.reply(question, promised=state.promised)
         if question.matter is RequestType.ACCEPT:
             await self._acceptor_store.write(
                 promised=ballot, accepted=ballot, proposal=question.document
@@ -69,15 +69,17 @@ class Acceptor:
             return self.reply(question, promised=ballot)
         if ballot != NO_BALLOT:  # NO_BALLOT is a read, which promises nothing
             await self._acceptor_store.write(promised=ballot)
-        if self._acceptor_store.page.number != page.number:  # committed during the write
-            return self.reply(question, document=self._acceptor_store.page.document)
-        return self.reply(question, promised=ballot, accepted=page.accepted, document=page.proposal)
+        if self._acceptor_store.state.number != state.number:  # committed during the write
+            return self.reply(question, document=self._acceptor_store.state.document)
+        return self.reply(
+            question, promised=ballot, accepted=state.accepted, document=state.proposal
+        )
 
     def _committed(self, question: ConsensusRequest) -> ConsensusResponse:
         """Reply with the committed revision if the sender lacks it."""
-        page = self._acceptor_store.page
-        behind = question.number < page.number + (not question.document)
-        return self.reply(question, document=page.document if behind else b"")
+        state = self._acceptor_store.state
+        behind = question.number < state.number + (not question.document)
+        return self.reply(question, document=state.document if behind else b"")
 
     def reply(
         self,
@@ -89,35 +91,37 @@ class Acceptor:
         complaints: tuple[str, ...] = (),
     ) -> ConsensusResponse:
         """Build a response from this acceptor's current state."""
-        page = self._acceptor_store.page
+        state = self._acceptor_store.state
         return ConsensusResponse(
-            0, question.nonce, page.disk, page.number, promised, accepted, document, complaints
+            0, question.nonce, state.disk, state.number, promised, accepted, document, complaints
         )
 
     def learn(self, answer: ConsensusResponse) -> None:
         """Adopt a peer's committed revision if it is later than this node's."""
-        if answer.in_force > self._acceptor_store.page.number and answer.document:
+        if answer.in_force > self._acceptor_store.state.number and answer.document:
             self.adopt(answer.in_force, answer.document)
 
     def adopt(self, number: int, document: bytes) -> None:
         """Store a committed revision, and reset the acceptor state for the next one."""
-        page = self._acceptor_store.page
+        state = self._acceptor_store.state
         written = self._acceptor_store.write(
             number=number,
             document=document,
-            former=page.former if self._step(page.document, document) else page.document,
+            former=state.former if self._step(state.document, document) else state.document,
             promised=NO_BALLOT,
             accepted=None,
             proposal=b"",
-            base=self._base(page, document),
-            founders={id: one for id, one in page.founders.items() if one == page.disk},
+            base=self._base(state, document),
+            founders={id: one for id, one in state.founders.items() if one == state.disk},
         )
-        written.addErrback(unwritten)  # if the write fails, a restarted node fetches it again
+        written.addErrback(
+            log_write_failure
+        )  # if the write fails, a restarted node fetches it again
         self._acceptor_store.keep(number, document)
         self._learnt(number, document)
 
 
-def unwritten(failure: Failure) -> None:
+def log_write_failure(failure: Failure) -> None:
     """Log a failed write of the acceptor state; an error other than `OSError` is a bug."""
     if failure.check(OSError):
         error = failure.value

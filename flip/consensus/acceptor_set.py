@@ -14,13 +14,13 @@ from flip.membership.roster import Roster
 class AcceptorSet:
     """One node's view of all acceptors.
 
-    :ivar runs: the number of this node's active revision.
+    :ivar active: the number of this node's active revision.
     :ivar disks: by node ID, the storage identity in its latest request since the last commit.
     """
 
     def __init__(self, me: str, acceptor_store: AcceptorStore, roster: Roster) -> None:
         self.me = me
-        self.runs = acceptor_store.page.number
+        self.active = acceptor_store.state.number
         self.disks: dict[str, str] = {}
         self._acceptor_store = acceptor_store
         self._roster = roster
@@ -28,7 +28,7 @@ class AcceptorSet:
     @property
     def disk(self) -> str:
         """The identity of this node's storage."""
-        return self._acceptor_store.page.disk
+        return self._acceptor_store.state.disk
 
     def present(self, id: str) -> bool:
         """Return whether a node is a member that is neither down nor has left."""
@@ -40,7 +40,7 @@ class AcceptorSet:
 
     def behind(self, ids: Iterable[str]) -> list[str]:
         """Return the peers among `ids` that are not known to run the committed revision."""
-        number = self._acceptor_store.page.number
+        number = self._acceptor_store.state.number
         return [
             id
             for id in ids
@@ -52,13 +52,13 @@ class AcceptorSet:
     def has_applied(self, id: str, number: int) -> bool:
         """Return whether a node is known to have applied this revision or a later one."""
         if id == self.me:
-            return self.runs >= number
+            return self.active >= number
         record = self._roster[id].record if id in self._roster else None
         return record is not None and record.revision > number
 
     def is_latest(self) -> bool:
         """Return whether no peer is known to run a later revision than the committed one."""
-        following = self._acceptor_store.page.number + 1
+        following = self._acceptor_store.state.number + 1
         return not any(self.has_applied(id, following) for id in self._roster.others)
 
     def diverged(self) -> list[str]:
@@ -79,7 +79,7 @@ class AcceptorSet:
 
     def all_follow(self, ids: Iterable[str]) -> bool:
         """Return whether this node and all present nodes in `ids` run the committed revision."""
-        return self.runs == self._acceptor_store.page.number and not self.behind(
+        return self.active == self._acceptor_store.state.number and not self.behind(
             filter(self.present, ids)
         )
 
@@ -94,15 +94,15 @@ class AcceptorSet:
         The other acceptors may have committed revisions without it, including changes to the lease
         voters.
         """
-        page = self._acceptor_store.page
-        return page.number > 0 and decode(page.document).members.get(self.me) != page.disk
+        state = self._acceptor_store.state
+        return state.number > 0 and decode(state.document).members.get(self.me) != state.disk
 
     def was_known(self, revision: int) -> bool:
         """Return whether this node's storage is known to have been a member under a revision."""
-        page = self._acceptor_store.page
+        state = self._acceptor_store.state
         if not revision:
-            return page.founders.get(self.me) == page.disk
-        return revision == page.number and not self.has_lost_vote()
+            return state.founders.get(self.me) == state.disk
+        return revision == state.number and not self.has_lost_vote()
 
     def deciding(self, document: bytes) -> Members:
         """Return the acceptors and the quorum for the revision after `document`.
@@ -115,7 +115,7 @@ class AcceptorSet:
         if len(left) >= needed:
             return Members(members, needed, document)
         if not left:  # every vote is lost, so the members continue with their new storage
-            disks = self.applicants() | {self.me: self._acceptor_store.page.disk}
+            disks = self.applicants() | {self.me: self._acceptor_store.state.disk}
             left = {id: disks[id] for id in members if id in disks}
         if not left:
             return Members(members, needed, document)
@@ -127,5 +127,5 @@ class AcceptorSet:
 
     def _is_lost(self, id: str, disk: str) -> bool:
         """Return whether a vote is lost: its node has new storage, or was confirmed down."""
-        known = self._acceptor_store.page.disk if id == self.me else self.disks.get(id, disk)
+        known = self._acceptor_store.state.disk if id == self.me else self.disks.get(id, disk)
         return known != disk or id in self._roster.confirmed

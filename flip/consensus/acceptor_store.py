@@ -61,38 +61,38 @@ class AcceptorStore:
     """Holds a node's `AcceptorState` and writes changes to disk.
 
     :param save: replaces the file, and blocks until the new content is durable.
-    :param elsewhere: runs disk I/O and other slow work in a thread.
+    :param in_thread: runs disk I/O and other slow work in a thread.
     :param now: returns the time in seconds.
     :param keep: called with the number and bytes of each newly committed revision.
     """
 
     def __init__(
         self,
-        page: AcceptorState,
+        state: AcceptorState,
         save: Callable[[bytes], None],
-        elsewhere: Elsewhere,
+        in_thread: Elsewhere,
         now: Callable[[], float],
         keep: Callable[[int, bytes], None] = lambda number, document: None,
     ) -> None:
-        self.page = page
+        self.state = state
         self.keep = keep
-        self.elsewhere = elsewhere
+        self.in_thread = in_thread
         self._save = save
-        self._commits = GroupCommit(self._prepare, elsewhere, now)
+        self._commits = GroupCommit(self._prepare, in_thread, now)
 
     def write(self, **changes: object) -> Deferred[None]:
         """Update the state in memory at once; fires when it is durable, or fails on error."""
-        self.page = msgspec.structs.replace(self.page, **changes)
+        self.state = msgspec.structs.replace(self.state, **changes)
         return self._commits.wait()
 
     def _prepare(self) -> Callable[[], None]:
-        page = self.page
-        return lambda: self._save(serialized(page))
+        state = self.state
+        return lambda: self._save(serialized(state))
 
 
-def serialized(page: AcceptorState) -> bytes:
+def serialized(state: AcceptorState) -> bytes:
     """Return the content of the file, with a checksum over all fields."""
-    fields = msgspec.to_builtins(page)
+    fields = msgspec.to_builtins(state)
     return msgspec.json.encode(fields | {CHECKSUM: file_digest(fields)})
 
 

@@ -178,8 +178,8 @@ def start(
         id, state_dir = config.id, config.state_dir
     else:
         id, state_dir = located[0], located[1].state_dir
-    page = stored(path, former if former and must_move(former, state_dir) else state_dir, fresh)
-    return starting(host, document, id, page), page
+    state = stored(path, former if former and must_move(former, state_dir) else state_dir, fresh)
+    return starting(host, document, id, state), state
 
 
 def stored(path: str, state_dir: Path, fresh: Callable[[], str]) -> AcceptorState:
@@ -189,30 +189,30 @@ def stored(path: str, state_dir: Path, fresh: Callable[[], str]) -> AcceptorStat
     """
     written = state_dir / AGREEMENT
     try:
-        page = acceptor_store.read(written.read_bytes() if written.exists() else None, fresh)
-        if page.number and verified(page.document).number != page.number:
+        state = acceptor_store.read(written.read_bytes() if written.exists() else None, fresh)
+        if state.number and verified(state.document).number != state.number:
             raise ValueError("its revision has a different number")
-        if page.proposal:
-            verified(page.proposal)
+        if state.proposal:
+            verified(state.proposal)
     except (OSError, ValueError) as error:
         message = (
             f"{written} cannot be read ({error}). Move it away; this node then fetches the"
             " committed configuration from its peers"
         )
         raise ConfigError(path, (Problem("state_dir", message),)) from None
-    return page
+    return state
 
 
-def starting(host: HostAccess, document: Document, id: str, page: AcceptorState) -> ActiveConfig:
+def starting(host: HostAccess, document: Document, id: str, state: AcceptorState) -> ActiveConfig:
     """Choose the startup configuration; a start alone never applies a cluster-wide edit.
 
     :raises ConfigError: with every problem.
     """
     file = document.value
-    if not page.number:
-        loaded = _first_start(host, host.configure(document, id), file, page)
-        return with_precedence(_holding_back(host, loaded, page.base), page.precedence)
-    revision = decode(page.document)
+    if not state.number:
+        loaded = _first_start(host, host.configure(document, id), file, state)
+        return with_precedence(_holding_back(host, loaded, state.base), state.precedence)
+    revision = decode(state.document)
     try:
         host.configure(document, id)
     except ConfigError as error:
@@ -225,14 +225,14 @@ def starting(host: HostAccess, document: Document, id: str, page: AcceptorState)
 
 
 def _first_start(
-    host: HostAccess, config: Config, file: Values, page: AcceptorState
+    host: HostAccess, config: Config, file: Values, state: AcceptorState
 ) -> ActiveConfig:
     """Resolve the file of a node without a revision, which cannot tell a typo from an old path."""
     try:
         return resolve(host, config, file, file)
     except ConfigError as error:
         *others, last = error.problems
-        if page.base or len(config.servers) == 1 or not last.place.startswith("cluster."):
+        if state.base or len(config.servers) == 1 or not last.place.startswith("cluster."):
             raise
         advice = "If the cluster has changed this, update the file from 'flip config' on a peer."
         advised = Problem(last.place, f"{last.message} {advice}")

@@ -18,7 +18,7 @@ from flip.wire.forecast import Forecast
 from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType, Unservable
 from flip.wire.seal import stretch
 
-OUT = Alarm(AlarmCode.NODE_REMOVED, "this node was removed from the cluster")
+REMOVED = Alarm(AlarmCode.NODE_REMOVED, "this node was removed from the cluster")
 RECOGNIZED = 7  # recently revoked keys to recognize, besides the first, which files may still have
 
 AskEach = Callable[[list[str], ConsensusRequest], Awaitable[dict[str, ConsensusResponse]]]
@@ -84,7 +84,7 @@ class RevisionApplier:
         self._host = host
         self._acceptor_set = acceptor_set
         self._ask_each = ask_each
-        self._applied = acceptor_store.page.document  # the revision with which the node started
+        self._applied = acceptor_store.state.document  # the revision with which the node started
         self._removed = self._locked_out = False
         self._running = False
         self._lock = DeferredLock()  # held while the active configuration changes
@@ -100,12 +100,12 @@ class RevisionApplier:
 
     def catch_up(self) -> None:
         """Apply the committed revision, unless that is done or under way."""
-        if not self._running and self._applied != self._acceptor_store.page.document:
+        if not self._running and self._applied != self._acceptor_store.state.document:
             self._running = True
             following = self._lock.run(lambda: Deferred.fromCoroutine(self._follow()))
             following.addErrback(lambda failure: _log.failure("cannot apply a revision", failure))
 
-    def say(self, alarm: Alarm) -> None:
+    def raise_alarm(self, alarm: Alarm) -> None:
         """Raise an alarm, and log it once."""
         if self.alarm != alarm:
             self.alarm = alarm
@@ -126,30 +126,34 @@ class RevisionApplier:
 
         A forced reconfiguration never waits, because its lease voters hold down for long enough.
         """
-        if wanted.number > self._acceptor_store.page.number + 1:
+        if wanted.number > self._acceptor_store.state.number + 1:
             return ()
         # Wait for the last revision to be applied: the delay counts from when all nodes run it.
         return await self._lock.run(lambda: Deferred.fromCoroutine(self._host.timely(wanted)))
 
     async def _follow(self) -> None:
         try:
-            while (document := self._acceptor_store.page.document) != self._applied:
+            while (document := self._acceptor_store.state.document) != self._applied:
                 revision = decode(document)
                 self._admit(revision)
                 if not revision.includes(self._acceptor_set.me):
                     self._retire(removed=True)
-                    if self.alarm != OUT and await self._pass_on(revision):
-                        self.say(OUT)
+                    if self.alarm != REMOVED and await self._pass_on(revision):
+                        self.raise_alarm(REMOVED)
                     return
                 try:
                     await self._host.follow(revision)
                 except FlipError as error:
                     why = "; ".join(map(str.strip, str(error).splitlines()))
                     message = f"cannot apply revision {revision.number} on this node: {why}"
-                    self.say(Alarm(AlarmCode.REVISION_UNUSABLE, message))
+                    self.raise_alarm(Alarm(AlarmCode.REVISION_UNUSABLE, message))
                     return
                 self._retire(removed=False)
-                self.alarm, self._applied, self._acceptor_set.runs = None, document, revision.number
+                self.alarm, self._applied, self._acceptor_set.active = (
+                    None,
+                    document,
+                    revision.number,
+                )
                 self._membership.amend(revision=revision.number + 1)
         finally:
             self._running = False
@@ -170,11 +174,11 @@ class RevisionApplier:
 
         :returns: whether it is still the latest, and a majority has it, so this node may stop.
         """
-        page, members = self._acceptor_store.page, revision.members
-        question = ConsensusRequest(0, 0, RequestType.TELL, page.number, NO_BALLOT, page.document)
+        state, members = self._acceptor_store.state, revision.members
+        question = ConsensusRequest(0, 0, RequestType.TELL, state.number, NO_BALLOT, state.document)
         answers = await self._ask_each([*members], question)
-        informed = sum(one.in_force >= page.number for one in answers.values())
-        latest = decode(self._acceptor_store.page.document)
+        informed = sum(one.in_force >= state.number for one in answers.values())
+        latest = decode(self._acceptor_store.state.document)
         return informed > len(members) // 2 and not latest.includes(self._acceptor_set.me)
 
     def _retire(self, *, removed: bool) -> None:

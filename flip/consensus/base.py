@@ -11,52 +11,54 @@ from flip.consensus.divergence import has_diverged
 from flip.consensus.revision import Values, decode, file_digest
 
 
-def base_of(page: AcceptorState) -> Values | None:
+def base_of(state: AcceptorState) -> Values | None:
     """Return the stored base, or None if it is unknown."""
-    return msgspec.json.decode(page.base, type=dict) if page.base else None
+    return msgspec.json.decode(state.base, type=dict) if state.base else None
 
 
-def reflected(page: AcceptorState, file: Values) -> int:
+def reflected(state: AcceptorState, file: Values) -> int:
     """Return the `AcceptorState.base_revision` for a file that replaces the base.
 
     A file that arrives late is no more recent than the changes that it contains.
     """
-    base = base_of(page)
-    if not page.number or base is None or "cluster" not in base:
-        return page.number
-    withdrawn = decode(page.document).withdrawn
-    return max(page.base_revision, 0, *(withdrawn.get(one, 0) for one in given_up(base, file)))
+    base = base_of(state)
+    if not state.number or base is None or "cluster" not in base:
+        return state.number
+    withdrawn = decode(state.document).withdrawn
+    return max(state.base_revision, 0, *(withdrawn.get(one, 0) for one in given_up(base, file)))
 
 
-def withdrawn_since_base(page: AcceptorState) -> dict[str, int]:
+def withdrawn_since_base(state: AcceptorState) -> dict[str, int]:
     """Return the values that the cluster has given up since the base; see `Revision.withdrawn`."""
-    withdrawn = decode(page.document).withdrawn if page.number else {}
-    return {one: number for one, number in withdrawn.items() if number > page.base_revision}
+    withdrawn = decode(state.document).withdrawn if state.number else {}
+    return {one: number for one, number in withdrawn.items() if number > state.base_revision}
 
 
-def carried_over(page: AcceptorState, document: bytes) -> bytes:
+def carried_over(state: AcceptorState, document: bytes) -> bytes:
     """Return the base that remains valid when `document` replaces the committed revision.
 
     A base implies that the cluster has committed its edits. That is not true of the file with which
     a node started after losing its state, nor of edits that a divergence has discarded.
     """
-    if page.number and not has_diverged(page.document, document):
-        return page.base
-    base = base_of(page)
+    if state.number and not has_diverged(state.document, document):
+        return state.base
+    base = base_of(state)
     if base is None:
         return b""
     revision = decode(document)
-    if page.number:
-        return page.base if file_digest(base) in revision.files else b""
+    if state.number:
+        return state.base if file_digest(base) in revision.files else b""
     if "cluster" not in base:
         return b""
-    voted = page.proposal and equivalent(base, decode(page.proposal).file)
+    voted = state.proposal and equivalent(base, decode(state.proposal).file)
     # A founder may have been away when a majority committed the first revision.
-    ran = page.founders and (file_digest(base) in revision.files or equivalent(base, revision.file))
-    return page.base if voted or ran else b""
+    ran = state.founders and (
+        file_digest(base) in revision.files or equivalent(base, revision.file)
+    )
+    return state.base if voted or ran else b""
 
 
-def legacy_base(page: AcceptorState, file: Values) -> Values | None:
+def legacy_base(state: AcceptorState, file: Values) -> Values | None:
     """Return the base of which an earlier flip version stored only a digest, if it is found."""
-    stored = (decode(document).file for document in (page.document, page.former) if document)
-    return next((one for one in (file, *stored) if file_digest(one) == page.own_file), None)
+    stored = (decode(document).file for document in (state.document, state.former) if document)
+    return next((one for one in (file, *stored) if file_digest(one) == state.own_file), None)

@@ -45,7 +45,7 @@ async def first_revision(
         raise NoFirstRevision(f"{', '.join(old)}: flip version too old; upgrade it first")
     servers = [member.id for member in roster]
     answers = await paxos.poll(filter(roster.present, servers))
-    if paxos.in_force:
+    if paxos.committed:
         return None
     disks = {id: answer.disk for id, answer in answers.items()}
     asked = [id for id in disks if founders.get(id) == disks[id]]
@@ -62,7 +62,7 @@ async def first_revision(
         revision = first(file, members)
     question = ConsensusRequest(0, 0, RequestType.EXAMINE, 1, NO_BALLOT, encode(revision))
     answers = await paxos.ask_each(asked, question)
-    if paxos.in_force:
+    if paxos.committed:
         return None
     complaints = [f"{id}: {one}" for id, answer in answers.items() for one in answer.complaints]
     if complaints:
@@ -115,7 +115,7 @@ async def diagnose(
 
     A node that has just died counts as reachable until a probe of it has timed out.
     """
-    since, acks = clock.seconds(), membership.quorum_tracker.last_ack
+    since, acks = clock.seconds(), membership.quorum_tracker.last_direct_ack
 
     def answering() -> list[str]:
         return [id for id in silent if acks.get(id, -math.inf) >= since]

@@ -11,13 +11,13 @@ from flip.alarms import Alarm, AlarmCode
 from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorStore
 from flip.consensus.applier import RevisionApplier
-from flip.consensus.proposer import silent
+from flip.consensus.proposer import ignore_no_response
 from flip.consensus.revision import Revision
 from flip.errors import OwnKeyRevoked, SyncFailed
 from flip.membership.service import Membership
 from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType
 
-SELDOM = 16  # ticks between attempts to reach a node that is probably gone
+RETRY_TICKS = 16  # ticks between attempts to reach a node that is probably gone
 REJECTIONS = 2  # closed connections that lead to an inquiry
 
 
@@ -45,14 +45,14 @@ class RevisionCatchUp:
         self._applier = applier
         self._learn = learn
         self._met = met
-        self._beats = 0
+        self._ticks = 0
         self._alone = 0  # consecutive ticks without a revision and without a peer
         self._rejections = 0
         self._revoked_by: str | None = None
 
-    def beat(self, revision: Revision | None) -> None:
+    def tick(self, revision: Revision | None) -> None:
         """Contact the nodes that are due in this tick."""
-        self._beats += 1
+        self._ticks += 1
         roster, me = self._membership.roster, self._acceptor_set.me
         if self._rejections and self._has_peers():
             self._rejections = 0
@@ -62,15 +62,16 @@ class RevisionCatchUp:
             # This node may be new to a cluster that has a revision. Back off, because many nodes
             # that start at once would otherwise keep each other from becoming ready.
             self._alone = 0 if self._has_peers() else self._alone + 1
-            if self._alone.bit_count() == 1 or self._alone % SELDOM == SELDOM - 1:
+            if self._alone.bit_count() == 1 or self._alone % RETRY_TICKS == RETRY_TICKS - 1:
                 self._exchange(roster.others)
         elif (
-            self._membership.in_touch and revision.members.get(me) == self._acceptor_store.page.disk
+            self._membership.has_quorum
+            and revision.members.get(me) == self._acceptor_store.state.disk
         ):
             known = [*revision.wanted, *revision.leaving]
             self._exchange([*self._acceptor_set.behind(known), *self._acceptor_set.diverged()])
             # A node outside the membership may have continued as a cluster of its own.
-            outside = [*revision.wanted, *(revision.lost if self._beats % SELDOM == 1 else ())]
+            outside = [*revision.wanted, *(revision.lost if self._ticks % RETRY_TICKS == 1 else ())]
             self._exchange([id for id in outside if id not in roster])
         else:
             self._exchange(roster.others)
@@ -79,14 +80,14 @@ class RevisionCatchUp:
         """Return whether this node has quorum and has heard from a peer, not only a witness."""
         roster = self._membership.roster
         heard = any(roster[id].record is not None for id in roster.others)
-        return heard and self._membership.in_touch
+        return heard and self._membership.has_quorum
 
     def _exchange(self, ids: Sequence[str]) -> None:
         """Exchange committed revisions with a random one of these nodes."""
         if ids:
-            page, peer = self._acceptor_store.page, self._rng.choice(ids)
+            state, peer = self._acceptor_store.state, self._rng.choice(ids)
             question = ConsensusRequest(
-                0, 0, RequestType.TELL, page.number, NO_BALLOT, page.document, disk=page.disk
+                0, 0, RequestType.TELL, state.number, NO_BALLOT, state.document, disk=state.disk
             )
             asked = self._membership.sync.ask(peer, question)
             asked.addCallback(self._answered, peer).addErrback(self._failed, peer)
@@ -97,7 +98,7 @@ class RevisionCatchUp:
         self._met(peer)
 
     def _failed(self, failure: Failure, peer: str) -> None:
-        silent(failure)
+        ignore_no_response(failure)
         me, roster = self._acceptor_set.me, self._membership.roster
         action = f"Run 'flip invite {me}' there, then 'flip join' here"
         if failure.check(OwnKeyRevoked):
@@ -105,7 +106,7 @@ class RevisionCatchUp:
             self._revoked_by = peer
             self._applier.lock_out(locked_out=True)
             message = f"{peer} reports that this node's key was revoked; releasing all resources"
-            self._applier.say(Alarm(AlarmCode.KEY_REVOKED, message, action=action))
+            self._applier.raise_alarm(Alarm(AlarmCode.KEY_REVOKED, message, action=action))
             return
         self._resume(peer)
         unknown = peer in roster and roster[peer].record is None

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Container, Mapping
 
-from flip.allocation.default_owners import rehome
+from flip.allocation.default_owners import assign_default_owners
 from flip.allocation.preferences import PlacementPreferences
 from flip.config.build import Layout, layout
 from flip.consensus.revision import Revision
 
 
-def at_home(before: Revision, now: Revision) -> dict[str, dict[str, str]]:
+def default_owners_after(before: Revision, now: Revision) -> dict[str, dict[str, str]]:
     """Return the default owners of each sharded system that differs from a fresh placement.
 
     Newcomers get no share yet, because nodes that have not heard of them consider them down.
     """
-    homes, former, current = {}, layout(before.file), layout(now.file)
+    owners, former, current = {}, layout(before.file), layout(now.file)
     for name, system in current.systems.items():
         if system.type != "shard" or name not in former.systems:
             continue
@@ -23,11 +23,11 @@ def at_home(before: Revision, now: Revision) -> dict[str, dict[str, str]]:
             continue
         if _is_reordered(former, current, name):
             continue
-        old = before.homes.get(name) or _homes(former, before.members, name, {})
-        found = _homes(current, now.members.keys() - {*now.newcomers}, name, old)
-        if found != _homes(current, now.members, name, {}):
-            homes[name] = found
-    return homes
+        old = before.homes.get(name) or _default_owners(former, before.members, name, {})
+        found = _default_owners(current, now.members.keys() - {*now.newcomers}, name, old)
+        if found != _default_owners(current, now.members, name, {}):
+            owners[name] = found
+    return owners
 
 
 def _is_reordered(former: Layout, current: Layout, name: str) -> bool:
@@ -38,7 +38,7 @@ def _is_reordered(former: Layout, current: Layout, name: str) -> bool:
     return moved and former.systems[name].order != current.systems[name].order
 
 
-def _homes(
+def _default_owners(
     cluster: Layout, members: Container[str], name: str, old: Mapping[str, str]
 ) -> dict[str, str]:
     system, servers = cluster.systems[name], cluster.servers
@@ -47,4 +47,4 @@ def _homes(
         return {}
     prefer = {id: one.prefer for id, one in system.special.items() if one.prefer in weights}
     preferences = PlacementPreferences(weights if len({*weights.values()}) > 1 else {}, prefer)
-    return rehome(system.data, [*weights], preferences, old)
+    return assign_default_owners(system.data, [*weights], preferences, old)

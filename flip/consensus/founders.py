@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from twisted.internet.defer import Deferred
 
-from flip.consensus.acceptor import unwritten
+from flip.consensus.acceptor import log_write_failure
 from flip.consensus.acceptor_store import AcceptorStore
 from flip.log import Logger
 from flip.membership.roster import Roster
@@ -56,21 +56,21 @@ class Founders:
     @property
     def disks(self) -> Mapping[str, str]:
         """The storage identity of each founder; empty unless they are the present servers."""
-        page = self._acceptor_store.page
-        same = not page.number and page.founders.keys() == {one.id for one in self._roster}
-        return page.founders if same else {}
+        state = self._acceptor_store.state
+        same = not state.number and state.founders.keys() == {one.id for one in self._roster}
+        return state.founders if same else {}
 
     @property
     def has_outdated(self) -> bool:
         """True if the file has changed since the founding, and an absent founder may lack it."""
-        disks, founded = self.disks, self._acceptor_store.page.founded
+        disks, founded = self.disks, self._acceptor_store.state.founded
         present = sum(map(self._roster.present, disks))
         return len(disks) // 2 < present < len(disks) and founded != self._own().running
 
     def tick(self) -> None:
         """Ask the peers that are due, including one whose last answer prevented the founding."""
         self._ticks += 1
-        if self._ticks % RETRY or self._acceptor_store.page.number or self._asking:
+        if self._ticks % RETRY or self._acceptor_store.state.number or self._asking:
             return
         if all(map(self._roster.present, self._roster.others)):
             running = self._own().running
@@ -82,7 +82,7 @@ class Founders:
 
     def heard(self, id: str) -> None:
         """Ask a peer whose record has changed, if it has restarted or changed its file."""
-        if not (self._acceptor_store.page.number or self._asking) and self._is_due(id):
+        if not (self._acceptor_store.state.number or self._asking) and self._is_due(id):
             self._survey()
 
     def _is_due(self, id: str) -> bool:
@@ -102,7 +102,7 @@ class Founders:
             while due := [*filter(self._is_due, self._roster.others)]:
                 for id in filter(self._is_due, due):
                     await self._ask(id)
-                    if self._acceptor_store.page.number:
+                    if self._acceptor_store.state.number:
                         return
             self._conclude()
         finally:
@@ -126,7 +126,7 @@ class Founders:
         }:
             return False
         outranks = mine is not None and record.config_version > mine.config_version
-        return outranks or self._acceptor_store.page.founders.get(record.member) == answer.disk
+        return outranks or self._acceptor_store.state.founders.get(record.member) == answer.disk
 
     def _conclude(self) -> None:
         """Record the founders if all servers are present and run this node's file."""
@@ -141,9 +141,9 @@ class Founders:
         self._store(founders=disks, founded=own.running, precedence=0)
 
     def _store(self, **fields: object) -> None:
-        page = self._acceptor_store.page
-        if not page.number and any(getattr(page, name) != one for name, one in fields.items()):
-            self._acceptor_store.write(**fields).addErrback(unwritten)
+        state = self._acceptor_store.state
+        if not state.number and any(getattr(state, name) != one for name, one in fields.items()):
+            self._acceptor_store.write(**fields).addErrback(log_write_failure)
 
 
 def _run(record: Record) -> object:

@@ -27,17 +27,17 @@ class RevisionHistory:
     """Stores one file per revision; its modification time is when the node learned it.
 
     :param directory: created on the first write.
-    :param elsewhere: runs a function in a thread.
+    :param in_thread: runs a function in a thread.
     """
 
-    def __init__(self, directory: Path, elsewhere: Callable[..., Deferred[Any]]) -> None:
+    def __init__(self, directory: Path, in_thread: Callable[..., Deferred[Any]]) -> None:
         self._directory = directory
-        self._elsewhere = elsewhere
+        self._in_thread = in_thread
         self._writing = DeferredLock()  # concurrent writes would prune the same files
 
     def keep(self, number: int, document: bytes) -> None:
         """Store a revision in the background; a failure is only logged."""
-        self._writing.run(self._elsewhere, self._write, number, document).addErrback(
+        self._writing.run(self._in_thread, self._write, number, document).addErrback(
             lambda failure: _log.info(
                 "cannot save revision {number} for 'flip revert': {error}",
                 number=number,
@@ -52,15 +52,15 @@ class RevisionHistory:
         """
         number = request.get("number")
         if number is None:
-            return self._elsewhere(self._summaries)
-        return self._elsewhere(self._file, number)
+            return self._in_thread(self._summaries)
+        return self._in_thread(self._file, number)
 
     def keys(self) -> Deferred[list[str]]:
         """Return every key in the stored revisions.
 
         Earlier versions did not record revoked keys, and drop the record when they commit.
         """
-        return self._elsewhere(
+        return self._in_thread(
             lambda: [key for _, one in self._read() for key in (*one.revoked, *one.keys)]
         )
 
@@ -117,12 +117,12 @@ def _changes(before: Revision, now: Revision) -> list[str]:
     """Describe the changes between two revisions, which need not be consecutive."""
     joined = [id for id, disk in now.members.items() if before.members.get(id) != disk]
     left = [id for id in before.members if id not in now.members]
-    settled = [id for id in before.newcomers if id in now.members and id not in now.newcomers]
+    given_shares = [id for id in before.newcomers if id in now.members and id not in now.newcomers]
     return [
         *differences(before.file, now.file),
         *(f"{id} joined" for id in joined),
         *(f"{id} left" for id in left),
-        *(f"{id} received its share of the data points" for id in settled),
+        *(f"{id} received its share of the data points" for id in given_shares),
         *(["traffic is encrypted with the new key"] if now.sealing and not before.sealing else []),
         *(["the previous key was revoked"] if before.old_key and not now.old_key else []),
     ]

@@ -9,12 +9,12 @@ from typing import Any
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IReactorTime
 
-from flip.consensus.acceptor import Acceptor, unwritten
+from flip.consensus.acceptor import Acceptor
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
-from flip.consensus.proposer import Ask, Decision, Members, Outcome, Proposer, silent
+from flip.consensus.proposer import Ask, Decision, Members, Outcome, Proposer, ignore_no_response
 from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType
 
-__all__ = ["Decision", "Members", "Outcome", "Paxos", "silent", "unwritten"]
+__all__ = ["Decision", "Members", "Outcome", "Paxos"]
 
 Annotate = Callable[[ConsensusRequest, ConsensusResponse], Awaitable[ConsensusResponse]]
 
@@ -42,7 +42,7 @@ class Paxos:
         examine: Callable[[bytes], Awaitable[tuple[str, ...]]],
         step: Callable[[bytes, bytes], bool] = lambda before, now: False,
         annotate: Annotate | None = None,
-        base: Callable[[AcceptorState, bytes], bytes] = lambda page, document: page.base,
+        base: Callable[[AcceptorState, bytes], bytes] = lambda state, document: state.base,
     ) -> None:
         self._me = me
         self._acceptor_store = acceptor_store
@@ -57,17 +57,17 @@ class Paxos:
         self.decide, self.confirm = proposer.decide, proposer.confirm
 
     @property
-    def in_force(self) -> int:
+    def committed(self) -> int:
         """The number of the committed revision; 0 before the first one."""
-        return self._acceptor_store.page.number
+        return self._acceptor_store.state.number
 
     async def answer(self, sender: str, question: ConsensusRequest) -> ConsensusResponse:
         """Return this node's response to a request."""
         carries_revision = question.matter is RequestType.TELL and question.document
-        if question.number > self.in_force + 1 and not carries_revision:
-            await Deferred.fromCoroutine(self.fetch(sender)).addErrback(silent)
+        if question.number > self.committed + 1 and not carries_revision:
+            await Deferred.fromCoroutine(self.fetch(sender)).addErrback(ignore_no_response)
         if question.matter is RequestType.TELL:
-            answer = self._acceptor.told(question)
+            answer = self._acceptor.exchange_revision(question)
         elif question.matter is RequestType.EXAMINE:
             complaints = await self._examine(question.document)
             answer = self._acceptor.reply(question, complaints=complaints)
@@ -88,7 +88,7 @@ class Paxos:
         return await self.ask_each([*ids], self._poll())
 
     def _poll(self) -> ConsensusRequest:
-        return ConsensusRequest(0, 0, RequestType.TELL, self.in_force + 1, NO_BALLOT)
+        return ConsensusRequest(0, 0, RequestType.TELL, self.committed + 1, NO_BALLOT)
 
     async def ask_each(
         self, ids: list[str], question: ConsensusRequest
@@ -98,7 +98,7 @@ class Paxos:
 
         def ask(id: str) -> Deferred[Any]:
             asked = self._ask_any(id, question)
-            return asked.addCallbacks(lambda one: answers.__setitem__(id, one), silent)
+            return asked.addCallbacks(lambda one: answers.__setitem__(id, one), ignore_no_response)
 
         await gatherResults([ask(id) for id in ids])
         for answer in answers.values():

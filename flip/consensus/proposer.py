@@ -101,13 +101,13 @@ class Proposer:
 
     async def confirm(self) -> Decision:
         """Make sure, with a quorum, that this node knows the latest committed revision."""
-        page = self._acceptor_store.page
-        members = self._members(page.document)
+        state = self._acceptor_store.state
+        members = self._members(state.document)
         # A quorum that has promised nothing shows, without a write, that nothing later is chosen.
         answers = await self._broadcast(members, RequestType.PREPARE, NO_BALLOT, b"")
         if (
             _is_quorum(answers, NO_BALLOT, members)
-            and self._acceptor_store.page.number == page.number
+            and self._acceptor_store.state.number == state.number
         ):
             return Decision(Outcome.DECIDED)
         return await self.decide(lambda _: None)
@@ -121,33 +121,33 @@ class Proposer:
         decision, mine = Decision(Outcome.UNCHANGED), None
         began, attempt = self._clock.seconds(), 0
         while True:
-            page = self._acceptor_store.page
-            if mine is not None and page.number >= mine[0]:
-                if page.document == mine[1] or self._follows(page.document, mine[1]):
+            state = self._acceptor_store.state
+            if mine is not None and state.number >= mine[0]:
+                if state.document == mine[1] or self._follows(state.document, mine[1]):
                     return Decision(Outcome.DECIDED)
                 decision, mine = Decision(Outcome.UNCHANGED), None  # a different one was chosen
             if self._clock.seconds() - began >= LIMIT:
                 return decision
             attempt += 1
-            members, ballot = self._members(page.document), self._next_ballot()
+            members, ballot = self._members(state.document), self._next_ballot()
             promises = await self._broadcast(members, RequestType.PREPARE, ballot, b"")
             self._note_missing(decision, members, promises)
-            if _is_quorum(promises, ballot, members) and self._is_at(page.document):
+            if _is_quorum(promises, ballot, members) and self._is_at(state.document):
                 value = _highest_accepted(promises)
                 if value is None:
                     value = amend(members.base)
                     if value is None:
                         return Decision(Outcome.DECIDED)
-                    decision.outcome, mine = Outcome.UNKNOWN, (page.number + 1, value)
+                    decision.outcome, mine = Outcome.UNKNOWN, (state.number + 1, value)
                 answers = await self._broadcast(members, RequestType.ACCEPT, ballot, value)
                 self._note_missing(decision, members, answers)
-                if _is_quorum(answers, ballot, members) and self._is_at(page.document):
+                if _is_quorum(answers, ballot, members) and self._is_at(state.document):
                     self._acceptor.adopt(self._number(value), value)
-            if self._is_at(page.document):
+            if self._is_at(state.document):
                 await deferLater(self._clock, self._pause(attempt))
 
     def _is_at(self, document: bytes) -> bool:
-        return self._acceptor_store.page.document == document
+        return self._acceptor_store.state.document == document
 
     def _note_missing(self, decision: Decision, members: Members, answers: Answers) -> None:
         decision.missing = tuple(id for id in members.disks if id not in answers)
@@ -158,7 +158,7 @@ class Proposer:
         self, members: Members, matter: RequestType, ballot: Ballot, document: bytes
     ) -> Deferred[dict[str, ConsensusResponse]]:
         """Ask all acceptors; fire with the valid responses once a quorum agrees or all end."""
-        number, answers = self._acceptor_store.page.number + 1, dict[str, ConsensusResponse]()
+        number, answers = self._acceptor_store.state.number + 1, dict[str, ConsensusResponse]()
         question = ConsensusRequest(0, 0, matter, number, ballot, document)
         waiting, done = {*members.disks}, Deferred[dict[str, ConsensusResponse]]()
 
@@ -177,11 +177,13 @@ class Proposer:
                 done.callback(answers)
 
         for id in members.disks:
-            self._ask(id, question).addCallback(heard, id).addErrback(silent).addBoth(ended, id)
+            self._ask(id, question).addCallback(heard, id).addErrback(ignore_no_response).addBoth(
+                ended, id
+            )
         return done
 
     def _next_ballot(self) -> Ballot:
-        self._highest = max(self._highest, self._acceptor_store.page.promised.number) + 1
+        self._highest = max(self._highest, self._acceptor_store.state.promised.number) + 1
         return Ballot(self._highest, self._boot, self._me)
 
     def _pause(self, attempt: int) -> float:
@@ -198,7 +200,7 @@ def _highest_accepted(answers: Answers) -> bytes | None:
     return max(found)[1] if found else None
 
 
-def silent(failure: Failure) -> None:
+def ignore_no_response(failure: Failure) -> None:
     """Ignore a peer that does not respond; log any other failure as a bug."""
     if not failure.check(FlipError, OSError, ConnectError):
         _log.failure("unexpected error in a consensus request", failure)

@@ -20,7 +20,7 @@ from twisted.internet.task import LoopingCall, deferLater
 
 from flip.alarms import Alarm
 from flip.consensus import divergence
-from flip.consensus.acceptor import unwritten
+from flip.consensus.acceptor import log_write_failure
 from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
 from flip.consensus.applier import Configurable, RevisionApplier
@@ -29,7 +29,7 @@ from flip.consensus.bootstrap import diagnose, first_acceptors, first_revision
 from flip.consensus.catch_up import RevisionCatchUp
 from flip.consensus.founders import Founders
 from flip.consensus.paxos import Paxos
-from flip.consensus.proposer import Decision, Members, Outcome, silent
+from flip.consensus.proposer import Decision, Members, Outcome, ignore_no_response
 from flip.consensus.revision import (
     Revision,
     Values,
@@ -49,8 +49,8 @@ from flip.membership.service import Membership
 from flip.observers import isolated
 from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, RequestType
 
-BEAT = 1.0  # seconds between checks for outstanding steps
-HASTE = 0.1  # seconds; the longest random delay before fetching a later revision
+TICK = 1.0  # seconds between checks for outstanding steps
+FETCH_DELAY = 0.1  # seconds; the longest random delay before fetching a later revision
 RELEASE_TIME = 2.0  # seconds for a returned node to learn the revision and release
 FENCE_POLLS, FENCE_PAUSE = 20, 0.05  # per tick, while a fence leaves a resource without an owner
 
@@ -87,7 +87,7 @@ class ConsensusService:
         self._host = host
         self._warn = isolated(warn)
         self._initial_members = Members({}, 0, b"")
-        self._document = acceptor_store.page.document
+        self._document = acceptor_store.state.document
         self.acceptor_set = acceptor_set = AcceptorSet(me, acceptor_store, membership.roster)
         self.discarded: str | None = None
         self.file_note: str | None = None
@@ -124,9 +124,9 @@ class ConsensusService:
     def start(self) -> None:
         """Start answering consensus requests and running the periodic maintenance."""
         self._membership.sync.answers = self._answer
-        self._membership.amend(revision=self.acceptor_set.runs + 1)
+        self._membership.amend(revision=self.acceptor_set.active + 1)
         self._membership.roster.subscribe(self._heard)
-        self._loop.start(BEAT * self._rng.uniform(0.8, 1.2), now=False)
+        self._loop.start(TICK * self._rng.uniform(0.8, 1.2), now=False)
         self._applier.start()
 
     def stop(self) -> None:
@@ -143,18 +143,18 @@ class ConsensusService:
     @property
     def number(self) -> int:
         """The number of the committed revision; 0 before the first one."""
-        return self._acceptor_store.page.number
+        return self._acceptor_store.state.number
 
     @property
     def revision(self) -> Revision | None:
         """The committed revision; None before the first one."""
-        document = self._acceptor_store.page.document
+        document = self._acceptor_store.state.document
         return decode(document) if document else None
 
     @property
     def predecessor(self) -> bytes:
         """The base of the next change: the committed revision, or a forced reconfiguration."""
-        return self._members(self._acceptor_store.page.document).base
+        return self._members(self._acceptor_store.state.document).base
 
     @property
     def alarm(self) -> Alarm | None:
@@ -162,14 +162,14 @@ class ConsensusService:
         return self._applier.alarm
 
     @property
-    def trouble(self) -> str:
+    def problem(self) -> str:
         """The text of `alarm`, or else of a refusal by a peer; empty if there is neither."""
         return str(self.alarm or self._membership.refusals.alarm or "")
 
     @property
     def former(self) -> Mapping[str, Any] | None:
         """The file before the last change; None if there was none, or this node missed it."""
-        former, revision = self._acceptor_store.page.former, self.revision
+        former, revision = self._acceptor_store.state.former, self.revision
         if not former or revision is None:
             return None
         file = decode(former).file
@@ -178,17 +178,17 @@ class ConsensusService:
     @property
     def base(self) -> Values | None:
         """The base of a reload; see `flip.consensus.base`."""
-        return base_of(self._acceptor_store.page)
+        return base_of(self._acceptor_store.state)
 
     @property
     def has_base(self) -> bool:
         """True if the base is known."""
-        return bool(self._acceptor_store.page.base)
+        return bool(self._acceptor_store.state.base)
 
     @property
-    def page(self) -> AcceptorState:
+    def state(self) -> AcceptorState:
         """A snapshot of the node's consensus state."""
-        return self._acceptor_store.page
+        return self._acceptor_store.state
 
     def accept(self, file: Values, precedence: int = 0, reloaded: bytes = b"") -> Deferred[None]:
         """Make cluster-wide settings the base; fires when that is durable or has failed.
@@ -198,11 +198,11 @@ class ConsensusService:
         """
         return self._acceptor_store.write(
             base=encode(file),
-            base_revision=reflected(self.page, file),
+            base_revision=reflected(self.state, file),
             reloaded=reloaded,
             own_file="",
-            precedence=max(precedence, self.page.precedence),
-        ).addErrback(unwritten)
+            precedence=max(precedence, self.state.precedence),
+        ).addErrback(log_write_failure)
 
     @property
     def without_vote(self) -> list[str]:
@@ -213,7 +213,7 @@ class ConsensusService:
     @property
     def majority_lost(self) -> bool:
         """True if a majority is permanently lost, so a change is a forced reconfiguration."""
-        return self.predecessor != self._acceptor_store.page.document
+        return self.predecessor != self._acceptor_store.state.document
 
     def behind(self) -> list[str]:
         """Return the peers that are not known to run the committed revision."""
@@ -250,7 +250,7 @@ class ConsensusService:
         decision = None
         while decision is None:
             base = self.predecessor
-            wanted = await self._acceptor_store.elsewhere(partial(_amended, amend, base))
+            wanted = await self._acceptor_store.in_thread(partial(_amended, amend, base))
             if wanted is None:
                 return Decision(Outcome.DECIDED)
             check_size(encode(wanted))
@@ -263,8 +263,8 @@ class ConsensusService:
 
     async def _explained(self, decision: Decision) -> Decision:
         """Add a firewall hint for acceptors that are alive but did not respond."""
-        silent_ones = [id for id in decision.missing if id not in self.without_vote]
-        hints = await diagnose(self._membership, self._clock, silent_ones)
+        silent = [id for id in decision.missing if id not in self.without_vote]
+        hints = await diagnose(self._membership, self._clock, silent)
         decision.complaints = hints | {**decision.complaints}
         return decision
 
@@ -298,7 +298,7 @@ class ConsensusService:
         founders, confirmed = self.founders.disks, self._membership.roster.confirmed
         self._initial_members = first_acceptors(revision, founders, confirmed)
         founded = self._initial_members.disks == founders
-        decision = await self._paxos.decide(lambda page: None if page else encode(revision))
+        decision = await self._paxos.decide(lambda state: None if state else encode(revision))
         if not self.number:
             reasons = (
                 f"{id}: {decision.complaints.get(id, 'no response')}" for id in decision.missing
@@ -312,7 +312,7 @@ class ConsensusService:
         return self.acceptor_set.deciding(document) if document else self._initial_members
 
     def _own_answer(self) -> ConsensusResponse:
-        return self._host.annotate(ConsensusResponse(0, 0, self.page.disk, self.number, NO_BALLOT))
+        return self._host.annotate(ConsensusResponse(0, 0, self.state.disk, self.number, NO_BALLOT))
 
     def _answer(self, sender: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
         if question.disk:
@@ -349,13 +349,15 @@ class ConsensusService:
             self.founders.heard(change.member)
         if record is not None and record.revision > self.number + 1 and not self._fetching:
             self._fetching = True
-            self._clock.callLater(self._rng.uniform(0, HASTE), self._fetch, change.member)
+            self._clock.callLater(self._rng.uniform(0, FETCH_DELAY), self._fetch, change.member)
 
     def _fetch(self, member: str) -> None:
         def ended(_: object) -> None:
             self._fetching = False
 
-        Deferred.fromCoroutine(self._paxos.fetch(member)).addErrback(silent).addBoth(ended)
+        Deferred.fromCoroutine(self._paxos.fetch(member)).addErrback(ignore_no_response).addBoth(
+            ended
+        )
 
     def _learnt(self, number: int, document: bytes) -> None:
         replaced, self._document = self._document, document
@@ -369,11 +371,11 @@ class ConsensusService:
 
     def _tick(self) -> None:
         self._applier.catch_up()
-        self._catch_up.beat(self.revision)
+        self._catch_up.tick(self.revision)
         self.founders.tick()
-        if self.founders.has_outdated and self._membership.settled and not self._stepping:
+        if self.founders.has_outdated and self._membership.ready and not self._stepping:
             self._begin(self._protect_file())
-        before, self._accepted = self._accepted, self._acceptor_store.page.accepted
+        before, self._accepted = self._accepted, self._acceptor_store.state.accepted
         if before is not None and before == self._accepted and self._may_step():
             # The proposal may be chosen, and the only node that knows it may be dead.
             self._begin(self._paxos.decide(lambda _: None))
@@ -386,7 +388,7 @@ class ConsensusService:
 
     def _may_step(self) -> bool:
         revision = self.revision
-        ready = self._loop.running and self._membership.settled and not self._stepping
+        ready = self._loop.running and self._membership.ready and not self._stepping
         return ready and revision is not None and self._me in revision.members
 
     def _advance(self) -> None:
@@ -423,7 +425,7 @@ class ConsensusService:
         deciding.addBoth(ended)
 
     async def _decide(self, base: bytes, step: Step) -> None:
-        wanted = await self._acceptor_store.elsewhere(step)
+        wanted = await self._acceptor_store.in_thread(step)
         if not await self._applier.blockers(wanted):
             await self._propose(base, wanted)
 

@@ -10,7 +10,7 @@ import msgspec
 from flip.config.build import layout
 from flip.config.changes.withdrawn import given_up
 from flip.config.values import ERA
-from flip.consensus.default_owners import at_home
+from flip.consensus.default_owners import default_owners_after
 from flip.consensus.fences import fences_after
 from flip.consensus.revision import (
     REMEMBERED,
@@ -33,7 +33,9 @@ def after(before: Revision, document: bytes, **changes: Any) -> Revision:
     now = msgspec.structs.replace(before, number=before.number + 1, earlier=earlier, **changes)
     if now.file is not before.file:
         now = msgspec.structs.replace(now, withdrawn=_withdrawn(before, now))
-    return with_revoked(msgspec.structs.replace(now, homes=at_home(before, now)), before.keys)
+    return with_revoked(
+        msgspec.structs.replace(now, homes=default_owners_after(before, now)), before.keys
+    )
 
 
 def _withdrawn(before: Revision, now: Revision) -> dict[str, int]:

@@ -49,7 +49,7 @@ class LeaseTransport:
 
     def renews(self, to: str) -> bool:
         """Return whether a voter supports `GrantRenewal`."""
-        return to == self.me or self._protocol.speaks(to) > OLDEST_VERSION
+        return to == self.me or self._protocol.peer_version(to) > OLDEST_VERSION
 
     def release(self, to: str, system: str, points: Collection[Numbered]) -> None:
         """Notify a voter that these claims of this node have ended."""

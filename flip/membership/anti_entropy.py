@@ -83,14 +83,12 @@ class AntiEntropy:
             if self._large and (peers := self._quorum_tracker.to_sync()):
                 # Other peers probably agree too, and a ping shows that without an exchange.
                 self._probe(self._rng.sample(peers, min(FOLLOW_UPS, len(peers))))
-        elif not (
-            self._large or self._quorum_tracker.settled or self._quorum_tracker.in_sync(peer)
-        ):
+        elif not (self._large or self._quorum_tracker.ready or self._quorum_tracker.in_sync(peer)):
             self._try(peer)
 
-    def look(self) -> None:
+    def start_due(self) -> None:
         """Start the exchanges that are due: for divergence, lost quorum, retries and claims."""
-        if self._quorum_tracker.settled and not (
+        if self._quorum_tracker.ready and not (
             self._digests.differing or self._failing() or self._roster.unread
         ):
             return
@@ -98,11 +96,11 @@ class AntiEntropy:
             if self._busy() and self._now - self._began < self._pause:
                 return
             self._continue_initial_sync()
-        signs, patience = self._quorum_tracker.last_sign, 2 * self._interval
+        replies, patience = self._quorum_tracker.last_direct_reply, 2 * self._interval
         overdue = [
             (since, peer)
             for peer, since in self._digests.differing.items()
-            if signs.get(peer, since) - since >= patience
+            if replies.get(peer, since) - since >= patience
             and self._quorum_tracker.reachable.get(peer)
             and self._may_try(peer)
         ]
@@ -131,7 +129,7 @@ class AntiEntropy:
 
     @property
     def _is_cut_off(self) -> bool:
-        return not (self._quorum_tracker.in_touch or self._quorum_tracker.starting)
+        return not (self._quorum_tracker.has_quorum or self._quorum_tracker.starting)
 
     @property
     def _large(self) -> bool:
@@ -165,7 +163,7 @@ class AntiEntropy:
     @property
     def _pause(self) -> float:
         """Seconds between attempts, scaled by the local health multiplier."""
-        return self._interval * self._health.stretch
+        return self._interval * self._health.multiplier
 
     def _try(self, peer: str) -> None:
         if self._may_try(peer):

@@ -36,7 +36,7 @@ from flip.wire.messages import (
 )
 from flip.wire.seal import OLDEST_VERSION, Opened, Seal, Transport
 
-COMPLAINT_PAUSE = 10.0  # seconds between log lines about the same kind of problem
+LOG_PAUSE = 10.0  # seconds between log lines about the same kind of problem
 SHOW_PAUSE = 1.0  # seconds between packets that send a member its own newer record
 # seconds; each renumbering loses the packets that the new counter overtakes
 RENUMBERING_PAUSE = 1.0
@@ -47,7 +47,7 @@ Answer = Callable[[str, Any], None]
 _log = Logger()
 
 
-def news_room(max_packet: int, overhead: int, ids: Iterable[str]) -> int:
+def piggyback_room(max_packet: int, overhead: int, ids: Iterable[str]) -> int:
     """Return the bytes that the largest message leaves for piggybacked updates.
 
     :param overhead: bytes added by encryption.
@@ -139,11 +139,11 @@ class GossipProtocol(DatagramProtocol):
         record = member.record
         # Until this run's record arrives, assume that the peer may be an older version of flip.
         has_record = record is not None and record.boot == opened.boot
-        self._seal.speak(sender, record.protocol if record and has_record else OLDEST_VERSION)
+        self._seal.set_version(sender, record.protocol if record and has_record else OLDEST_VERSION)
         incarnation = member.incarnation
         if message.incarnation < incarnation:
             self._show_its_own_record(sender)
-        if message.updates or message.incarnation > member.heard:
+        if message.updates or message.incarnation > member.reported_incarnation:
             self._roster.merge(message.updates, sender)
             self._roster.witness(sender, message.incarnation)
             incarnation = member.incarnation
@@ -182,9 +182,9 @@ class GossipProtocol(DatagramProtocol):
         if len(self._roster.others) > SMALL:
             self.differing = dict.fromkeys(self.differing, self._clock.seconds())
 
-    def speaks(self, peer: str) -> int:
+    def peer_version(self, peer: str) -> int:
         """Return the newest protocol version that the current run of `peer` is known to support."""
-        return self._seal.spoken(peer)
+        return self._seal.version_for(peer)
 
     def renumber(self) -> None:
         """Advance the packet counter, in case a peer rejects this node's packets as replays."""
@@ -276,7 +276,7 @@ class GossipProtocol(DatagramProtocol):
                 count=self.traffic[f"dropped_{cause}"],
             )
 
-    def _rate_limit_allows(self, topic: str, pause: float = COMPLAINT_PAUSE) -> bool:
+    def _rate_limit_allows(self, topic: str, pause: float = LOG_PAUSE) -> bool:
         now = self._clock.seconds()
         last = self._last_allowed.get(topic)
         if last is not None and now - last < pause:

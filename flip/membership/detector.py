@@ -67,7 +67,7 @@ class Detector:
         roster: Roster,
         quorum_tracker: QuorumTracker,
         health: Health,
-        questions: ProbeTransport,
+        transport: ProbeTransport,
         *,
         interval: float,
         per_interval: int,
@@ -81,7 +81,7 @@ class Detector:
         self._roster = roster
         self._quorum_tracker = quorum_tracker
         self._health = health
-        self._questions = questions
+        self._transport = transport
         self._per_interval = per_interval
         self._timeout = timeout
         self._judged = judged
@@ -160,25 +160,25 @@ class Detector:
         """Reduce the rate of triggered probes, because this node is overloaded."""
         self._limiter.slow_down()
 
-    def ask_anew(self) -> None:
+    def probe_all_again(self) -> None:
         """Abort all probes and probe every peer again, because earlier evidence is stale."""
         for probe in list(self._probes.values()):
             probe.stop()
         self.probe_soon(self._roster.others)
 
-    def hear_out(self) -> None:
+    def probe_unacknowledged(self) -> None:
         """Probe every peer that has not responded in the current epoch.
 
         A running probe of an unreachable peer is restarted: it cannot lead to a vote (see
         `_missed`), and the local health multiplier may have made it long.
         """
-        unheard = self._quorum_tracker.unheard()
-        for id in unheard:
+        unacknowledged = self._quorum_tracker.unacknowledged()
+        for id in unacknowledged:
             if id in self._probes and self._quorum_tracker.reachable.get(id) is False:
                 self._probes[id].stop()
-        self.probe_soon(unheard)
+        self.probe_soon(unacknowledged)
 
-    def ask_somebody(self) -> None:
+    def ping_unreachable(self) -> None:
         """Ping one random peer that is not known to be reachable, regardless of the rotation."""
         if self._load.sheds:
             return
@@ -193,7 +193,7 @@ class Detector:
             else:
                 self._probe(id)
 
-    def sign_of_life(self, id: str) -> None:
+    def heard_from(self, id: str) -> None:
         """Probe a member that was not known to be reachable and has just sent a packet."""
         running = self._probes.get(id)
         if running is not None:
@@ -224,7 +224,7 @@ class Detector:
     def _is_calm(self) -> bool:
         """Return whether this node is ready and healthy, and has no sign of a failed peer."""
         tracker = self._quorum_tracker
-        return tracker.settled and not (
+        return tracker.ready and not (
             self._health.score or tracker.silent_since or self._roster.absent
         )
 
@@ -254,10 +254,10 @@ class Detector:
             self._clock,
             id,
             self._roster[id].incarnation,
-            self._timeout * self._health.stretch,
-            ping=self._questions.ping,
+            self._timeout * self._health.multiplier,
+            ping=self._transport.ping,
             ask_others=self._ask_others,
-            doubt=self._doubt,
+            doubt=self._start_sweep,
             overdue=self._overdue(id, already=overdue),
             alert=in_rotation,
             once=self._load.pings_once(id, self._timeout),
@@ -312,11 +312,11 @@ class Detector:
         probe.nacks_due = probe.nacks_due or (bool(able) and probe.tries < TRIES)
         # An indirect probe costs five datagrams, so a slow node asks fewer helpers.
         count = max(1, HELPERS - self._health.score)
-        self._questions.ping_req(probe, self._rng.sample(able, min(count, len(able))))
+        self._transport.ping_req(probe, self._rng.sample(able, min(count, len(able))))
 
     def _ended(self, verdict: Verdict, probe: Probe) -> None:
         del self._probes[probe.target]
-        self._questions.forget(probe)
+        self._transport.forget(probe)
         if verdict is Verdict.ANSWERED:
             self._health.improve()
         elif verdict is Verdict.MISSED:
@@ -328,32 +328,32 @@ class Detector:
             self.probe_soon((probe.target,))
         self._sweep.ended(probe.target, missed=verdict is Verdict.MISSED)
         # An ack cannot change the quorum or the readiness of a node that has both.
-        if verdict is not Verdict.ANSWERED or not self._quorum_tracker.settled:
+        if verdict is not Verdict.ANSWERED or not self._quorum_tracker.ready:
             self._judged()
 
     def _missed(self, probe: Probe) -> None:
-        if probe.nacks_due and not probe.helped and self._quorum_tracker.in_touch:
+        if probe.nacks_due and not probe.helped and self._quorum_tracker.has_quorum:
             # Without quorum, no helper is expected to respond and no vote can be cast.
             self._health.worsen("no peer responded to indirect probe requests")
         # A probe that began without quorum may have failed because of this node's own network.
-        in_touch = (
-            self._quorum_tracker.in_touch and probe.began >= self._quorum_tracker.in_touch_since
+        has_quorum = (
+            self._quorum_tracker.has_quorum and probe.began >= self._quorum_tracker.quorum_since
         )
         self._quorum_tracker.missed(probe.target, probe.began)
         # A witness reply from early in the probe proves nothing: a link shared by the witness and
         # the target may have failed since.
         witnessed = self._quorum_tracker.witnessed(probe.midway)
-        if in_touch and (probe.once or self._load.hesitates(probe.target, self._timeout)):
+        if has_quorum and (probe.once or self._load.hesitates(probe.target, self._timeout)):
             if not self._load.is_unknown(probe.target):
                 self.probe_soon((probe.target,))
-        elif in_touch and self._hears_others(probe.began, probe.target, witnessed):
+        elif has_quorum and self._others_replied(probe.began, probe.target, witnessed):
             self._vote(probe.target, probe.accused, witnessed)
-        elif self._quorum_tracker.in_touch and not in_touch:
+        elif self._quorum_tracker.has_quorum and not has_quorum:
             self.probe_soon((probe.target,))
 
-    def _hears_others(self, since: float, suspect: str, witnessed: bool) -> bool:
+    def _others_replied(self, since: float, suspect: str, witnessed: bool) -> bool:
         needed = min(self._quorum_tracker.needed_to_vote(witnessed=witnessed) - 1, OTHERS)
-        return self._quorum_tracker.signs_since(since, other_than=suspect) >= needed
+        return self._quorum_tracker.replies_since(since, other_than=suspect) >= needed
 
     def _vote(self, suspect: str, incarnation: int, witnessed: bool) -> None:
         # Once a quorum has voted, further votes only add traffic.
@@ -361,18 +361,20 @@ class Detector:
             voters = (self._roster.me, WITNESS) if witnessed else (self._roster.me,)
             self._roster.accuse(suspect, incarnation, voters)
 
-    def _doubt(self, probe: Probe) -> None:
+    def _start_sweep(self, probe: Probe) -> None:
         if self._quorum_tracker.reachable.get(probe.target, True):
-            self._sweep.doubt(probe.target)
+            self._sweep.start(probe.target)
 
     def _candidates(self) -> list[str]:
         """Return the members worth sweeping: not seen recently, and not being probed."""
         recently = self._clock.seconds() - self._timeout / 3
-        left, last_sign = self._roster.left, self._quorum_tracker.last_sign
+        left, last_direct_reply = self._roster.left, self._quorum_tracker.last_direct_reply
         return [
             id
             for id in self._roster.others
-            if id not in self._probes and id not in left and last_sign.get(id, -1.0) < recently
+            if id not in self._probes
+            and id not in left
+            and last_direct_reply.get(id, -1.0) < recently
         ]
 
     def _changed(self, change: Change) -> None:
@@ -380,7 +382,7 @@ class Detector:
             return
         self.grace.learn(change)
         if change.state is State.LEFT:
-            self._quorum_tracker.parted(change.member)
+            self._quorum_tracker.member_left(change.member)
             self._sweep.ended(change.member, missed=False)
         accused = change.new_votes - {self._roster.me} and self._roster.me not in change.votes
         if accused and self._load.follows(change.member):
@@ -426,9 +428,9 @@ class Detector:
         recently = now - self._timeout - self._rounds.interval
         witnessed = self._quorum_tracker.witnessed(recently)
         if (
-            self._quorum_tracker.in_touch
+            self._quorum_tracker.has_quorum
             and not self._load.sheds
-            and self._hears_others(recently, suspect, witnessed)
+            and self._others_replied(recently, suspect, witnessed)
         ):
             self._early_votes[suspect] = now
             self._vote(suspect, self._roster[suspect].incarnation, witnessed)

@@ -22,7 +22,7 @@ from flip.wire.messages import Ack, Gossip, Nack, Ping, PingReq
 
 # Limit of concurrent indirect probes for one requester, which has four indirect tries per probe and
 # spreads them over several helpers.
-ERRANDS = 64
+MAX_INDIRECT_PROBES = 64
 
 
 @dataclass(slots=True)
@@ -49,7 +49,7 @@ class Exchange:
     :param timeout: the probe timeout, in seconds.
     :param keeps_up: returns whether this node has the capacity to run indirect probes.
     :param asked_about: called with the target of an indirect probe that a peer requested.
-    :param sign_of_life: called with a member that pings this node but is not known to be reachable.
+    :param heard_from: called with a member that pings this node but is not known to be reachable.
     :param pinged: called with the sender and the `response` of every ping; returns the `challenge`
         for the ack.
     :param acked: called with a member that has just sent this node a valid ack.
@@ -66,7 +66,7 @@ class Exchange:
         *,
         keeps_up: Callable[[], bool],
         asked_about: Callable[[str], None],
-        sign_of_life: Callable[[str], None],
+        heard_from: Callable[[str], None],
         acked: Callable[[str], None],
         pinged: Callable[[str, int], int] = lambda member, response: 0,
     ) -> None:
@@ -78,7 +78,7 @@ class Exchange:
         self._timeout = timeout
         self._keeps_up = keeps_up
         self._asked_about = asked_about
-        self._sign_of_life = sign_of_life
+        self._heard_from = heard_from
         self._acked = acked
         self._pinged = pinged
         self._challenges: dict[str, int] = {}
@@ -114,8 +114,8 @@ class Exchange:
         It also fires after a fifth of `ping_timeout`, because a slower link fails its probes, and
         at once if the member has recently been reachable only indirectly.
         """
-        direct = self._quorum_tracker.last_ack.get(member)
-        latest = self._quorum_tracker.last_word.get(member, 0.0)
+        direct = self._quorum_tracker.last_direct_ack.get(member)
+        latest = self._quorum_tracker.last_any_ack.get(member, 0.0)
         if direct is None or latest - direct > self._timeout:
             return succeed(None)
         ping = Probe(
@@ -170,7 +170,7 @@ class Exchange:
         me, challenge = self._roster.me, self._pinged(sender, ping.response)
         self._protocol.ack(sender, ping.nonce, me, self._roster[me].incarnation, challenge)
         if not self._quorum_tracker.reachable.get(sender):
-            self._sign_of_life(sender)
+            self._heard_from(sender)
 
     def _ack_received(self, sender: str, ack: Ack) -> None:
         if ack.challenge:
@@ -186,8 +186,8 @@ class Exchange:
             self._quorum_tracker.acked(sender, request.sent)
         else:
             self._roster.witness(ack.target, ack.target_incarnation)
-            self._quorum_tracker.signed(sender, request.sent)
-            self._quorum_tracker.vouched(ack.target, request.sent)
+            self._quorum_tracker.replied(sender, request.sent)
+            self._quorum_tracker.mark_reachable(ack.target, request.sent)
             request.probe.helped.add(sender)
         request.probe.answered()
         self._acked(sender)
@@ -196,12 +196,12 @@ class Exchange:
         request = self._requests.get(nack.nonce)
         if request is not None and request.asked == sender != request.probe.target:
             request.probe.helped.add(sender)
-            self._quorum_tracker.signed(sender, request.sent)
+            self._quorum_tracker.replied(sender, request.sent)
 
     def _ping_req_received(self, sender: str, request: PingReq) -> None:
         if request.target not in self._roster or request.target == self._roster.me:
             return
-        if self._indirect_counts[sender] >= ERRANDS:
+        if self._indirect_counts[sender] >= MAX_INDIRECT_PROBES:
             return  # the requester sees packet loss, and asks other helpers too
         if not self._keeps_up():
             # An overloaded node would reply late and delay its own probes further. On a crowded

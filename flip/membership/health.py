@@ -40,7 +40,7 @@ class Health:
         self._calm = CALM
 
     @property
-    def stretch(self) -> int:
+    def multiplier(self) -> int:
         """The local health multiplier, 1 to 4, by which probe timeouts are scaled."""
         return 1 + self.score
 
@@ -52,7 +52,7 @@ class Health:
     @property
     def backoff(self) -> float:
         """The seconds over which a node of a large cluster coalesces work; 0 unless it lags."""
-        return 0.0 if self.keeps_up else BACKOFF * self.stretch
+        return 0.0 if self.keeps_up else BACKOFF * self.multiplier
 
     def worsen(self, reason: str) -> None:
         """Raise the score after a failure that this node itself may have caused."""
@@ -61,18 +61,18 @@ class Health:
             _log.info(
                 "this node may be slow ({reason}): probe timeouts are multiplied by {stretch}",
                 reason=reason,
-                stretch=self.stretch,
+                stretch=self.multiplier,
             )
 
-    def late(self, silence: float) -> None:
-        """Record that the event loop was stalled for up to `silence` seconds."""
+    def late(self, stall: float) -> None:
+        """Record that the event loop was stalled for up to `stall` seconds."""
         now = self._seconds()
         if now - self._late < 2 * self._calm:
             self._calm = min(LONGEST_CALM, 2 * self._calm)
         else:
             self._calm = CALM
         self._late = now
-        self.worsen(f"event loop stalled for {silence:.1f} s")
+        self.worsen(f"event loop stalled for {stall:.1f} s")
 
     def improve(self) -> None:
         """Lower the score after a successful probe, unless the event loop lagged recently.
@@ -131,11 +131,11 @@ class LagMonitor:
     def check(self) -> None:
         """Check for a stall now, because after one the socket may be read before the next tick."""
         now = self._clock.seconds()
-        silence, self._last = now - self._last, now
+        stall, self._last = now - self._last, now
         if now - self._due > LATE and self._loop.running:
             self.lateness.add(now - self._due)
             self._due = now + self._period
-            self._late(silence)
+            self._late(stall)
 
     def _tick(self) -> None:
         now = self._clock.seconds()

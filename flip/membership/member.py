@@ -60,7 +60,7 @@ class Member:
     update: Update = field(default_factory=lambda: Update(""))
 
     @property
-    def heard(self) -> int:
+    def reported_incarnation(self) -> int:
         """The highest incarnation in the member's own records or packets, or 0 if none was seen."""
         record, witnessed = self.record, self.witnessed
         if record is None or record.incarnation < witnessed:
@@ -82,14 +82,14 @@ class Member:
         return self.record is not None and self.record.incarnation < self.witnessed
 
     @property
-    def garbled(self) -> bool:
+    def has_malformed_claims(self) -> bool:
         """True if the claims that belong to the record are malformed."""
         return not (self.body is None or self.claims is not None or self.missing or self.outdated)
 
     @property
     def votes(self) -> frozenset[str]:
         """The current failure votes; votes against an earlier incarnation do not count."""
-        if not self.voters or self.accused >= self.heard:
+        if not self.voters or self.accused >= self.reported_incarnation:
             return self.voters
         return frozenset()
 
@@ -109,12 +109,12 @@ def enough(votes: frozenset[str], quorum: int) -> bool:
     return len(votes) >= quorum or OPERATOR in votes
 
 
-def spoken(votes: Iterable[str]) -> list[str]:
+def voter_names(votes: Iterable[str]) -> list[str]:
     """Return the voters' display names, sorted by ID."""
-    return [_SPOKEN.get(voter, voter) for voter in sorted(votes)]
+    return [_PSEUDO_VOTER_NAMES.get(voter, voter) for voter in sorted(votes)]
 
 
-_SPOKEN = {WITNESS: "the witness", OPERATOR: "an operator"}
+_PSEUDO_VOTER_NAMES = {WITNESS: "the witness", OPERATOR: "an operator"}
 
 
 class Change(msgspec.Struct, frozen=True):

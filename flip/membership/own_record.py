@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from flip.log import Logger
-from flip.membership.member import OUTSIDERS, spoken
+from flip.membership.member import OUTSIDERS, voter_names
 from flip.membership.roster import Change, Claims, Roster, supersedes
 from flip.wire.claims import claims_hash, encode_claims
 from flip.wire.messages import INCARNATIONS, Record, Status, Update
@@ -33,8 +33,8 @@ class OwnRecord:
     :param published: called after each change of the record, with the members most affected.
     :param raised: called with each new incarnation before it is published, and with the voters
         whose votes it refutes.
-    :param doubled: called once for each other live process with this ID, with whether this process
-        started later. The later process stops raising its incarnation.
+    :param duplicate_found: called once for each other live process with this ID, with whether this
+        process started later. The later process stops raising its incarnation.
     """
 
     def __init__(
@@ -45,7 +45,7 @@ class OwnRecord:
         *,
         published: Callable[[frozenset[str]], None],
         raised: Callable[[int, frozenset[str]], None],
-        doubled: Callable[[bool], None],
+        duplicate_found: Callable[[bool], None],
     ) -> None:
         self.record = record
         self.claims: Claims = {}
@@ -54,10 +54,10 @@ class OwnRecord:
         self._body = b""
         self._published = published
         self._raised = raised
-        self._doubled = doubled
+        self._duplicate_found = duplicate_found
         self._leapt: set[int] = set()  # boot IDs of the runs that this node has leapt above
-        self._doubles: set[int] = set()
-        self._gives_way = False
+        self._duplicates: set[int] = set()
+        self._must_exit = False
         self._exhausted = False
         self._raised(record.incarnation, frozenset())
         self._declare(frozenset())
@@ -125,18 +125,18 @@ class OwnRecord:
         record = me.record
         foreign = record if record is not None and supersedes(record, self.record) else None
         if foreign is not None and foreign.boot in self._leapt | {self.record.boot}:
-            self._meet_double(foreign)
+            self._note_duplicate(foreign)
         seen = max(me.incarnation, me.accused)
         overtaken = seen > self.record.incarnation or foreign is not None
-        if (overtaken or me.voters) and not self._gives_way:
+        if (overtaken or me.voters) and not self._must_exit:
             self._raise_above(seen, me.voters, foreign)
 
-    def _meet_double(self, foreign: Record) -> None:
-        if foreign.boot in self._doubles:
+    def _note_duplicate(self, foreign: Record) -> None:
+        if foreign.boot in self._duplicates:
             return
-        self._doubles.add(foreign.boot)
-        self._gives_way = (self.record.birth, self.record.boot) > (foreign.birth, foreign.boot)
-        self._doubled(self._gives_way)
+        self._duplicates.add(foreign.boot)
+        self._must_exit = (self.record.birth, self.record.boot) > (foreign.birth, foreign.boot)
+        self._duplicate_found(self._must_exit)
 
     def _raise_above(self, seen: int, voters: frozenset[str], foreign: Record | None) -> None:
         leaps = foreign is not None and foreign.boot not in self._leapt
@@ -152,7 +152,7 @@ class OwnRecord:
         _log.info(
             "raised incarnation to {incarnation}: {reason}",
             incarnation=incarnation,
-            reason=f"refuting failure votes from {', '.join(spoken(voters))}"
+            reason=f"refuting failure votes from {', '.join(voter_names(voters))}"
             if voters
             else "saw a conflicting record of this node",
         )

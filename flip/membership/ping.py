@@ -145,9 +145,9 @@ class Pinger:
         self._rng = rng
         self._opening = opening
         self._answered: Answered | None = None
-        self._lines: dict[int, _IcmpReader] = {}
+        self._readers: dict[int, _IcmpReader] = {}
         self._asking: set[str] = set()
-        self._troubles: dict[str, str] = {}  # last error per address, cleared by a reply
+        self._errors: dict[str, str] = {}  # last error per address, cleared by a reply
 
     def start(self, answered: Answered) -> None:
         """Start listening; `answered` is called with the address and nonce of each reply."""
@@ -160,10 +160,10 @@ class Pinger:
         self._asking.add(address)
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         try:
-            line = self._lines.get(family)
-            if line is None:
-                line = self._lines[family] = self._open(family)
-            line.send(address, nonce)
+            reader = self._readers.get(family)
+            if reader is None:
+                reader = self._readers[family] = self._open(family)
+            reader.send(address, nonce)
         except CannotPing as error:
             self._note(address, str(error))
         except OSError as error:
@@ -172,23 +172,23 @@ class Pinger:
     def stop(self) -> None:
         """Close the sockets and stop sending."""
         self._answered = None
-        lines, self._lines = list(self._lines.values()), {}
-        for line in lines:
-            line.close()
+        readers, self._readers = list(self._readers.values()), {}
+        for reader in readers:
+            reader.close()
 
     @property
     def trouble(self) -> str | None:
         """The last known error of each failing address, or None if there is none."""
-        return "; ".join(f"{address}: {text}" for address, text in self._troubles.items()) or None
+        return "; ".join(f"{address}: {text}" for address, text in self._errors.items()) or None
 
     def _open(self, family: int) -> _IcmpReader:
-        line = _IcmpReader(self._reactor, self._rng, family, self._opening(family), self)
-        self._reactor.addReader(line)
-        return line
+        reader = _IcmpReader(self._reactor, self._rng, family, self._opening(family), self)
+        self._reactor.addReader(reader)
+        return reader
 
     def answered(self, address: str, nonce: int) -> None:
         """Clear the address's error and pass an echo reply on to the listener."""
-        self._troubles.pop(address, None)
+        self._errors.pop(address, None)
         if self._answered is not None:
             self._answered(address, nonce)
 
@@ -201,8 +201,8 @@ class Pinger:
             self._note(address, text)
 
     def _note(self, address: str, text: str) -> None:
-        if self._troubles.get(address) != text:
-            self._troubles[address] = text
+        if self._errors.get(address) != text:
+            self._errors[address] = text
             _log.warn("cannot ping {address}: {text}", address=address, text=text)
 
 

@@ -21,7 +21,7 @@ from flip.log import Logger
 
 LARGEST = 8192  # bytes; `max_packet` cannot be set higher
 BURST = 512  # datagrams read from the socket at once; a burst of junk costs 2 ms
-TURN = 0.02  # seconds of processing before yielding to timers
+TIME_SLICE = 0.02  # seconds of processing before yielding to timers
 LEAST = 32  # datagrams that may overrun a turn, so that a node short of CPU still drains its queue
 LONGEST = 0.25  # seconds after which even those yield, because a longer turn would become a stall
 CONGESTED = 0.5  # seconds of continuous backlog after which the newest datagram is handled first
@@ -62,7 +62,7 @@ class GossipPort(Port):
         mark(self.socket)
 
     def doRead(self) -> None:
-        """Process pending datagrams for one `TURN`."""
+        """Process pending datagrams for one `TIME_SLICE`."""
         try:
             self._read()
         except Exception:  # noqa: BLE001 - it must not close the port
@@ -76,7 +76,7 @@ class GossipPort(Port):
         self._receive(BURST if congested else BURST - len(waiting), now)
         handled = 0
         try:
-            while waiting and now - began < (LONGEST if handled < LEAST else TURN):
+            while waiting and now - began < (LONGEST if handled < LEAST else TIME_SLICE):
                 arrived, (datagram, address) = waiting.pop() if congested else waiting.popleft()
                 if now - arrived < STALE:
                     handled += 1

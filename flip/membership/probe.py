@@ -66,7 +66,7 @@ class Probe:
         self._clock = clock
         self._ping = ping
         self._ask_others = ask_others
-        self._doubt = doubt
+        self._on_suspicion = doubt
         self.tries = 0
         self._nudged = False
         self._verdict: Deferred[Verdict] = Deferred()
@@ -153,7 +153,7 @@ class Probe:
         self._ping(self)
         if self.tries > DIRECT_ONLY:
             if self.tries == DIRECT_ONLY + 1:
-                self._doubt(self)
+                self._on_suspicion(self)
             self._ask_others(self)
 
     def _expire(self) -> None:

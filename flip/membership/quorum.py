@@ -1,7 +1,7 @@
 """Quorum and readiness tracking, which decides whether this node may act.
 
-A node has quorum (`in_touch`, R1) when enough members respond to show that it is not the one that
-is isolated. It is ready (`settled`) once it has also synchronized with a quorum and every member
+A node has quorum (`has_quorum`, R1) when enough members respond to show that it is not the one that
+is isolated. It is ready (`ready`) once it has also synchronized with a quorum and every member
 has had one full probe to respond. The wait keeps the first two nodes that reconnect after a total
 partition from voting down a healthy third.
 """
@@ -42,8 +42,10 @@ def can_vote_down(config: Config, voters: int, *, witnessed: bool) -> bool:
     Members that are confirmed down count towards quorum, but they cast no votes.
     """
     servers, witness = len(config.servers), None if config.witness is None else witnessed
-    heard = min(nodes_needed(servers, config.quorum, witnessed=witness), OTHERS + 1)
-    return voters >= max(heard, votes_needed(servers, config.quorum, witnessed=bool(witness)))
+    reported_incarnation = min(nodes_needed(servers, config.quorum, witnessed=witness), OTHERS + 1)
+    return voters >= max(
+        reported_incarnation, votes_needed(servers, config.quorum, witnessed=bool(witness))
+    )
 
 
 def _needed(servers: int, quorum: int, witnessed: bool | None, confirmed: int) -> int:
@@ -81,15 +83,15 @@ class QuorumTracker:
         self._witness = witness
         # The epoch is the time before which evidence is stale.
         self.epoch = seconds()
-        self.in_touch = False
-        self.settled = False
-        self.in_touch_since = self.epoch
+        self.has_quorum = False
+        self.ready = False
+        self.quorum_since = self.epoch
         self.reachable: dict[str, bool] = {}
         self.known_down: frozenset[str] = frozenset()
         # These three hold the send time of the newest request that was answered.
-        self.last_ack: dict[str, float] = {}  # direct ack to a ping
-        self.last_sign: dict[str, float] = {}  # any direct reply
-        self.last_word: dict[str, float] = {}  # direct or indirect ack to a ping
+        self.last_direct_ack: dict[str, float] = {}  # direct ack to a ping
+        self.last_direct_reply: dict[str, float] = {}  # any direct reply
+        self.last_any_ack: dict[str, float] = {}  # direct or indirect
         self.silent_since: dict[str, float] = {}  # the first of consecutive missed probes
         self._reached: list[Callable[[str], None]] = []
         self._missed: dict[str, float] = {}  # time of the first failed probe begun with quorum
@@ -105,23 +107,21 @@ class QuorumTracker:
     def starting(self) -> bool:
         """True if this node of a large cluster is not ready, and is still discovering members."""
         recently = self._seconds() - STARTUP_GAP * self._grace
-        return not self.settled and self._discovered > recently and len(self._roster.others) > SMALL
+        return not self.ready and self._discovered > recently and len(self._roster.others) > SMALL
 
     def switch(self, grace: float, witness: Reached | None) -> None:
         """Apply a new configuration, after the roster has."""
         self._grace = grace
         self._witness = witness
-        for known in (
-            self.reachable, self.last_ack, self.last_sign, self.last_word, self._missed,
-            self._synced, self.round_trip, self.silent_since,
-        ):  # fmt: skip
+        times = self.last_direct_ack, self.last_direct_reply, self.last_any_ack, self.silent_since
+        for known in (*times, self.reachable, self._missed, self._synced, self.round_trip):
             for id in known.keys() - {member.id for member in self._roster}:
                 del known[id]
 
     def begin_epoch(self) -> None:
         """Treat all evidence as stale, after startup or a long stall."""
         self.epoch = self._seconds()
-        self.in_touch = self.settled = False
+        self.has_quorum = self.ready = False
 
     def on_reached(self, observer: Callable[[str], None]) -> None:
         """Call `observer` with each member that becomes reachable."""
@@ -136,34 +136,34 @@ class QuorumTracker:
 
     def responded(self, member: str, sent: float) -> None:
         """Record a direct response from `member` to a ping or challenge sent at `sent`."""
-        if sent >= self.last_ack.get(member, sent):
-            self.last_ack[member] = sent
-        self.signed(member, sent)
-        self.vouched(member, sent)
+        if sent >= self.last_direct_ack.get(member, sent):
+            self.last_direct_ack[member] = sent
+        self.replied(member, sent)
+        self.mark_reachable(member, sent)
 
-    def vouched(self, member: str, sent: float) -> None:
+    def mark_reachable(self, member: str, sent: float) -> None:
         """Record a direct or indirect ack from `member` to a ping sent at `sent`."""
-        if sent >= self.last_word.get(member, sent):
-            self.last_word[member] = sent
+        if sent >= self.last_any_ack.get(member, sent):
+            self.last_any_ack[member] = sent
         self._missed.pop(member, None)
         if self.reachable.get(member) is not True:
             self.reachable[member] = True
             self.silent_since.pop(member, None)
             call_each(self._reached, member)
 
-    def signed(self, member: str, sent: float) -> None:
+    def replied(self, member: str, sent: float) -> None:
         """Record a direct reply (ack or nack) from `member` to a request sent at `sent`."""
-        if sent >= self.last_sign.get(member, sent):
-            self.last_sign[member] = sent
+        if sent >= self.last_direct_reply.get(member, sent):
+            self.last_direct_reply[member] = sent
 
     def missed(self, member: str, began: float) -> None:
         """Record the failure of a probe of `member` that started at `began`."""
         self.reachable[member] = False
         self.silent_since.setdefault(member, self._seconds())
-        if self.in_touch and began >= self.in_touch_since:
+        if self.has_quorum and began >= self.quorum_since:
             self._missed.setdefault(member, self._seconds())
 
-    def parted(self, member: str) -> None:
+    def member_left(self, member: str) -> None:
         """Forget the reachability of a member that left."""
         self.reachable.pop(member, None)
         self.silent_since.pop(member, None)
@@ -179,16 +179,18 @@ class QuorumTracker:
 
     def to_sync(self) -> list[str]:
         """Return the peers that could complete the initial sync, while more of them are needed."""
-        if self.settled or not self.in_touch:
+        if self.ready or not self.has_quorum:
             return []
         if self._has_synced(self.needed(witnessed=self.witnessed(self.epoch))):
             return []
-        fresh = (id for id, sent in self.last_ack.items() if sent >= self.epoch)
+        fresh = (id for id, sent in self.last_direct_ack.items() if sent >= self.epoch)
         return [id for id in fresh if self.reachable.get(id) and not self.in_sync(id)]
 
-    def signs_since(self, since: float, other_than: str) -> int:
+    def replies_since(self, since: float, other_than: str) -> int:
         """Count the members, except `other_than`, that replied to a request sent since `since`."""
-        return sum(sent >= since for member, sent in self.last_sign.items() if member != other_than)
+        return sum(
+            sent >= since for member, sent in self.last_direct_reply.items() if member != other_than
+        )
 
     def unreachable(self) -> list[str]:
         """Return the peers that failed their last probe or left, except those confirmed down."""
@@ -202,35 +204,35 @@ class QuorumTracker:
         known = self._roster.confirmed | {self._roster.me}
         return (self.silent_since.keys() | self._roster.left) - known
 
-    def unheard(self) -> list[str]:
+    def unacknowledged(self) -> list[str]:
         """Return the peers that have not acknowledged a ping in this epoch and have not left."""
-        return list(self._unheard())
+        return list(self._unacknowledged())
 
-    def _unheard(self) -> Iterator[str]:
-        words, left = self.last_word, self._roster.left
+    def _unacknowledged(self) -> Iterator[str]:
+        acks, left = self.last_any_ack, self._roster.left
         others = self._roster.others
-        return (id for id in others if words.get(id, -1.0) < self.epoch and id not in left)
+        return (id for id in others if acks.get(id, -1.0) < self.epoch and id not in left)
 
     def judge(self) -> bool:
-        """Re-evaluate the evidence; return whether `in_touch` or `settled` changed."""
-        if self.settled and self._witness is None and not (self.silent_since or self._roster.left):
+        """Re-evaluate the evidence; return whether `has_quorum` or `ready` changed."""
+        if self.ready and self._witness is None and not (self.silent_since or self._roster.left):
             return False
-        before = self.in_touch, self.settled
+        before = self.has_quorum, self.ready
         needed = self.needed(witnessed=self.witnessed(self.epoch))
-        in_touch = self._has_quorum(needed) and len(self._out_of_reach) <= (
+        has_quorum = self._reaches_quorum(needed) and len(self._out_of_reach) <= (
             len(self._roster) - needed
         )
-        if in_touch and not self.in_touch:
-            self.in_touch_since = self._seconds()
+        if has_quorum and not self.has_quorum:
+            self.quorum_since = self._seconds()
             self._missed.clear()
-        elif self.in_touch and not in_touch:
+        elif self.has_quorum and not has_quorum:
             self.epoch = self._seconds()
-            self.settled = False
-        self.in_touch = in_touch
-        self.settled = in_touch and (self.settled or self._has_settled(needed))
-        if self.settled:
+            self.ready = False
+        self.has_quorum = has_quorum
+        self.ready = has_quorum and (self.ready or self._is_ready(needed))
+        if self.ready:
             self.known_down = frozenset()
-        return (self.in_touch, self.settled) != before
+        return (self.has_quorum, self.ready) != before
 
     def needed(self, *, witnessed: bool) -> int:
         """Return how many members, including itself, this node must reach to have quorum."""
@@ -241,7 +243,7 @@ class QuorumTracker:
     def relies_on_witness(self) -> bool:
         """True if this node has quorum, and would have none without its witness."""
         reached = len(self._roster) - len(self._out_of_reach)
-        return self.in_touch and reached < self.needed(witnessed=False)
+        return self.has_quorum and reached < self.needed(witnessed=False)
 
     def needed_to_vote(self, *, witnessed: bool) -> int:
         """Return how many running members, including itself, this node must hear to vote."""
@@ -252,19 +254,19 @@ class QuorumTracker:
         """Return whether a witness recently replied to a ping sent since `since`."""
         return self._witness is not None and self._witness(since)
 
-    def _has_quorum(self, needed: int) -> bool:
-        if self.in_touch:
+    def _reaches_quorum(self, needed: int) -> bool:
+        if self.has_quorum:
             return True
         confirmed = self._roster.confirmed
-        fresh = {id for id, sent in self.last_ack.items() if sent >= self.epoch} | confirmed
+        fresh = {id for id, sent in self.last_direct_ack.items() if sent >= self.epoch} | confirmed
         return len(fresh) >= needed - 1
 
     def _has_synced(self, needed: int) -> bool:
         synced = {id for id, at in self._synced.items() if at >= self.epoch}
         return len(synced | self._roster.confirmed) >= needed - 1
 
-    def _has_settled(self, needed: int) -> bool:
-        return all(map(self._wait_is_over, self._unheard())) and self._has_synced(needed)
+    def _is_ready(self, needed: int) -> bool:
+        return all(map(self._wait_is_over, self._unacknowledged())) and self._has_synced(needed)
 
     def _wait_is_over(self, id: str) -> bool:
         if id in self._roster.confirmed:

@@ -173,7 +173,7 @@ class Refusals:
         roster, reachable = self._roster, self._quorum_tracker.reachable
         if peer not in roster or peer in self.removed or peer in roster.confirmed:
             return False
-        alone = not (self._quorum_tracker.in_touch and any(reachable.values()))
+        alone = not (self._quorum_tracker.has_quorum and any(reachable.values()))
         return not reachable.get(peer) and (alone or peer in self._opponents())
 
     def _round(self) -> None:

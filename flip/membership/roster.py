@@ -68,7 +68,7 @@ class Roster:
         self.lists = dict(lists)
         self._configured = frozenset(lists)
         self.digest = 0
-        self.buried = 0  # the highest incarnation at which this node was voted down
+        self.voted_down_incarnation = 0  # the highest incarnation at which this node was voted down
         self._members: dict[str, Member] = {}
         self._list(servers)
         self._former_quorum: dict[str, int] = {}  # incarnation voted down under an earlier quorum
@@ -77,7 +77,7 @@ class Roster:
         self.absent: set[str] = set()
         self._unread: set[str] = set()
         self._observers: list[Callable[[Change], None]] = []
-        self._buried_observers: list[Callable[[], None]] = []
+        self._voted_down_observers: list[Callable[[], None]] = []
         self._undelivered: deque[Change] = deque()
         self._delivering = False
 
@@ -159,9 +159,9 @@ class Roster:
         """Call `observer` after every merge that changed a member, even if another one raises."""
         self._observers.append(observer)
 
-    def on_buried(self, observer: Callable[[], None]) -> None:
-        """Call `observer` whenever `buried` rises, before the votes are refuted."""
-        self._buried_observers.append(observer)
+    def on_voted_down(self, observer: Callable[[], None]) -> None:
+        """Call `observer` whenever `voted_down_incarnation` rises, before the votes are refuted."""
+        self._voted_down_observers.append(observer)
 
     def state(self, id: str) -> State:
         """Return a member's state, derived from the votes and its own leave announcement."""
@@ -190,7 +190,7 @@ class Roster:
     def witness(self, sender: str, incarnation: int) -> None:
         """Record the incarnation carried by an authenticated packet from `sender`."""
         member = self._members[sender]
-        if incarnation > member.heard:
+        if incarnation > member.reported_incarnation:
             before = self._snapshot(member)
             member.witnessed = incarnation
             # A new incarnation may hold anything until its record arrives.
@@ -204,13 +204,13 @@ class Roster:
 
     def merge(self, updates: Iterable[Update], source: str) -> None:
         """Merge updates from `source`, and notify observers of each member that changed."""
-        members, buried = self._members, self.buried
+        members, voted_down_incarnation = self._members, self.voted_down_incarnation
         for update in updates:
             member = members.get(update.member)
             if member is not None and update != member.update:  # most gossip is repetition
                 self._merge_one(member, update, source)
-        if self.buried != buried:
-            call_each(self._buried_observers)
+        if self.voted_down_incarnation != voted_down_incarnation:
+            call_each(self._voted_down_observers)
         self._deliver()
 
     def take_lists(self, lists: Mapping[bytes, tuple[str, ...]]) -> list[str]:
@@ -308,7 +308,7 @@ class Roster:
         # a quorum had marked it down.
         known = me.voters if accused == me.accused else frozenset()
         if self._enough(voters | known):
-            self.buried = max(self.buried, accused)
+            self.voted_down_incarnation = max(self.voted_down_incarnation, accused)
 
     def _refingerprint(self, member: Member) -> None:
         # Claims are covered by their hash in the record, so two nodes have equal digests even if

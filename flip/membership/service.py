@@ -1,6 +1,6 @@
 """The membership service: the facade over failure detection, gossip and anti-entropy.
 
-Higher layers read `roster`, `in_touch` and `settled`, publish with `amend`, and observe changes.
+Higher layers read `roster`, `has_quorum` and `ready`, publish with `amend`, and observe changes.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from flip.config import Config
 from flip.log import Logger
 from flip.membership.anti_entropy import AntiEntropy
 from flip.membership.confirmations import Confirmations
-from flip.membership.datagram import GossipProtocol, news_room
+from flip.membership.datagram import GossipProtocol, piggyback_room
 from flip.membership.detector import Detector
 from flip.membership.dissemination import Dissemination, GossipBatcher
 from flip.membership.exchange import Exchange
 from flip.membership.health import STARTING_BACKOFF, Health, LagMonitor, lag_period
 from flip.membership.listening import NodeSockets
-from flip.membership.member import OPERATOR, spoken
+from flip.membership.member import OPERATOR, voter_names
 from flip.membership.own_record import OwnRecord
 from flip.membership.quorum import QuorumTracker
 from flip.membership.refusals import Refusals
@@ -69,7 +69,7 @@ class Membership(Service):
         self._rng = rng
         self._raised = raised
         self._quorum_observers: list[Callable[[], None]] = []
-        self._doubled_observers: list[Callable[[bool], None]] = []
+        self._duplicate_observers: list[Callable[[bool], None]] = []
         addresses = _addresses(config)
         self.health = Health(reactor.seconds)
         self.lag_monitor = LagMonitor(reactor, lag_period(config), self._late)
@@ -96,7 +96,7 @@ class Membership(Service):
             config.ping_timeout,
             keeps_up=lambda: self.health.keeps_up,
             asked_about=lambda member: self.detector.asked_about(member),
-            sign_of_life=lambda member: self.detector.sign_of_life(member),
+            heard_from=lambda member: self.detector.heard_from(member),
             acked=self._acked,
             pinged=self._pinged,
         )
@@ -122,7 +122,7 @@ class Membership(Service):
             self.roster,
             addresses,
             reachable=self.detector.expects_answer,
-            learnt=self._learnt,
+            learnt=self._synced,
             dropped=self.protocol.drop,
         )
         self.sync.yields = self.refusals.yields_to
@@ -141,7 +141,7 @@ class Membership(Service):
             probe=self.detector.probe_soon,
         )
         self.push = GossipBatcher(reactor, rng, self.roster, self.protocol.gossip, self.backoff)
-        self._search = PeerSearch(reactor, self.detector.ask_somebody)
+        self._search = PeerSearch(reactor, self.detector.ping_unreachable)
         self.roster.subscribe(self._changed)
         # A faulty peer may have driven the journal's incarnation up to the limit.
         birth = min(birth, INCARNATIONS - 1)
@@ -164,38 +164,38 @@ class Membership(Service):
             _data(config),
             published=self._push,
             raised=self._own_raised,
-            doubled=self._doubled,
+            duplicate_found=self._duplicate_found,
         )
 
     @property
-    def in_touch(self) -> bool:
+    def has_quorum(self) -> bool:
         """True if this node has quorum, counting itself (R1)."""
-        return self.quorum_tracker.in_touch
+        return self.quorum_tracker.has_quorum
 
     @property
-    def settled(self) -> bool:
+    def ready(self) -> bool:
         """True if this node is ready: it has quorum and has finished the initial sync."""
-        return self.quorum_tracker.settled
+        return self.quorum_tracker.ready
 
     def backoff(self) -> float:
         """Return the seconds over which a node of a large cluster coalesces its work, or 0."""
         return STARTING_BACKOFF if self.quorum_tracker.starting else self.health.backoff
 
-    def check_pulse(self) -> None:
+    def check_stall(self) -> None:
         """Check for a stall, so that the caller does not act on stale state."""
         self.lag_monitor.check()
 
-    def on_touch(self, observer: Callable[[], None]) -> None:
-        """Call `observer` whenever `in_touch` or `settled` changes."""
+    def on_quorum_change(self, observer: Callable[[], None]) -> None:
+        """Call `observer` whenever `has_quorum` or `ready` changes."""
         self._quorum_observers.append(observer)
 
-    def on_found_down(self, observer: Callable[[], None]) -> None:
+    def on_voted_down(self, observer: Callable[[], None]) -> None:
         """Call `observer` as soon as this node learns that it was voted down."""
-        self.roster.on_buried(observer)
+        self.roster.on_voted_down(observer)
 
-    def on_doubled(self, observer: Callable[[bool], None]) -> None:
+    def on_duplicate(self, observer: Callable[[bool], None]) -> None:
         """Call `observer` on a duplicate node ID, with whether this process started later."""
-        self._doubled_observers.append(observer)
+        self._duplicate_observers.append(observer)
 
     def amend(
         self,
@@ -297,7 +297,7 @@ class Membership(Service):
         return self.witness is not None and self.witness.reached(since)
 
     def _room(self, config: Config) -> int:
-        return news_room(config.max_packet, self._seal.overhead, config.servers)
+        return piggyback_room(config.max_packet, self._seal.overhead, config.servers)
 
     def startService(self) -> None:
         """Start failure detection."""
@@ -336,7 +336,7 @@ class Membership(Service):
         self.confirmations.confirm(ids)
         self.judge()
 
-    def tell(self, concerned: frozenset[str]) -> None:
+    def push_soon(self, concerned: frozenset[str]) -> None:
         """Push queued updates to `concerned` and a few random peers, ahead of the next probe."""
         self._push(concerned)
 
@@ -354,49 +354,49 @@ class Membership(Service):
         return self.detector.pinged_by(peer, response)
 
     def _acked(self, peer: str) -> None:
-        if not self.quorum_tracker.settled:
+        if not self.quorum_tracker.ready:
             self._anti_entropy.acked(peer)
             self.judge()
 
-    def _learnt(self, peer: str) -> None:
+    def _synced(self, peer: str) -> None:
         self.quorum_tracker.synced(peer)
         self.protocol.reconciled(peer)
         self.judge()
 
     def judge(self) -> None:
         """Re-evaluate quorum and readiness, notify observers, and start any exchanges due."""
-        was_in_touch = self.quorum_tracker.in_touch
+        had_quorum = self.quorum_tracker.has_quorum
         if self.quorum_tracker.judge():
-            if self.quorum_tracker.in_touch and not was_in_touch:
-                self.detector.hear_out()
+            if self.quorum_tracker.has_quorum and not had_quorum:
+                self.detector.probe_unacknowledged()
             call_each(self._quorum_observers)
-        if self.quorum_tracker.settled:
+        if self.quorum_tracker.ready:
             self.refusals.ready()
         if self.running:
-            self._search.follow(in_touch=self.quorum_tracker.in_touch)
-        self._anti_entropy.look()
+            self._search.update(has_quorum=self.quorum_tracker.has_quorum)
+        self._anti_entropy.start_due()
 
     def _exchange_states(self, peer: str) -> None:
         # A peer that cannot reach this node would vote it down again after each exchange.
         if self.running and not (self.protocol.mute or self.refusals.blocks_witness):
             self.sync.begin(peer)
 
-    def _late(self, silence: float) -> None:
-        self.health.late(silence)
+    def _late(self, stall: float) -> None:
+        self.health.late(stall)
         self.detector.slow_down()
-        if silence > self.config.ping_timeout:
+        if stall > self.config.ping_timeout:
             _log.warn(
                 "this node stalled for {silence:.1f} s and its view of the cluster is stale;"
                 " it will not acquire or release resources until a quorum has responded",
-                silence=silence,
+                silence=stall,
             )
             self.quorum_tracker.begin_epoch()
             call_each(self._quorum_observers)
-            self.detector.ask_anew()
+            self.detector.probe_all_again()
 
     def _changed(self, change: Change) -> None:
         member = self.roster[change.member]
-        if member.garbled:
+        if member.has_malformed_claims:
             self.protocol.reject_claims(member.id, change.source)
         elif change.record is not None and change.claims is None:
             self._anti_entropy.fetch(member, change.source)
@@ -420,13 +420,13 @@ class Membership(Service):
     def _own_raised(self, incarnation: int, voters: frozenset[str]) -> None:
         self._raised(incarnation)
         if voters - {OPERATOR}:
-            self.health.worsen(f"suspected by {', '.join(spoken(voters))}")
+            self.health.worsen(f"suspected by {', '.join(voter_names(voters))}")
 
-    def _doubled(self, younger: bool) -> None:
-        if younger:
+    def _duplicate_found(self, started_later: bool) -> None:
+        if started_later:
             self.protocol.mute = True
             self.sync.stop()
-        call_each(self._doubled_observers, younger)
+        call_each(self._duplicate_observers, started_later)
 
 
 def _head(record: Record) -> tuple[object, ...]:

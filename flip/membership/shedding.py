@@ -36,7 +36,7 @@ class LoadShedding:
         """Return the number of members to probe in the next round."""
         if not self.sheds:
             return configured
-        return 1 if self._quorum_tracker.starting else max(1, configured // self._health.stretch)
+        return 1 if self._quorum_tracker.starting else max(1, configured // self._health.multiplier)
 
     def is_unknown(self, id: str) -> bool:
         """Return whether a member of a large cluster has probably not started yet.
@@ -61,8 +61,8 @@ class LoadShedding:
 
     def pings_once(self, id: str, timeout: float) -> bool:
         """Return whether a probe should make no retries, because it cannot lead to a vote."""
-        if self._quorum_tracker.in_touch:
-            return self.hesitates(id, timeout, after=timeout * self._health.stretch)
+        if self._quorum_tracker.has_quorum:
+            return self.hesitates(id, timeout, after=timeout * self._health.multiplier)
         return self.sheds or self.is_unknown(id)
 
     def follows(self, id: str) -> bool:

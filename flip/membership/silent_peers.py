@@ -48,7 +48,7 @@ class SilentPeers:
             dict(membership.sync.errors),
             witness_missing=membership.witness is not None and membership.witness.missing,
             was_ready=not membership.refusals.starting,
-            was_settled=membership.settled,
+            was_settled=membership.ready,
         )
 
     def resume(self, memory: SilentPeersMemory) -> None:

@@ -51,7 +51,7 @@ class Sweep:
         self._missed = False
         self._width = FIRST
 
-    def doubt(self, suspect: str) -> None:
+    def start(self, suspect: str) -> None:
         """Start a sweep because `suspect` stopped responding, unless one is in progress."""
         if self._waiting or suspect in self._swept:
             return
@@ -171,9 +171,9 @@ class PeerSearch:
     def __init__(self, clock: IReactorTime, ask: Callable[[], None]) -> None:
         self._loop = repeating(clock, ask, "the peer search")
 
-    def follow(self, *, in_touch: bool) -> None:
+    def update(self, *, has_quorum: bool) -> None:
         """Start searching if this node has no quorum, and stop if it has."""
-        if in_touch:
+        if has_quorum:
             self.stop()
         elif not self._loop.running:
             self._loop.start(PERIOD, now=False)

@@ -59,7 +59,7 @@ def _host(node: NodeParts, member: Member) -> ServerView:
     if membership.quorum_tracker.reachable.get(member.id) is False:
         # Without quorum, nothing is known about it. With quorum, it is alive if no node suspects it
         # any more, although this node has yet to probe it again.
-        known = claims if membership.in_touch else {}
+        known = claims if membership.has_quorum else {}
         return ServerView("is unreachable", record, known, responds=state is State.ALIVE)
     points = ((name, datum) for name, system in config.systems.items() for datum in system.data)
     same = record is not None and record.config_digest == config.digest

@@ -11,7 +11,12 @@ from collections.abc import Callable
 
 from flip.config import Config
 from flip.membership.roster import NO_CLAIMS, Change, Roster
-from flip.wire.eligibility import EligibilityState, check_penalty, is_hindered, unhindered
+from flip.wire.eligibility import (
+    EligibilityState,
+    check_penalty,
+    is_excluded_by_setting,
+    state_without_setting,
+)
 from flip.wire.messages import Record, Status
 
 
@@ -50,10 +55,10 @@ class FailbackWaits:
             for id in (roster.me, *roster.others)
             if id != member and roster.present(id) and (roster[id].claims or NO_CLAIMS).get(system)
             if (record := roster[id].record) is not None and record.status == Status.ACTIVE
-            if unhindered(record, system) is EligibilityState.FIT
+            if state_without_setting(record, system) is EligibilityState.FIT
             if _demotion(record, system) <= penalty
         ]
 
 
 def _demotion(record: Record | None, system: str) -> tuple[bool, int]:
-    return is_hindered(record, system), check_penalty(record, system)
+    return is_excluded_by_setting(record, system), check_penalty(record, system)

@@ -31,8 +31,8 @@ def impairments(node: NodeParts) -> Impairments:
         defects=defects,
         indirect=frozenset(
             id
-            for id, vouched in tracker.last_word.items()
-            if vouched - tracker.last_ack.get(id, tracker.epoch) > patience
+            for id, vouched in tracker.last_any_ack.items()
+            if vouched - tracker.last_direct_ack.get(id, tracker.epoch) > patience
             and tracker.reachable.get(id)
         ),
     )

@@ -6,10 +6,10 @@ from flip.config import Config
 from flip.journal.journal import EventDetails, Journal
 from flip.journal.store import NOTHING
 from flip.log import Logger
-from flip.membership.member import OPERATOR, PREVIOUS_RUN, counted, spoken
+from flip.membership.member import OPERATOR, PREVIOUS_RUN, counted, voter_names
 from flip.membership.roster import Change, State
 from flip.membership.service import Membership
-from flip.wire.eligibility import EligibilityState, condition, penalty_changes
+from flip.wire.eligibility import EligibilityState, displayed_state, penalty_changes
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
 VOTES_TOLD = 8  # the largest quorum for which every vote and every new peer is logged
@@ -27,7 +27,7 @@ class MembershipLogger:
         self._journal = journal
         self._in_touch = self._settled = False
         membership.roster.subscribe(self._changed)
-        membership.on_touch(self._quorum_changed)
+        membership.on_quorum_change(self._quorum_changed)
         incarnation, total = membership.own.record.incarnation, len(config.servers)
         waiting = f"waiting for quorum ({config.quorum} of {total} nodes, including this one)"
         self.note("started", f"{config.id} started (incarnation {incarnation}); {waiting}")
@@ -78,7 +78,7 @@ class MembershipLogger:
         # In a large cluster every node votes, and an event costs more than ten votes.
         if suspected and before and self._config.quorum > VOTES_TOLD:
             return
-        voters = spoken(change.votes)
+        voters = voter_names(change.votes)
         if len(voters) > 2 * VOTES_TOLD:
             voters[VOTES_TOLD:] = [f"{len(voters) - VOTES_TOLD} others"]
         tally = f"failure votes: {votes}, quorum: {self._config.quorum}"
@@ -116,7 +116,7 @@ class MembershipLogger:
 
     def _report_eligibility(self, before: Record, after: Record) -> None:
         for system in sorted({*before.ineligible, *after.ineligible}):
-            was, state = condition(before, system), condition(after, system)
+            was, state = displayed_state(before, system), displayed_state(after, system)
             # A health check that passes for the first time is the normal case, and is not logged.
             known = was is not EligibilityState.UNKNOWN or state is not EligibilityState.FIT
             if was is not state and state is not EligibilityState.UNKNOWN and known:
@@ -131,8 +131,8 @@ class MembershipLogger:
         membership, quorum_tracker = self._membership, self._membership.quorum_tracker
         needed = quorum_tracker.needed(witnessed=quorum_tracker.witnessed(quorum_tracker.epoch))
         total = len(self._config.servers)
-        if membership.in_touch != self._in_touch:
-            self._in_touch = membership.in_touch
+        if membership.has_quorum != self._in_touch:
+            self._in_touch = membership.has_quorum
             reached = total - len(quorum_tracker.unreachable())
             if self._in_touch:
                 self.note("in-touch", f"quorum established ({needed} of {total} nodes required)")
@@ -145,8 +145,8 @@ class MembershipLogger:
                     why += f" because {'a peer refuses it' if refused else 'no witness responds'}"
                 effect = "this node acquires no resources until quorum is restored"
                 self.warn("out-of-touch", f"quorum lost: {why}; {effect}")
-        if membership.settled != self._settled:
-            self._settled = membership.settled
+        if membership.ready != self._settled:
+            self._settled = membership.ready
             if self._settled:
                 synced = "all peers have responded, left or timed out"
                 self.note("settled", f"ready: {synced}; applying resource placement")

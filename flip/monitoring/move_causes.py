@@ -11,17 +11,17 @@ import math
 from collections.abc import Callable
 from typing import NamedTuple
 
-from flip.membership.member import OPERATOR, spoken
+from flip.membership.member import OPERATOR, voter_names
 from flip.membership.roster import Change, State
 from flip.monitoring.failback_waits import FailbackWaits
 from flip.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
-    ailment,
-    condition,
-    is_hindered,
+    displayed_state,
+    exclusion_cause,
+    is_excluded_by_setting,
     penalty_changes,
-    unhindered,
+    state_without_setting,
 )
 from flip.wire.messages import Record, Status
 
@@ -99,9 +99,12 @@ class MoveCauses:
         self._learn_penalties(before, after)
         if before is not None and (before.ineligible or after.ineligible):
             for system in {*before.ineligible, *after.ineligible}:
-                state, was = unhindered(after, system), unhindered(before, system)
+                state, was = (
+                    state_without_setting(after, system),
+                    state_without_setting(before, system),
+                )
                 if state is was:
-                    state, was = condition(after, system), condition(before, system)
+                    state, was = displayed_state(after, system), displayed_state(before, system)
                 if state is EligibilityState.FIT is not was:
                     self.changed(self._recovery(change, system, was), system)
                 elif state is not was and state in WORDS:
@@ -132,14 +135,16 @@ class MoveCauses:
             return _stopped(member)
         if before is not None and before.boot != after.boot:
             return Cause("restarted", f"{member} restarted")
-        state = unhindered(after, system)
+        state = state_without_setting(after, system)
         if state in WORDS:
             return self._ineligibility(after, system, state)
         # A demotion also ends the deferred failback of peers, which is then the latest change.
         cause = self.of_plan(system)
         # A host setting that the member has had for a while is not what has changed.
-        if is_hindered(after, system) and (cause is DIVIDED or not is_hindered(before, system)):
-            return self._ineligibility(after, system, condition(after, system))
+        if is_excluded_by_setting(after, system) and (
+            cause is DIVIDED or not is_excluded_by_setting(before, system)
+        ):
+            return self._ineligibility(after, system, displayed_state(after, system))
         at, demotion = self._demotions.get((member, system), (-math.inf, cause))
         return demotion if cause.reason == "fit" and self._seconds() - at <= RECENT else cause
 
@@ -148,13 +153,13 @@ class MoveCauses:
         record = change.record
         ordered = record is not None and (
             record.status in (Status.LEAVING, Status.LEFT)
-            or ailment(record, system) is ExclusionCause.RESTARTING
+            or exclusion_cause(record, system) is ExclusionCause.RESTARTING
         )
         return self.of_loss(change, system) if ordered else ISOLATED
 
     def of_failure(self, change: Change, system: str, before: Cause) -> Cause:
         """Return the cause `before`, extended if the intended next owner became ineligible."""
-        if condition(change.record, system) not in WORDS:
+        if displayed_state(change.record, system) not in WORDS:
             return before
         cause = self.of_loss(change, system)
         return cause._replace(text=f"{before.text}; then {cause.text}")
@@ -170,9 +175,9 @@ class MoveCauses:
         return CONFIGURATION if self.of_plan("") is CONFIGURATION else NOBODY_HAD_IT
 
     def _ineligibility(self, record: Record, system: str, state: EligibilityState) -> Cause:
-        member, cause = record.member, ailment(record, system)
+        member, cause = record.member, exclusion_cause(record, system)
         why = self._own(system) if member == self._me else None
-        if cause is ExclusionCause.SETTING and unhindered(record, system) is state:
+        if cause is ExclusionCause.SETTING and state_without_setting(record, system) is state:
             cause = ExclusionCause.UNTOLD  # the setting hides the cause of this state
         if cause is not ExclusionCause.UNTOLD and cause.state is state:
             return Cause(cause.reason, f"{member}: {why or cause.message}")
@@ -192,7 +197,7 @@ def _absence(change: Change) -> Cause:
         return _stopped(member)
     if OPERATOR in change.votes:
         return Cause("confirmed-down", f"an operator confirmed that {member} is down")
-    voters = spoken(change.votes)
+    voters = voter_names(change.votes)
     if len(voters) > VOTERS_TOLD:
         voters[VOTERS_TOLD - 1 :] = [f"{len(voters) - VOTERS_TOLD + 1} others"]
     return Cause("down", f"{member} is down (unreachable from {', '.join(voters)})")

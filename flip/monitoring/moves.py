@@ -280,7 +280,7 @@ class MoveTracker:
             self._note(TAKEN, system, data, member, target, cause, unserved)
         elif data:
             # Without quorum this node learns of the next owner too late, if at all.
-            alone = member == self._me and not self._membership.in_touch
+            alone = member == self._me and not self._membership.has_quorum
             if alone:
                 cause = self._causes.of_lone_release(change, system)
                 self._note(RELEASED, system, data, member, None, cause, None)
@@ -301,7 +301,7 @@ class MoveTracker:
         member, now = change.member, self._clock.seconds()
         before, after = change.record_before, change.record
         if change.state is State.DOWN:
-            heard = self._membership.quorum_tracker.last_word.get(member, -math.inf)
+            heard = self._membership.quorum_tracker.last_any_ack.get(member, -math.inf)
             # In a large cluster the last direct contact may be old. The failed probe that raised
             # the suspicion then gives a tighter bound.
             probed = self._config.ping_timeout + self._config.gossip_interval
@@ -341,7 +341,7 @@ class MoveTracker:
             for loss, data in _parts(list(losses), list(losses.values())):
                 if loss.reported or loss.since is None or loss.since == math.inf:
                     continue
-                if loss.since > now - LATE or not self._membership.in_touch:
+                if loss.since > now - LATE or not self._membership.has_quorum:
                     again = True
                     continue
                 self._lose(system, data, replace(loss, reported=True))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.allocation.preferences import wishes
+from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.config.declarations import ONE_OWNER
@@ -49,7 +49,7 @@ def where(node: NodeParts, name: str) -> WhereAnswer:
     if len(points) == 1:
         _add_details(node, config.systems[points[0]["system"]], points[0])
     known = name in config.servers or name in config.systems
-    return {"in_touch": node.membership.in_touch, "points": points, "more": more, "known": known}
+    return {"in_touch": node.membership.has_quorum, "points": points, "more": more, "known": known}
 
 
 def _named(config: Config, name: str) -> Iterator[tuple[System, str]]:
@@ -99,10 +99,10 @@ def _next_owner(node: NodeParts, system: System, datum: str, holder: str | None)
     if system.type not in ONE_OWNER:
         return None
     candidates = node.reconciler.cluster_view.successors(system.name, holder)
-    placement = TOPOLOGIES[system.type].divide(
+    placement = TOPOLOGIES[system.type].place(
         system.data,
         node.config.servers_of(system.name),
         candidates,
-        wishes(node.config, system.name),
+        preferences_of(node.config, system.name),
     )
     return next((id for id, data in placement.items() if datum in data), None)

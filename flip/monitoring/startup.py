@@ -34,7 +34,7 @@ class StartupProgress:
         """
         parts = self._parts
         membership, reconciler = parts.membership, parts.reconciler
-        if not membership.in_touch:
+        if not membership.has_quorum:
             return "a quorum"
         if not reconciler.readiness.open:
             return "the initial sync"
@@ -63,7 +63,7 @@ class StartupProgress:
         record = membership.roster[membership.roster.me].record
         if record != self._record:
             self._record, self._record_since = record, self._parts.clock.seconds()
-        if membership.quorum_tracker.last_word.get(peer, -math.inf) >= self._record_since:
+        if membership.quorum_tracker.last_any_ack.get(peer, -math.inf) >= self._record_since:
             return True
         if peer not in self._asking:
             self._asking.add(peer)

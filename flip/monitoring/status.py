@@ -24,7 +24,7 @@ from flip.monitoring.status_types import (
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, check_penalty, condition
+from flip.wire.eligibility import EligibilityState, check_penalty, displayed_state
 from flip.wire.messages import Record, Status
 
 EVENTS = 20
@@ -46,8 +46,8 @@ def status(node: NodeParts) -> NodeStatus:
         "version": flip.__version__,
         "status": Status(record.status).name.lower(),
         "awaited": node.shutdown.awaited if node.shutdown else [],
-        "in_touch": membership.in_touch,
-        "settled": membership.settled,
+        "in_touch": membership.has_quorum,
+        "settled": membership.ready,
         "quorum": config.quorum,
         "needed": quorum_tracker.needed(witnessed=quorum_tracker.witnessed(quorum_tracker.epoch)),
         "health": membership.health.score,
@@ -127,7 +127,7 @@ def _member(node: NodeParts, member: Member, now: float) -> MemberStatus:
         "votes": sorted(member.votes),
         "reachable": True if own else quorum_tracker.reachable.get(member.id),
         "unreached": None if own else _unreached(node, member.id, now),
-        "last_ack": 0.0 if own else _ago(quorum_tracker.last_ack.get(member.id), now),
+        "last_ack": 0.0 if own else _ago(quorum_tracker.last_direct_ack.get(member.id), now),
         "address": f"{host}:{server.port}",
         "sync": {
             "last": _ago(sync.last.get(member.id), now),
@@ -146,7 +146,7 @@ def _unreached(node: NodeParts, id: str, now: float) -> float | None:
     quorum_tracker = node.membership.quorum_tracker
     if quorum_tracker.reachable.get(id) is not False:
         return None
-    return _ago(quorum_tracker.last_word.get(id, node.started), now)
+    return _ago(quorum_tracker.last_any_ack.get(id, node.started), now)
 
 
 def _ago(then: float | None, now: float) -> float | None:
@@ -167,7 +167,7 @@ def _claims(
     return {
         name: {
             "eligible": record is None or name not in record.ineligible,
-            "standing": condition(record, name).name.lower(),
+            "standing": displayed_state(record, name).name.lower(),
             "penalty": check_penalty(record, name),
             "held": _held(claims.get(name, {})),
             "claims": {datum: phase.name.lower() for datum, phase in claims.get(name, {}).items()},

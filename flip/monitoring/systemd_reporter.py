@@ -97,7 +97,7 @@ class SystemdReporter:
         if awaited is None:
             _log.info("startup is complete")
             return None
-        if self._parts.membership.in_touch:
+        if self._parts.membership.has_quorum:
             self._last_quorum = now
         quorum_wait = max(QUORUM_WAIT, self._parts.config.ping_timeout)
         if now - self._last_quorum < quorum_wait and now - self._began < STARTUP_LIMIT:
@@ -124,7 +124,7 @@ class SystemdReporter:
 def status_line(parts: NodeParts) -> str:
     """Summarize a node for ``systemctl status``, at less cost than a status document."""
     membership, reconciler = parts.membership, parts.reconciler
-    if not membership.in_touch:
+    if not membership.has_quorum:
         state = "has no quorum and acquires no resources"
     elif not reconciler.readiness.open:
         state = "is waiting for the initial sync"

@@ -12,7 +12,7 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from flip.alarms import Alarm, AlarmCode
-from flip.allocation.preferences import wishes
+from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.config.build import Layout
@@ -24,7 +24,13 @@ from flip.reconciler.candidates import Candidates, candidates, replicates
 from flip.reconciler.cluster_view import rank
 from flip.wire import impairments
 from flip.wire.claims import Phase
-from flip.wire.eligibility import ExclusionCause, ailment, is_hindered, penalties, standing
+from flip.wire.eligibility import (
+    ExclusionCause,
+    eligibility_state,
+    exclusion_cause,
+    is_excluded_by_setting,
+    penalties,
+)
 from flip.wire.impairments import Impairments, Point
 from flip.wire.messages import Record
 
@@ -155,7 +161,9 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
     """Return which data points of a system lack an owner or a replica, or have two owners."""
     transitions = _unless_failed(cluster, system, transitions)
     held = {id: cluster.served(id, system, transitions.releasing) for id in cluster.hosts}
-    hindered = [id for id, host in cluster.hosts.items() if is_hindered(host.record, system.name)]
+    hindered = [
+        id for id, host in cluster.hosts.items() if is_excluded_by_setting(host.record, system.name)
+    ]
     served = held | {id: set[str]() for id in hindered}
     anywhere = set[str]().union(*served.values())
     gaps = [datum for datum in system.data if datum not in anywhere]
@@ -232,7 +240,11 @@ def _twice(
         real = _of(system, host.impairments.defects.leftover)
         cleaning = id in transitions.starting
         claims: Mapping[str, Phase] = host.claims.get(system.name, {})
-        if real and host.record and ailment(host.record, system.name) is ExclusionCause.PROGRAM:
+        if (
+            real
+            and host.record
+            and exclusion_cause(host.record, system.name) is ExclusionCause.PROGRAM
+        ):
             claims = {**dict.fromkeys(real, Phase.RELEASING), **claims}  # it has given them up
         for datum, phase in claims.items():
             overdue = datum in real or (phase is Phase.RELEASING and not cleaning)
@@ -332,7 +344,7 @@ class _Cluster:
     def _candidates(self, system: System) -> Candidates:
         records, name = self._servers(system).items(), system.name
         return candidates(
-            {id: standing(record, name) for id, record in records},
+            {id: eligibility_state(record, name) for id, record in records},
             system.all_unfit,
             {id: penalties(record).get(name, 0) for id, record in records},
         )
@@ -340,7 +352,7 @@ class _Cluster:
     def served(self, id: str, system: System, releasing: Mapping[str, str]) -> set[str]:
         """Return the data points that a host serves. An address on a dead link does not answer."""
         host = self.hosts[id]
-        cause = host.record and ailment(host.record, system.name)
+        cause = host.record and exclusion_cause(host.record, system.name)
         if not host.responds or (cause is ExclusionCause.LINK and system.provider):
             return set()
         return {
@@ -351,11 +363,11 @@ class _Cluster:
 
     def placement(self, system: System) -> dict[str, list[str]]:
         """Return the data points that each server would be assigned."""
-        return TOPOLOGIES[system.type].divide(
+        return TOPOLOGIES[system.type].place(
             system.data,
             self._config.servers_of(system.name),
             self._candidates(system).servers,
-            wishes(self._config, system.name),
+            preferences_of(self._config, system.name),
         )
 
     def replicas(self, system: System) -> list[str]:
@@ -364,13 +376,15 @@ class _Cluster:
         return [
             id
             for id, record in self._servers(system).items()
-            if replicates(id, standing(record, name), penalties(record).get(name, 0), chosen)
+            if replicates(
+                id, eligibility_state(record, name), penalties(record).get(name, 0), chosen
+            )
         ]
 
     def obstacle(self, system: System) -> Alarm | None:
         """Return what is missing to serve a system: an eligible node, quorum or lease voters."""
         chosen, name = self._candidates(system), system.name
-        hindered = (is_hindered(self.running[id].record, name) for id in chosen.servers)
+        hindered = (is_excluded_by_setting(self.running[id].record, name) for id in chosen.servers)
         if chosen.nobody_fit or all(hindered):
             text = f"{name}: if {self._lost} fails, no node can serve it"
             return Alarm(AlarmCode.NO_STANDBY, _because(text, self._unable(system)), name, name)
@@ -418,7 +432,7 @@ class _Cluster:
             elif id in self._outdated:
                 yield f"{id} runs an outdated configuration"
             elif host.record is not None and system.name in host.record.ineligible:
-                cause = ailment(host.record, system.name)
+                cause = exclusion_cause(host.record, system.name)
                 yield f"{id} is not eligible" + (f" ({cause.message})" if cause else "")
 
     def _quorum_causes(self) -> Iterator[str]:

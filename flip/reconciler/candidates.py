@@ -106,7 +106,7 @@ def deal(
     preferences: PlacementPreferences,
 ) -> dict[str, str]:
     """Return the owner of each data point if exactly these nodes are eligible."""
-    division = topology.divide(data, servers, eligible, preferences)
+    division = topology.place(data, servers, eligible, preferences)
     return {datum: server for server, share in division.items() for datum in share}
 
 

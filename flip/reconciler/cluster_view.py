@@ -18,7 +18,12 @@ from flip.membership.roster import NO_CLAIMS, Change, Roster
 from flip.reconciler.candidates import Candidates, candidates, least_penalized
 from flip.reconciler.cohosts import Cohosts
 from flip.wire.claims import Phase, differing
-from flip.wire.eligibility import EligibilityState, penalties, standing, unhindered
+from flip.wire.eligibility import (
+    EligibilityState,
+    eligibility_state,
+    penalties,
+    state_without_setting,
+)
 from flip.wire.messages import Record, Status
 
 Point = tuple[str, str]  # system, datum
@@ -214,7 +219,7 @@ class ClusterView:
         found = self._standings.get(system)
         if found is None:
             found = self._standings[system] = {
-                id: standing(self._roster[id].record, system)
+                id: eligibility_state(self._roster[id].record, system)
                 for id in self._servers[system]
                 if self._roster.present(id) and not self._leaves(id) and id not in self._newcomers
             }
@@ -265,7 +270,7 @@ class ClusterView:
     def fit(self, system: str) -> frozenset[str]:
         """Return the peers that report no cause of ineligibility, except for a host setting."""
         peers = self.standings(system).keys() - {self._roster.me}
-        states = {id: unhindered(self._roster[id].record, system) for id in peers}
+        states = {id: state_without_setting(self._roster[id].record, system) for id in peers}
         return frozenset(id for id, state in states.items() if state is EligibilityState.FIT)
 
     def spare(self, system: str) -> frozenset[str]:
@@ -386,7 +391,7 @@ class ClusterView:
         holds = phase is Phase.HELD
         if rank(record) < self.own_rank:
             return holds  # it acquires nothing until it runs this configuration (R7)
-        state = standing(record, system)
+        state = eligibility_state(record, system)
         if state is EligibilityState.UNKNOWN:
             return holds  # it acquires nothing until its first health check completes
         spare = state is not EligibilityState.FIT or self.penalty(id, system)

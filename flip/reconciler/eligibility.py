@@ -23,7 +23,7 @@ from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
-    encode_standings,
+    encode_eligibility,
     setting_penalty,
 )
 
@@ -213,7 +213,7 @@ class Eligibility:
             room -= penalty_size(system) + 2  # it may need 32 bits
             if room >= 0:  # otherwise the node ties with drained ones
                 penalties[system] = self.penalty(system) + setting_penalty(self.unhindered(system))
-        standings = encode_standings(self.standings, map(self.ailment, ineligible), penalties)
+        standings = encode_eligibility(self.standings, map(self.ailment, ineligible), penalties)
         self._membership.amend(ineligible=ineligible, standings=standings)
 
     def stop(self) -> None:
@@ -248,8 +248,8 @@ def count_down(roster: Roster, journal: Journal, eligibility: Eligibility, *, ac
     :param acting: whether this node may currently acquire and release resources.
     :returns: whether the failure is new and was not reported late.
     """
-    is_new = journal.note_down(roster.buried)
-    late = acting and roster.buried < roster[roster.me].incarnation
+    is_new = journal.note_down(roster.voted_down_incarnation)
+    late = acting and roster.voted_down_incarnation < roster[roster.me].incarnation
     downs = journal.downs_since(FLAPPING_WINDOW)
     seconds = penalty(downs)
     if seconds and is_new and not late:

@@ -187,7 +187,7 @@ class Failback:
         """Follow this node's health and its peers; call once per pass."""
         for name in self.states:
             self._advance(name)
-        if self._membership.settled and self._cluster_view.planning():
+        if self._membership.ready and self._cluster_view.planning():
             self._node = FailbackStage.ELIGIBLE
         self._impose()
 
@@ -229,7 +229,7 @@ class Failback:
             self._report(name, before, state)
 
     def _view(self, name: str, state: FailbackState) -> Insight:
-        if not self._membership.settled:
+        if not self._membership.ready:
             return Insight.STALE
         if state.stage is FailbackStage.STARTING and self._cluster_view.may_serve(name):
             roster = self._membership.roster

@@ -22,7 +22,7 @@ from flip.membership.service import Membership
 from flip.process.memories import Memory
 from flip.reconciler.cluster_view import Point
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, standing
+from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.messages import Status
 
 REACTION = 1.0  # seconds within which an active node that applies a change publishes its releases
@@ -214,8 +214,10 @@ class FormerHolders:
         """
         record = self._roster[id].record
         systems = {one.system for one in holder.claimed}
-        unknown = any(standing(record, name) is EligibilityState.UNKNOWN for name in systems)
-        answered = self._tracker.last_ack.get(id, -math.inf)
+        unknown = any(
+            eligibility_state(record, name) is EligibilityState.UNKNOWN for name in systems
+        )
+        answered = self._tracker.last_direct_ack.get(id, -math.inf)
         settled = holder.since is not None and answered > holder.since + REACTION
         if record is not None and self._tracker.reachable.get(id):
             holder.witnessed = record.stamp

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.allocation.preferences import wishes
+from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config
 from flip.log import LISTED, Logger
@@ -68,7 +68,7 @@ class SystemPlacement:
         self._system = self._resource_table.system
         self._servers = config.servers_of(self._system.name)
         self._topology = TOPOLOGIES[self._system.type]
-        self._preferences = wishes(config, self._system.name)
+        self._preferences = preferences_of(config, self._system.name)
 
     def switch(self, config: Config) -> None:
         """Apply the resource table's new configuration; the next `update` skips `delay`."""

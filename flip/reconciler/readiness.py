@@ -96,16 +96,16 @@ class Readiness:
     @property
     def in_touch(self) -> bool:
         """True while this node has quorum."""
-        return self._membership.in_touch
+        return self._membership.has_quorum
 
     def has_quorum(self) -> bool:
         """Return `in_touch` after checking for a stall, for code that runs from its own timer."""
-        self._membership.check_pulse()
+        self._membership.check_stall()
         return self.in_touch
 
     def on_quorum(self, observer: Callable[[], None]) -> None:
         """Call `observer` whenever `in_touch` may have changed."""
-        self._membership.on_touch(observer)
+        self._membership.on_quorum_change(observer)
 
     def switch(self, *, delay: float, timeout: float, patience: float, large: bool) -> None:
         """Apply new timeouts, also to the waits that have begun."""
@@ -122,10 +122,10 @@ class Readiness:
 
     def update(self) -> None:
         """Re-evaluate the quorum and readiness state."""
-        if self._membership.settled:
+        if self._membership.ready:
             self._feed(NodeEvent.READY)
         else:
-            self._feed(NodeEvent.SYNCING if self._membership.in_touch else NodeEvent.NO_QUORUM)
+            self._feed(NodeEvent.SYNCING if self._membership.has_quorum else NodeEvent.NO_QUORUM)
 
     def enter(self) -> None:
         """Start acting without waiting for `delay`."""

@@ -115,7 +115,7 @@ class Reconciler:
         self.cluster_view.hinder(former.obstacle, former.concerns, always=True)
         self.difference = ConfigMismatchAlarm(config, clock, self.cluster_view, journal)
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
-        answered, monitored = tracker.last_ack, membership.detector.monitors
+        answered, monitored = tracker.last_direct_ack, membership.detector.monitors
         self._reannouncer = Reannouncer(
             self.systems, self.cluster_view, clock, answered, config, monitored
         )
@@ -216,8 +216,8 @@ class Reconciler:
             system.ending = self.readiness.isolated and system.system.on_isolation == "release"
         self.declare_claims()
         self._membership.roster.subscribe(self._member_changed)
-        self._membership.on_touch(self._quorum_changed)
-        self._membership.on_found_down(self._found_down)
+        self._membership.on_quorum_change(self._quorum_changed)
+        self._membership.on_voted_down(self._found_down)
         self._membership.quorum_tracker.on_reached(self._reached)
         self._grants.on_changed(self._lease_changed)
         self.readiness.update()
@@ -328,7 +328,7 @@ class Reconciler:
             self.failback.heed(change)
             heirs = uninformed_heirs(change, touched, self.systems, self.cluster_view)
             if others := heirs - {self._config.id}:
-                self._membership.tell(others)
+                self._membership.push_soon(others)
         if decisive(change.record) != decisive(change.record_before) or (
             change.state is not change.state_before
             or (change.claims is None) != (change.claims_before is None)
@@ -344,9 +344,9 @@ class Reconciler:
     def _quorum_changed(self) -> None:
         if self._stopped:
             return
-        if self._membership.in_touch != self._in_touch:
+        if self._membership.has_quorum != self._in_touch:
             # Without quorum, this node cannot see which peers announce the same resources.
-            self._in_touch = self._membership.in_touch
+            self._in_touch = self._membership.has_quorum
             ticket, self._ticket = self._ticket, None
             if ticket is None or ticket.reannounce or not ticket.valid(self._clock.seconds()):
                 self._reannouncer.repeat()
@@ -365,7 +365,7 @@ class Reconciler:
         """Handle being voted down, before the refutation is sent, so that it carries the result."""
         if self._stopped:
             return
-        self._membership.check_pulse()  # detect a stall first, or this node may seem ready
+        self._membership.check_stall()  # detect a stall first, or this node may seem ready
         if count_down(
             self._membership.roster, self._journal, self.eligibility, acting=self.readiness.open
         ):
@@ -379,7 +379,7 @@ class Reconciler:
 
     def _take_turn(self) -> None:
         # This pass may be the first code to run after a stall.
-        self._membership.check_pulse()
+        self._membership.check_stall()
         self._update_eligibility()
         self._divide()
         self.difference.update()
@@ -405,7 +405,7 @@ class Reconciler:
                 waiting.callback(None)
 
     def _start_hooks(self) -> None:
-        self._membership.check_pulse()
+        self._membership.check_stall()
         if self.readiness.open:
             for system in self.systems.values():
                 system.run_hooks()

@@ -234,7 +234,7 @@ class GracefulRestart:
 
     async def _confirm(self) -> Input | None:
         """Wait until every peer has answered a ping with the announcement, and look again."""
-        conditions, last_ack = self._conditions, self._membership.quorum_tracker.last_ack
+        conditions, last_ack = self._conditions, self._membership.quorum_tracker.last_direct_ack
         announced = self._announced
         await self._tell_silent_peers()
         while silent := [id for id in conditions.peers() if last_ack.get(id, -1.0) <= announced]:
@@ -262,7 +262,7 @@ class GracefulRestart:
     async def _tell_silent_peers(self) -> None:
         """Try TCP, because only this daemon's answers keep such a peer from using its witness."""
         membership, limit = self._membership, self._clock.seconds() + TCP_LIMIT
-        outvoted = membership.witness is not None and membership.in_touch
+        outvoted = membership.witness is not None and membership.has_quorum
         silent = membership.quorum_tracker.unreachable() if outvoted else []
         for id in silent:
             membership.sync.begin(id)

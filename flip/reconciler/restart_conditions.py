@@ -14,7 +14,7 @@ from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.state_hooks import StateHooks
 from flip.reconciler.verification import CHECK
 from flip.wire.claims import Phase
-from flip.wire.eligibility import ExclusionCause, ailment
+from flip.wire.eligibility import ExclusionCause, exclusion_cause
 from flip.wire.messages import RESTART_GRACE, Status
 
 
@@ -65,7 +65,9 @@ class RestartConditions:
         record = self._membership.roster[peer].record
         if record is None or record.status == Status.LEAVING:
             return False
-        return any(ailment(record, one) is ExclusionCause.RESTARTING for one in record.ineligible)
+        return any(
+            exclusion_cause(record, one) is ExclusionCause.RESTARTING for one in record.ineligible
+        )
 
     def obstacle(self) -> str | None:
         """Return why no resource can stay, or None."""
@@ -79,7 +81,7 @@ class RestartConditions:
         """Return what has to end on this node first, or None."""
         for name, system in self._reconciler.systems.items():
             # Between two runs, nothing would release a system when the isolation begins.
-            doomed = system.system.on_isolation == "release" and not self._membership.in_touch
+            doomed = system.system.on_isolation == "release" and not self._membership.has_quorum
             if (name in vacated or doomed) and system.claims():
                 return f"{name} has not been released"
             if any(one.running not in (None, CHECK) for one in system.holdings.values()):
@@ -135,7 +137,7 @@ class RestartConditions:
         with which it acquires the resources again.
         """
         view, config = self._reconciler.cluster_view, self._membership.config
-        peers, in_touch = self.peers(), self._membership.in_touch
+        peers, in_touch = self.peers(), self._membership.has_quorum
         for name in names:
             system = self._reconciler.systems[name]
             if Phase.HELD not in system.claims().values():

@@ -37,7 +37,7 @@ def pass_pause(config: Config, membership: Membership) -> float:
     """
     if len(config.servers) <= SMALL + 1 or membership.own.record.status == Status.LEAVING:
         return 0.0
-    pause = max(membership.backoff(), 0.0 if membership.settled else BACKOFF)
+    pause = max(membership.backoff(), 0.0 if membership.ready else BACKOFF)
     pause *= max(1.0, len(config.servers) / PASS_SCALE)
     return 0.0 if any(config.systems[name].exclusive for name in config.me.systems) else pause
 

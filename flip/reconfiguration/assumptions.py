@@ -14,7 +14,13 @@ from flip.reconciler.acquisitions import PLACE, outdated
 from flip.reconfiguration.effects import Proposal
 from flip.reconfiguration.inspection import interface_of
 from flip.reconfiguration.survey import can_answer
-from flip.wire.eligibility import EligibilityState, ailment, penalties, standing, unhindered
+from flip.wire.eligibility import (
+    EligibilityState,
+    eligibility_state,
+    exclusion_cause,
+    penalties,
+    state_without_setting,
+)
 from flip.wire.forecast import Forecast, Impediment, Outlook
 from flip.wire.messages import Record, Unservable
 
@@ -61,7 +67,9 @@ def _undrained(
     record: Record | None, before: Mapping[str, System], after: Mapping[str, System]
 ) -> dict[str, tuple[str, ...]]:
     """Return `Outlook.undrained` by system; an older node's drain is bound to the system's name."""
-    drained = [name for name in before if unhindered(record, name) is EligibilityState.DRAINED]
+    drained = [
+        name for name in before if state_without_setting(record, name) is EligibilityState.DRAINED
+    ]
     if not drained:
         return {}
     free = {name: system for name, system in after.items() if name not in drained}
@@ -83,8 +91,8 @@ def _terms(system: System) -> System:
 
 
 def _gossiped(record: Record | None, system: str) -> Outlook:
-    state = standing(record, system)
-    reason = ailment(record, system).message if record is not None and state else ""
+    state = eligibility_state(record, system)
+    reason = exclusion_cause(record, system).message if record is not None and state else ""
     return Outlook(state, penalties(record).get(system, 0), reason)
 
 

@@ -82,7 +82,7 @@ class FileEdits:
                 if report:
                     raise PartlyReloaded(str(error)) from error
                 raise
-        if not consensus.number or consensus.page.reloaded:
+        if not consensus.number or consensus.state.reloaded:
             await consensus.accept(wanted)
         return [*report, *(change for change in local if change not in report)]
 
@@ -92,9 +92,9 @@ class FileEdits:
         The base follows a file whose edits a peer has committed, so it no longer shows them.
         """
         consensus, elsewhere = self._consensus, self._node.elsewhere
-        if consensus.number and await elsewhere(_undone, loaded, wanted, consensus.page):
+        if consensus.number and await elsewhere(_undone, loaded, wanted, consensus.state):
             await consensus.confirm()  # a later revision may have made the edit again
-            if conflicts := await elsewhere(_undone, loaded, wanted, consensus.page):
+            if conflicts := await elsewhere(_undone, loaded, wanted, consensus.state):
                 raise _conflict(conflicts)
 
     async def commit(self, wanted: Values, *, overrule: bool = False) -> list[str]:
@@ -131,7 +131,7 @@ class FileEdits:
     async def _submit(self, wanted: Values, overrule: bool) -> Answer:
         def target(committed: Values) -> Values:
             # The base is looked up late, because learning a revision can invalidate it.
-            page = self._consensus.page
+            page = self._consensus.state
             result = edited(base_of(page), wanted, committed, overrule, withdrawn_since_base(page))
             if result is not wanted and result is not committed:
                 _check_combination(self._node.host, result)

@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import product
 from typing import NamedTuple
 
-from flip.allocation.preferences import wishes
-from flip.allocation.topology import TOPOLOGIES, Division
+from flip.allocation.preferences import preferences_of
+from flip.allocation.topology import TOPOLOGIES, Placement
 from flip.config.resources import system_origins
 from flip.guard.running import grace
 from flip.log import few
@@ -23,7 +23,7 @@ from flip.reconciler.candidates import (
 )
 from flip.reconfiguration.effects import LISTED, Proposal, loses_quorum, missing_voters, untested
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, penalties, setting_penalty, standing
+from flip.wire.eligibility import EligibilityState, eligibility_state, penalties, setting_penalty
 from flip.wire.forecast import Forecast, Outlook
 
 ORDERS = 32  # intermediate states to examine; with more, any node may get any data point
@@ -57,9 +57,9 @@ class Fate(NamedTuple):
         return () if datum in self.unserved else self.owners.get(datum, ())
 
     @property
-    def division(self) -> Division:
+    def division(self) -> Placement:
         """The data points of each owner."""
-        found: Division = {}
+        found: Placement = {}
         for datum, ids in self.owners.items():
             for id in ids:
                 found.setdefault(id, []).append(datum)
@@ -109,7 +109,7 @@ class _Rehearsal:
             found = system_origins(change.before.systems, change.settled.systems)
             self._origins = found[name] or (name,)
         self._topology = TOPOLOGIES[system.type]
-        self._wishes = wishes(change.settled, name)
+        self._wishes = preferences_of(change.settled, name)
         ids = change.staying(change.settled, name)
         self._outlooks = {id: forecasts[id].outlooks[name] for id in ids}
         self._slow = slow_hooks(change, forecasts, name)
@@ -232,7 +232,7 @@ class _Rehearsal:
     def _gossiped(self, id: str) -> NodeHealth:
         record = self._change.records.get(id)
         states = (
-            NodeHealth(standing(record, name), penalties(record).get(name, 0))
+            NodeHealth(eligibility_state(record, name), penalties(record).get(name, 0))
             for name in self._origins
         )
         return max(states)

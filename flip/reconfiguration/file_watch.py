@@ -71,7 +71,7 @@ class FileWatch:
             if "cluster" not in file:  # the file of an invitation has no edits
                 base = file
             elif base is None:
-                base = legacy_base(consensus.page, file)
+                base = legacy_base(consensus.state, file)
             if base is not None and base != consensus.base:
                 consensus.accept(base)
             self._requested = base != file
@@ -150,11 +150,11 @@ class FileWatch:
         found, started_with_it = await self._compare(file), file == loaded.file
         if not found.outstanding and not found.is_base:
             # This node's revision may be outdated until it has heard from a quorum.
-            if not (self._node.parts.membership.settled and consensus.acceptor_set.is_latest()):
+            if not (self._node.parts.membership.ready and consensus.acceptor_set.is_latest()):
                 self._schedule(PAUSE)
                 return True
             unloaded = b"" if started_with_it else encode(shared(loaded.file))
-            await consensus.accept(shared(file), reloaded=consensus.page.reloaded or unloaded)
+            await consensus.accept(shared(file), reloaded=consensus.state.reloaded or unloaded)
         # Without a base, the file of an earlier revision is taken to be merely outdated.
         if not found.outstanding or (found.is_earlier and not self._reason):
             if self._requested and local(file) != local(loaded.file):
@@ -171,7 +171,7 @@ class FileWatch:
 
     async def _compare(self, file: Values) -> Comparison:
         """Compare a file with the base and the revision, unless none of them has changed."""
-        page = self._consensus.page
+        page = self._consensus.state
         inputs = file, page.base, page.document
         if self._compared is None or self._compared[0] != inputs:
             self._compared = inputs, await self._reloader.elsewhere(compare, shared(file), page)
@@ -227,7 +227,7 @@ class FileWatch:
         """Return whether all members that the file keeps were restarted with this file."""
         consensus, parts = self._consensus, self._node.parts
         revision = consensus.revision
-        if revision is None or not parts.membership.settled:
+        if revision is None or not parts.membership.ready:
             return False
         members = [id for id in revision.members if id in file["servers"]]
         if len(members) < majority(len(revision.members)):
@@ -253,7 +253,7 @@ class FileWatch:
                     locally = True
             if locally:
                 parts = self._node.parts
-                if parts.membership.in_touch or parts.reconciler.ownership.held:
+                if parts.membership.has_quorum or parts.reconciler.ownership.held:
                     await self._edits.review_local(file)
                 await node.take(node.loaded.file, restarting=True)
                 if consensus.number:  # a revision arrived meanwhile, and takes precedence

@@ -21,7 +21,7 @@ from flip.reconfiguration.effects import LISTED, Proposal, missing_voters, untes
 from flip.reconfiguration.fates import Fate, fate_of, slow_hooks
 from flip.reconfiguration.inspection import sets_addresses
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, standing
+from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.forecast import Forecast
 
 Forecasts = Mapping[str, Forecast]  # by present node
@@ -140,7 +140,7 @@ def _served(change: Proposal, forecasts: Forecasts) -> Iterator[tuple[str, str]]
     for name, system in change.before.systems.items():
         staying = change.staying(change.before, name)
         dormant = {id: {*forecasts[id].dormant.get(name, ())} for id in staying}
-        states = [standing(change.records.get(id), name) for id in staying]
+        states = [eligibility_state(change.records.get(id), name) for id in staying]
         able = any(state < EligibilityState.FAILING for state in states)
         able = able and not missing_voters(change, system)
         for resource, _, datum in linked_slots(system):
@@ -174,7 +174,7 @@ def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
     for name, system in change.final.systems.items():
         for id in change.staying(change.settled, name):
             outlook, answer = forecasts[id].outlooks[name], change.answers.get(id)
-            state = standing(change.records.get(id), name)
+            state = eligibility_state(change.records.get(id), name)
             known = answer is not None and any(one.system == name for one in answer.unservable)
             if outlook.state >= EligibilityState.FAILING > state and not known:
                 yield f"{id} would be ineligible for {name}: {outlook.reason}"

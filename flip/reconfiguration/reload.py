@@ -92,7 +92,7 @@ class Reload:
         reconciler, consensus = self._node.parts.reconciler, self._node.parts.consensus
         if consensus is not None and reconciler.holds_outdated:
             # This run has not seen the configuration under which those resources were acquired.
-            former = consensus.page.former
+            former = consensus.state.former
             file = decode(former).file if former else consensus.base
             if file is not None and "cluster" in file:
                 reconciler.replacements.recall(layout(file).systems)
@@ -295,7 +295,7 @@ class Reload:
     async def _take(self, file: Values, restarting: bool, precedence: int) -> list[str]:
         loaded = await self.elsewhere(self._build_strictly, file, self._revision)
         if (consensus := self._node.parts.consensus) is not None and not loaded.config.revision:
-            loaded = with_precedence(loaded, max(precedence, consensus.page.precedence))
+            loaded = with_precedence(loaded, max(precedence, consensus.state.precedence))
         return await self.admit(loaded, restarting=restarting)
 
     async def admit(self, loaded: ActiveConfig, *, restarting: bool = False) -> list[str]:

@@ -114,7 +114,7 @@ class ProcessRestart:
         self._replace()
         boot = f"{parts.membership.own.record.boot:016x}"
         answer = RestartAnswer(boot=boot, version=version, handover=handover, control=str(control))
-        answer["in_touch"] = parts.membership.in_touch
+        answer["in_touch"] = parts.membership.has_quorum
         return answer
 
     def _has_lost_state(self) -> bool:

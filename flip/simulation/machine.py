@@ -25,7 +25,7 @@ from flip.simulation.environment import Environment
 from flip.simulation.placement import Placement, Point, interfaces
 from flip.simulation.reactor import WORK, VirtualReactor
 from flip.simulation.stack import Stack
-from flip.wire.eligibility import EligibilityState, standing
+from flip.wire.eligibility import EligibilityState, eligibility_state
 
 START = 1_700_000_000.0  # wall-clock time when the virtual clock reads 0
 DAEMON = "flip"  # the process that runs the node
@@ -434,7 +434,7 @@ class Machine:
     def _update_eligibility(self) -> None:
         record = self.running_node.parts.membership.own.record
         for system in self.config.me.systems:
-            advertised = standing(record, system)
+            advertised = eligibility_state(record, system)
             if advertised is not self.standing(system):
                 self._eligibility[system] = advertised
                 for standing_changed in self.world.observers.standing_changed:

@@ -301,7 +301,7 @@ class World(Environment[Machine]):
     def await_touch(self, id: str, limit: float) -> float:
         """Advance the simulation until a node has quorum."""
         membership = self.machines[id].running_node.parts.membership
-        return self.run_until(lambda: membership.in_touch, limit)
+        return self.run_until(lambda: membership.has_quorum, limit)
 
     def await_end(self, machine: Machine, limit: float) -> float:
         """Advance the simulation until a machine's daemon has exited."""
@@ -340,6 +340,6 @@ def describe(machine: Machine) -> str:
         for name, phases in membership.own.claims.items()
     }
     return (
-        f"has quorum {membership.in_touch}, ready {membership.settled}, {states},"
+        f"has quorum {membership.has_quorum}, ready {membership.ready}, {states},"
         f" wanted {wanted}, claims {claims}"
     )

@@ -189,5 +189,5 @@ class Site:
     def _ready(self) -> Response:
         """Return whether this node is ready, with status 503 if it is not."""
         membership = self._node.parts.membership
-        ready = membership.in_touch and membership.settled
+        ready = membership.has_quorum and membership.ready
         return in_json({"ready": ready}, HTTPStatus.OK if ready else HTTPStatus.SERVICE_UNAVAILABLE)

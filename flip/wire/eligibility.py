@@ -99,7 +99,7 @@ class ExclusionCause(enum.IntEnum):
         return self.state, self is not ExclusionCause.UNDETECTED, self.value
 
 
-def standing(record: Record | None, system: str) -> EligibilityState:
+def eligibility_state(record: Record | None, system: str) -> EligibilityState:
     """Return a member's eligibility state for a system; FIT if it has no record yet.
 
     A system listed in `ineligible` counts as FAILING if its state is missing (an older node) or
@@ -116,7 +116,7 @@ def standing(record: Record | None, system: str) -> EligibilityState:
     )
 
 
-def ailment(record: Record, system: str) -> ExclusionCause:
+def exclusion_cause(record: Record, system: str) -> ExclusionCause:
     """Return why a member is not eligible, or UNTOLD if it gives no cause known to this version."""
     if system not in record.ineligible:
         return ExclusionCause.UNTOLD
@@ -125,14 +125,18 @@ def ailment(record: Record, system: str) -> ExclusionCause:
     return ExclusionCause(value) if value < len(ExclusionCause) else ExclusionCause.UNTOLD
 
 
-def is_hindered(record: Record | None, system: str) -> bool:
+def is_excluded_by_setting(record: Record | None, system: str) -> bool:
     """Return whether a host setting excludes a member, whatever state it advertises."""
-    return record is not None and ailment(record, system) is ExclusionCause.SETTING
+    return record is not None and exclusion_cause(record, system) is ExclusionCause.SETTING
 
 
-def condition(record: Record | None, system: str) -> EligibilityState:
+def displayed_state(record: Record | None, system: str) -> EligibilityState:
     """Return the state that operators are shown; see `ExclusionCause.advertised`."""
-    return ExclusionCause.SETTING.state if is_hindered(record, system) else standing(record, system)
+    return (
+        ExclusionCause.SETTING.state
+        if is_excluded_by_setting(record, system)
+        else eligibility_state(record, system)
+    )
 
 
 def setting_penalty(state: EligibilityState) -> int:
@@ -143,10 +147,10 @@ def setting_penalty(state: EligibilityState) -> int:
     return SETTING_PENALTY * (1 + min(state, EligibilityState.DRAINED))
 
 
-def unhindered(record: Record | None, system: str) -> EligibilityState:
+def state_without_setting(record: Record | None, system: str) -> EligibilityState:
     """Return the state that a member would have without a host setting."""
-    state = standing(record, system)
-    if state is EligibilityState.DRAINED and is_hindered(record, system):
+    state = eligibility_state(record, system)
+    if state is EligibilityState.DRAINED and is_excluded_by_setting(record, system):
         steps = penalties(record).get(system, 0) // SETTING_PENALTY
         return EligibilityState(min(steps - 1, state)) if steps else state
     return state
@@ -175,9 +179,9 @@ def penalty_changes(before: Record | None, after: Record) -> Iterator[tuple[str,
             yield system, old, new
 
 
-def encode_standings(
-    standings: Iterable[EligibilityState],
-    ailments: Iterable[ExclusionCause] = (),
+def encode_eligibility(
+    states: Iterable[EligibilityState],
+    causes: Iterable[ExclusionCause] = (),
     penalties: Mapping[str, int] = NO_PENALTIES,
 ) -> bytes:
     """Encode a record's `standings`, in the order of the systems in its `ineligible`.
@@ -185,8 +189,8 @@ def encode_standings(
     The causes and the penalties follow the one byte per system. Older nodes ignore them there but
     relay them, whereas they would drop a new field of the record.
     """
-    states, causes = bytes(standings), bytes(ailments)
+    state_bytes, cause_bytes = bytes(states), bytes(causes)
     if not penalties:
-        return states + (causes if any(causes) else b"")
+        return state_bytes + (cause_bytes if any(cause_bytes) else b"")
     by_system = msgspec.msgpack.encode(dict(sorted(penalties.items())))
-    return states + causes.ljust(len(states), b"\0") + by_system
+    return state_bytes + cause_bytes.ljust(len(state_bytes), b"\0") + by_system

@@ -46,7 +46,7 @@ OLDEST_VERSION = 1
 VERSIONS = range(OLDEST_VERSION, PROTOCOL_VERSION + 1)
 KEY_SIZE = 32
 TAG_SIZE = 16
-LIVES = 4  # runs per sender whose replay windows are kept
+KEPT_RUNS = 4  # runs per sender whose replay windows are kept
 
 Ciphers = Callable[[bytes, str, int], "Cipher"]
 
@@ -168,7 +168,7 @@ class Seal:
         self._wall = wall
         self._runs: dict[str, dict[int, _Run]] = {}  # per sender, by boot ID, oldest first
         self._kept: dict[str, int] = {}
-        self._spoken: dict[str, int] = {}  # protocol version per peer
+        self._versions: dict[str, int] = {}  # protocol version per peer
         self._own = {key: ciphers(key, sender, boot) for key in self._keys}
         self._cipher = self._own[self._keys[0]]
         self._headers = {
@@ -206,13 +206,13 @@ class Seal:
         self._senders = by_udp, by_tcp
 
     def seal(self, payload: bytes, channel: Transport, peer: str, key: bytes = b"") -> bytes:
-        """Build a packet in the version that `speak` set for `peer`, by default the oldest.
+        """Build a packet in the version that `set_version` set for `peer`, by default the oldest.
 
         :param payload: at least one byte, as every message is.
         :param key: for a reply, the key that decrypted the request; the peer may have no other.
         """
         self._counter += 1
-        start = self._headers[self.spoken(peer), channel]
+        start = self._headers[self.version_for(peer), channel]
         header = start + _BOOT_AND_COUNTER.pack(self._boot, self._counter)
         cipher = self._own.get(key, self._cipher)
         if key and key in self.revoked:
@@ -263,13 +263,13 @@ class Seal:
             raise ReplayedPacket(f"(packet {counter} from {sender})")
         return Opened(sender, boot, payload, self._keys[key])
 
-    def speak(self, peer: str, version: int) -> None:
+    def set_version(self, peer: str, version: int) -> None:
         """Set the protocol version for `peer`, capped at the newest that this node supports."""
-        self._spoken[peer] = min(version, PROTOCOL_VERSION)
+        self._versions[peer] = min(version, PROTOCOL_VERSION)
 
-    def spoken(self, peer: str) -> int:
+    def version_for(self, peer: str) -> int:
         """Return the protocol version used for packets to `peer`."""
-        return self._spoken.get(peer, OLDEST_VERSION)
+        return self._versions.get(peer, OLDEST_VERSION)
 
     def keep(self, sender: str, boot: int) -> None:
         """Mark `boot` as the sender's current run, so that its replay window is never evicted.
@@ -281,7 +281,7 @@ class Seal:
 
     def _evict_runs(self, sender: str) -> None:
         runs = self._runs[sender]
-        if len(runs) > LIVES:
+        if len(runs) > KEPT_RUNS:
             kept = self._kept.get(sender)
             del runs[next(boot for boot in runs if boot != kept)]
 

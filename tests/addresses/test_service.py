@@ -114,7 +114,7 @@ class AddressesCase(SynchronousTestCase):
         self.addCleanup(self.stop)
         for other in ("flip1", "flip2"):
             self.others.publish(other)
-        self.membership.become(in_touch=True, settled=True)
+        self.membership.become(has_quorum=True, ready=True)
         self.settle()
 
     def stop(self) -> None:
@@ -224,7 +224,7 @@ class LifecycleTests(AddressesCase):
         (mine,) = self.claims()
         self.settle(2)
         assert_that(len(self.kernel.announced), equal_to(2))
-        self.membership.become(in_touch=True, settled=False)
+        self.membership.become(has_quorum=True, ready=False)
         self.others.publish("flip1", {"ip": {mine: Phase.HELD}})
         before = len(self.kernel.announced)
         self.settle(8)
@@ -265,7 +265,7 @@ class StallTests(AddressesCase):
         assert_that(self.claims(), equal_to({self.mine: "HELD"}))
 
     def test_address_stays_unsure_until_the_node_is_ready(self) -> None:
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         self.clock.advance(8)
         self.settle()
         assert_that(self.kernel.ips(), empty())

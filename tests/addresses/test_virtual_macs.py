@@ -75,10 +75,10 @@ class VirtualMacTests(AddressesCase):
         """Neither the timer nor the defence against a conflict sends a frame (R10)."""
         self.kernel.neighbours = dict.fromkeys((ONE, TWO), MACVLAN.mac.hex(":"))
         self.kernel.announced.clear()
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         self.settle(5)
         assert_that(self.kernel.refreshed + self.kernel.announced, empty())
-        self.membership.become(in_touch=True, settled=True)
+        self.membership.become(has_quorum=True, ready=True)
         self.settle()
         assert_that((self.kernel.muted, bool(self.kernel.announced)), equal_to((set(), True)))
 
@@ -88,13 +88,13 @@ class VirtualMacTests(AddressesCase):
         assert_that(self.kernel.refreshed, equal_to([MACVLAN] * 5))
 
     def test_foreign_announcement_mutes_the_address_without_quorum(self) -> None:
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         self.kernel.heard("eth0", ONE, True)
         self.settle(0.01)
         assert_that(self.kernel.muted, equal_to({HELD[0]}))
 
     def test_refresh_timer_does_not_trust_the_quorum_from_before_a_stall(self) -> None:
-        self.membership.check_pulse = lambda: setattr(self.membership, "in_touch", False)
+        self.membership.check_stall = lambda: setattr(self.membership, "has_quorum", False)
         self.addresses.provider.stop()
         self.reconciler.stop()
         self.settle(INTERVAL)

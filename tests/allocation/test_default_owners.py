@@ -9,8 +9,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.allocation.default_owners import rehome
-from flip.allocation.preferences import PlacementPreferences, divide
+from flip.allocation.default_owners import assign_default_owners
+from flip.allocation.preferences import PlacementPreferences, weighted_shard
 from tests.samples import examples
 
 NAMES = [f"s{n}" for n in range(6)]
@@ -26,13 +26,15 @@ class DefaultOwnerTests(SynchronousTestCase):
     """Reassignment of default owners when the configuration changes."""
 
     def test_first_assignment_equals_the_computed_placement(self) -> None:
-        placement = divide(DATA, NAMES, NAMES, PlacementPreferences())
+        placement = weighted_shard(DATA, NAMES, NAMES, PlacementPreferences())
         expected = {datum: server for server, share in placement.items() for datum in share}
-        assert_that(rehome(DATA, NAMES, PlacementPreferences(), {}), equal_to(expected))
+        assert_that(
+            assign_default_owners(DATA, NAMES, PlacementPreferences(), {}), equal_to(expected)
+        )
 
     def test_added_server_takes_its_share_and_nothing_else_moves(self) -> None:
-        before = rehome(DATA, NAMES[:5], PlacementPreferences(), {})
-        after = rehome(DATA, NAMES, PlacementPreferences(), before)
+        before = assign_default_owners(DATA, NAMES[:5], PlacementPreferences(), {})
+        after = assign_default_owners(DATA, NAMES, PlacementPreferences(), before)
         moved = [datum for datum in DATA if before[datum] != after[datum]]
         assert_that({after[datum] for datum in moved}, equal_to({"s5"}))
         assert_that(len(moved), equal_to(5))
@@ -56,9 +58,9 @@ class DefaultOwnerTests(SynchronousTestCase):
         prefer: dict[str, str],
     ) -> None:
         preferences = PlacementPreferences(dict(zip(NAMES, weights, strict=True)), prefer)
-        before = rehome(data, servers, preferences, {})
-        after = rehome(rest, others, preferences, before)
-        placement = divide(rest, others, others, preferences)
+        before = assign_default_owners(data, servers, preferences, {})
+        after = assign_default_owners(rest, others, preferences, before)
+        placement = weighted_shard(rest, others, others, preferences)
         assert_that(shares(after, others), equal_to([len(placement[one]) for one in others]))
         for datum, server in prefer.items():
             if datum in after and server in others:

@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.allocation.preferences import PlacementPreferences, divide
-from flip.allocation.topology import Division, shard
+from flip.allocation.preferences import PlacementPreferences, weighted_shard
+from flip.allocation.topology import Placement, shard
 from tests.samples import examples
 
 seeded = settings(deadline=None, derandomize=True, max_examples=examples(200))
@@ -46,11 +46,11 @@ def reference_placement(
     servers: Sequence[str],
     eligible: Collection[str],
     preferences: PlacementPreferences,
-) -> Division:
+) -> Placement:
     """Compute the placement naively: orphans step around the ring, and the nearest win."""
     ring = len(servers)
     live = [server for server in servers if server in eligible]
-    held: Division = {server: [] for server in servers}
+    held: Placement = {server: [] for server in servers}
     if not live:
         return held
     default_owners = dict(preferences.prefer)
@@ -97,7 +97,7 @@ class WeightTests(SynchronousTestCase):
     @given(clusters(prefer=False))
     def test_shares_follow_sainte_lague_among_eligible_servers(self, cluster: Cluster) -> None:
         data, servers, eligible, preferences = cluster
-        held = divide(data, servers, eligible, preferences)
+        held = weighted_shard(data, servers, eligible, preferences)
         live = [server for server in servers if server in eligible]
         fair = deal(len(data), dict.fromkeys(live, 0), preferences.weights) if live else []
         for server in servers:
@@ -110,7 +110,8 @@ class WeightTests(SynchronousTestCase):
         even = shard(data, servers, eligible)
         for weights in ({}, dict.fromkeys(servers, weight)):
             assert_that(
-                divide(data, servers, eligible, PlacementPreferences(weights)), equal_to(even)
+                weighted_shard(data, servers, eligible, PlacementPreferences(weights)),
+                equal_to(even),
             )
 
 
@@ -142,13 +143,13 @@ class PropertyTests(SynchronousTestCase):
     @seeded
     @given(clusters(most=30))
     def test_placement_matches_the_reference_implementation(self, cluster: Cluster) -> None:
-        assert_that(divide(*cluster), equal_to(reference_placement(*cluster)))
+        assert_that(weighted_shard(*cluster), equal_to(reference_placement(*cluster)))
 
     @seeded
     @given(clusters())
     def test_every_data_point_has_exactly_one_eligible_owner(self, cluster: Cluster) -> None:
         data, servers, eligible, _ = cluster
-        held = divide(*cluster)
+        held = weighted_shard(*cluster)
         assert_that(list(held), equal_to(servers))
         owned = [datum for points in held.values() for datum in points]
         assert_that(sorted(owned), equal_to(sorted(data) if eligible else []))
@@ -158,10 +159,10 @@ class PropertyTests(SynchronousTestCase):
     @given(clusters())
     def test_eligible_servers_keep_their_default_and_preferred_data(self, cluster: Cluster) -> None:
         data, servers, eligible, preferences = cluster
-        default_owners = divide(data, servers, servers, preferences)
+        default_owners = weighted_shard(data, servers, servers, preferences)
         for datum, server in preferences.prefer.items():
             assert_that(datum in default_owners[server], equal_to(True))
-        held = divide(*cluster)
+        held = weighted_shard(*cluster)
         for server in eligible:
             assert_that(
                 held[server][: len(default_owners[server])], equal_to(default_owners[server])
@@ -174,8 +175,8 @@ class PropertyTests(SynchronousTestCase):
     ) -> None:
         data, servers, _, preferences = cluster
         dead = choice.draw(st.sampled_from(servers))
-        before = divide(data, servers, servers, preferences)
-        after = divide(data, servers, set(servers) - {dead}, preferences)
+        before = weighted_shard(data, servers, servers, preferences)
+        after = weighted_shard(data, servers, set(servers) - {dead}, preferences)
         for server in set(servers) - {dead}:
             assert_that(set(before[server]) - set(after[server]), empty())
 
@@ -186,5 +187,7 @@ class PropertyTests(SynchronousTestCase):
         reordered = PlacementPreferences(
             dict([*preferences.weights.items()][::-1]), dict([*preferences.prefer.items()][::-1])
         )
-        again = divide(tuple(data), tuple(servers), sorted(eligible, reverse=True), reordered)
-        assert_that(again, equal_to(divide(*cluster)))
+        again = weighted_shard(
+            tuple(data), tuple(servers), sorted(eligible, reverse=True), reordered
+        )
+        assert_that(again, equal_to(weighted_shard(*cluster)))

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.allocation.topology import TOPOLOGIES, Division, failover, replicate, shard
+from flip.allocation.topology import TOPOLOGIES, Placement, failover, replicate, shard
 from flip.config.declarations import ONE_OWNER, TYPES
 from tests.samples import examples
 
@@ -28,7 +28,7 @@ def clusters(draw: st.DrawFn) -> tuple[list[str], list[str], frozenset[str]]:
 
 def reference_placement(
     data: Sequence[str], servers: Sequence[str], eligible: Collection[str]
-) -> Division:
+) -> Placement:
     """Compute "deal and pile" naively.
 
     Each orphan tries one server after another around the ring. A server keeps the orphans that came
@@ -36,7 +36,7 @@ def reference_placement(
     """
     ring = len(servers)
     live = [server for server in servers if server in eligible]
-    held: Division = {server: [] for server in servers}
+    held: Placement = {server: [] for server in servers}
     if not live:
         return held
     orphans = []

@@ -24,7 +24,7 @@ from flip.errors import CheckFailed
 from flip.membership.roster import Change
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
-from flip.wire.eligibility import EligibilityState, standing
+from flip.wire.eligibility import EligibilityState, eligibility_state
 from tests.configuration import config, system
 from tests.reconciler.fakes import FakeMembership
 from tests.samples import examples
@@ -87,7 +87,7 @@ class HealthCase(SynchronousTestCase):
 
     def changed(self, change: Change) -> None:
         """Record each change of the state that this node publishes."""
-        state = standing(change.record, "ip")
+        state = eligibility_state(change.record, "ip")
         if self.published[-1:] != [state]:
             self.published.append(state)
 

@@ -72,7 +72,7 @@ class SurvivorTests(ClusterTestCase):
         world = self.lose_majority()
         confirm(world, "flip", "flip2")
         world.run(10)
-        assert_that(world["flip"].running_node.parts.membership.in_touch, equal_to(True))
+        assert_that(world["flip"].running_node.parts.membership.has_quorum, equal_to(True))
         assert_that(world["flip"].held(), equal_to({ONE}))
 
     def test_confirmation_ends_when_the_node_rejoins(self) -> None:
@@ -94,7 +94,7 @@ class SurvivorTests(ClusterTestCase):
             world[id].leave()
             world.run(1)
         world.run(5)
-        assert_that(world["flip"].running_node.parts.membership.in_touch, equal_to(False))
+        assert_that(world["flip"].running_node.parts.membership.has_quorum, equal_to(False))
         confirm(world, "flip", "flip1", "flip2")
         world.await_served("flip", {ONE, TWO}, DETECTION)
 
@@ -228,7 +228,7 @@ class MixedTests(ClusterTestCase):
         three = ("n0", "n1", "n2")
         for id in three:
             membership = world[id].running_node.parts.membership
-            assert_that((membership.in_touch, membership.settled), equal_to((True, True)))
+            assert_that((membership.has_quorum, membership.ready), equal_to((True, True)))
             for other in three:
                 assert_that(world[id].state(other), equal_to(State.ALIVE))
         assert_that(set().union(*(world[id].held() for id in three)), has_length(10))

@@ -51,6 +51,6 @@ class DetectionTimeTests(ClusterTestCase):
             world.run(phase / PHASES)
             membership = world["n1"].running_node.parts.membership
             membership.protocol.transport.write = lambda packet, address: None
-            seconds = world.run_until(lambda one=membership: not one.in_touch, 10)
+            seconds = world.run_until(lambda one=membership: not one.has_quorum, 10)
             config = world.base
             assert_that(seconds, less_than(config.gossip_interval + 1.2 * config.ping_timeout))

@@ -119,7 +119,7 @@ class OldVotesTests(ClusterTestCase):
         world["flip1"].reboot()
         world.run(60)
         assert_that(world["flip"].held(), equal_to({ONE}))
-        assert_that(world["flip"].running_node.parts.membership.in_touch, equal_to(False))
+        assert_that(world["flip"].running_node.parts.membership.has_quorum, equal_to(False))
 
 
 class QuorumTests(ClusterTestCase):
@@ -163,7 +163,7 @@ class QuorumTests(ClusterTestCase):
             world.cut([alone], world.others(alone))
             world.run(20)
             with_quorum = [
-                m.id for m in world.machines.values() if m.running_node.parts.membership.in_touch
+                m.id for m in world.machines.values() if m.running_node.parts.membership.has_quorum
             ]
             assert_that(sorted(with_quorum), equal_to(sorted(world.others(alone))))
 

@@ -68,7 +68,7 @@ class FailoverTests(ClusterTestCase):
         world.run(60)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
         for machine in world.machines.values():
-            assert_that(machine.running_node.parts.membership.in_touch, equal_to(False))
+            assert_that(machine.running_node.parts.membership.has_quorum, equal_to(False))
             assert_that(len(machine.runs), equal_to(runs[machine.id]))
             # A node that reaches no peer must assume that it is the isolated one.
             accused = [e.text for e in machine.running_node.journal.events(100) if "down" in e.kind]

@@ -63,7 +63,7 @@ class MutingTests(ClusterTestCase):
     def block_gossip(self, world, *ids):
         for id in ids:
             world.cut([id], world.others(id))
-        world.run_until(lambda: not world[OLD].node.parts.membership.in_touch, 10)
+        world.run_until(lambda: not world[OLD].node.parts.membership.has_quorum, 10)
 
     def announcers(self, world, seconds):
         self.announcements.by.clear()
@@ -98,7 +98,7 @@ class MutingTests(ClusterTestCase):
         world = self.started(announce={"count": 1, "repeat": 1000})
         world.network.arp_passes = False
         world.cut(world.others(OLD), [OLD], one_way=True)
-        world.run_until(lambda: not world[OLD].node.parts.membership.in_touch, 10)
+        world.run_until(lambda: not world[OLD].node.parts.membership.has_quorum, 10)
         self.assertNotIn(OLD, self.announcers(world, 6))
         world.heal()
         world.run(12)
@@ -134,7 +134,7 @@ class MutingTests(ClusterTestCase):
             assert_that(world[OLD].stack.mac_of(VIP), equal_to(None))
             world.run(0.002)
         world.heal()
-        world.run_until(lambda: world[OLD].node.parts.membership.in_touch, 5)
+        world.run_until(lambda: world[OLD].node.parts.membership.has_quorum, 5)
         world.run(0.01)
         assert_that(status(world[OLD].node.parts)["muted"], empty())
         assert_that((world[OLD].stack.muted, world[OLD].stack.prolonged), only_contains(empty()))

@@ -38,7 +38,7 @@ class OverloadTests(ClusterTestCase):
 
     def assert_load_subsides(self):
         def calm():
-            return all(one.settled and one.health.keeps_up for one in self.members)
+            return all(one.ready and one.health.keeps_up for one in self.members)
 
         self.world.run_until(calm, 90)
         before = self.sent()

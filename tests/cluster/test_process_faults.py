@@ -93,7 +93,7 @@ class StallTests(ClusterTestCase):
             world.run(10 + world.rng.uniform(0, 1))
             world["flip1"].thaw()
             membership = world["flip1"].running_node.parts.membership
-            assert_that(membership.in_touch, equal_to(False), f"seed {seed}")
+            assert_that(membership.has_quorum, equal_to(False), f"seed {seed}")
             took = world.await_touch("flip1", 1)
             assert_that(took, less_than(0.02), f"seed {seed}")
 
@@ -321,7 +321,7 @@ class LargeClusterTests(ClusterTestCase):
         world.start()
         nodes = [machine.running_node for machine in world.machines.values()]
         world.run_until(
-            lambda: all(node.parts.membership.settled for node in nodes) and is_converged(world),
+            lambda: all(node.parts.membership.ready for node in nodes) and is_converged(world),
             60,
         )
         return world

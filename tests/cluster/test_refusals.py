@@ -221,12 +221,12 @@ class LimitTests(RefusalCase):
     def test_serving_node_stays_ready_when_a_refusing_peer_starts(self):
         """This also holds across a graceful restart."""
         world = self.refused_by(PAIR | {"key": "another"})
-        assert_that(self.node("n0").parts.membership.settled, equal_to(True))
+        assert_that(self.node("n0").parts.membership.ready, equal_to(True))
         before = self.node("n0")
         schedule_faults(world, [read(f"upgrade n0@{world.now + 0.01:.3f}")])
         world.run(LONG)
         assert_that(self.node("n0"), is_not(before))
-        assert_that(self.node("n0").parts.membership.settled, equal_to(True))
+        assert_that(self.node("n0").parts.membership.ready, equal_to(True))
         assert_that(holdings(world), equal_to({"n0": ALL, "n1": set()}))
 
     def test_node_joins_without_a_restart_once_its_peer_accepts_it(self):
@@ -402,7 +402,7 @@ class ThirdNodeTests(ReconfigurationCase):
         world.cut(["n2"], ["n0", "n1"])
         world.run(LONG)
         assert_that(holdings(world)["n2"], equal_to(before))
-        assert_that(self.node("n2").parts.membership.in_touch, equal_to(False))
+        assert_that(self.node("n2").parts.membership.has_quorum, equal_to(False))
         votes = self.node("n0").parts.membership.roster["n2"].votes
         assert_that((votes, WITNESS in votes), equal_to(({"n0", "n1"}, False)))
         world.network.cut(world.addresses("n0"), GATEWAY["witness"]["ping"])

@@ -97,7 +97,7 @@ class UndisturbedTests(RestartTestCase):
         assert_that(self.changes.seen, empty())
         for id in IDS:
             assert_that(self.kinds(id) & MOVES, empty(), id)
-            assert_that(world[id].running_node.parts.membership.settled)
+            assert_that(world[id].running_node.parts.membership.ready)
         return world
 
     def test_restart_runs_no_hook(self):
@@ -434,7 +434,7 @@ class CarriedStateTests(RestartTestCase):
         assert_that(self.changes.seen, empty())
         self.upgrade("flip1", 9)
         world.run(9.1)
-        assert_that(world["flip1"].running_node.parts.membership.in_touch)
+        assert_that(world["flip1"].running_node.parts.membership.has_quorum)
 
     def test_new_run_does_not_wait_for_a_peer_known_to_be_down(self):
         world = self.begin()
@@ -442,8 +442,8 @@ class CarriedStateTests(RestartTestCase):
         world.run(5)
         self.events["flip1"] = world["flip1"].running_node.journal.newest_event
         membership = self.restart("flip1").membership
-        world.run_until(lambda: membership.settled, 0.2)
-        assert_that((membership.settled, self.kinds("flip1") & MOVES), equal_to((True, set())))
+        world.run_until(lambda: membership.ready, 0.2)
+        assert_that((membership.ready, self.kinds("flip1") & MOVES), equal_to((True, set())))
 
     def test_health_check_counters_survive_a_restart(self):
         world = self.begin(check={"tcp": "127.0.0.1:80", "interval": 2000, "fall": 5})

@@ -40,8 +40,8 @@ class ActiveConfigTests(SynchronousTestCase):
 
     def commit(self, revision: Revision) -> None:
         """Store a committed revision in the state directory."""
-        page = AcceptorState("disk", revision.number, encode(revision))
-        (self.directory / AGREEMENT).write_bytes(msgspec.json.encode(page))
+        state = AcceptorState("disk", revision.number, encode(revision))
+        (self.directory / AGREEMENT).write_bytes(msgspec.json.encode(state))
 
     def test_committed_revision_overrides_the_file(self) -> None:
         self.write(config_version=9)
@@ -96,10 +96,10 @@ class ActiveConfigTests(SynchronousTestCase):
         """The checksum detects it, or in older files the digest."""
         self.write()
         revision = first(shared(self.description), {"flip1": "disk"})
-        page = AcceptorState("disk", 1, encode(revision))
-        altered = msgspec.structs.replace(page, document=page.document.replace(b"0.2", b"0.7"))
+        state = AcceptorState("disk", 1, encode(revision))
+        altered = msgspec.structs.replace(state, document=state.document.replace(b"0.2", b"0.7"))
         for content in (
-            serialized(page).replace(b':"disk"', b':"dusk"'),
+            serialized(state).replace(b':"disk"', b':"dusk"'),
             msgspec.json.encode(altered),
         ):
             (self.directory / AGREEMENT).write_bytes(content)
@@ -110,9 +110,9 @@ class ActiveConfigTests(SynchronousTestCase):
         odd = {"big": 10**30, "float": 1e-7, "zero": -0.0, "text": "\u2028\U0001f600", "whole": 2.0}
         self.description["cluster"]["config"] = odd
         self.write()
-        page = AcceptorState("disk", 1, encode(first(shared(self.description), {"flip1": "disk"})))
-        (self.directory / AGREEMENT).write_bytes(serialized(page))
-        assert_that(start(str(self.path), "flip1", str)[1], equal_to(page))
+        state = AcceptorState("disk", 1, encode(first(shared(self.description), {"flip1": "disk"})))
+        (self.directory / AGREEMENT).write_bytes(serialized(state))
+        assert_that(start(str(self.path), "flip1", str)[1], equal_to(state))
 
     def test_only_node_local_errors_in_the_file_prevent_a_start(self):
         self.commit(first(shared(self.description), {"flip1": "disk"}))

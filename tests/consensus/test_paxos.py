@@ -98,12 +98,12 @@ class World:
     def may_lose_disk(self) -> bool:
         """Whether every host is an acceptor, and at least two know the latest revision."""
         last = self.decided.get(max(self.decided, default=0), b"")
-        aware = [host for host in self.hosts.values() if host.acceptor_store.page.document == last]
+        aware = [host for host in self.hosts.values() if host.acceptor_store.state.document == last]
         members = json.loads(last)["members"] if last else {}
         return len(members) > 2 and len(aware) > 1 and members == self.disks()
 
     def disks(self) -> dict[str, str]:
-        return {id: host.acceptor_store.page.disk for id, host in self.hosts.items()}
+        return {id: host.acceptor_store.state.disk for id, host in self.hosts.items()}
 
     def learnt(self, number: int, document: bytes) -> None:
         """Record a violation if two revisions have the same number."""

@@ -53,9 +53,9 @@ class ProposerTests(SynchronousTestCase):
     def ask(self, id, request):
         if id in self.absent:
             return fail(SyncFailed("(no answer)"))
-        acceptor, page = self.acceptors[id], self.stores["a"].page
-        if self.stores[id].page.number < page.number:
-            acceptor.adopt(page.number, page.document)
+        acceptor, state = self.acceptors[id], self.stores["a"].state
+        if self.stores[id].state.number < state.number:
+            acceptor.adopt(state.number, state.document)
         return Deferred.fromCoroutine(acceptor.vote(request))
 
     def accept(self, id, number, proposal):
@@ -85,7 +85,7 @@ class ProposerTests(SynchronousTestCase):
         self.accept("b", 2, b"2 chosen")
         self.accept("c", 2, b"2 chosen")
         self.outcome(self.proposer.confirm())
-        assert_that(self.stores["a"].page.document, equal_to(b"2 chosen"))
+        assert_that(self.stores["a"].state.document, equal_to(b"2 chosen"))
 
     def test_confirm_needs_a_quorum(self):
         """A node on its own cannot know that its revision is the latest."""

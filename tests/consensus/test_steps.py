@@ -24,9 +24,9 @@ class NewcomerTests(SynchronousTestCase):
         before = first(FILE, dict.fromkeys("abc", "disk"))
         self.revision = with_member(before, encode(before), "d", "disk")
         self.document = encode(self.revision)
-        page = AcceptorState("disk", self.revision.number, self.document)
+        state = AcceptorState("disk", self.revision.number, self.document)
         acceptor_store = AcceptorStore(
-            page, lambda content: None, lambda work: succeed(work()), lambda: 0.0
+            state, lambda content: None, lambda work: succeed(work()), lambda: 0.0
         )
         self.roster = Roster("a", "abcd", 3, {})
         self.acceptor_set = AcceptorSet("a", acceptor_store, self.roster)
@@ -48,7 +48,7 @@ class NewcomerTests(SynchronousTestCase):
 
     def test_step_waits_until_this_node_runs_the_revision(self) -> None:
         self.announce(b=2, c=2, d=2)
-        self.acceptor_set.runs = 1
+        self.acceptor_set.active = 1
         assert_that(next_step(self.revision, self.document, self.acceptor_set), none())
 
     def test_step_does_not_wait_for_a_down_node(self) -> None:
@@ -69,9 +69,9 @@ class LeavingTests(SynchronousTestCase):
         servers |= {id: FILE["servers"][id] for id in "ab"}
         revision = with_file(before, encode(before), FILE | {"servers": servers})
         revision = replace(revision, members=revision.members | dict.fromkeys(joined, "disk"))
-        page = AcceptorState("disk", revision.number, encode(revision))
+        state = AcceptorState("disk", revision.number, encode(revision))
         acceptor_store = AcceptorStore(
-            page, lambda content: None, lambda work: succeed(work()), lambda: 0.0
+            state, lambda content: None, lambda work: succeed(work()), lambda: 0.0
         )
         roster = Roster("a", [*revision.members], 2, {})
         for id in ("b", *joined):
@@ -80,7 +80,7 @@ class LeavingTests(SynchronousTestCase):
             roster.merge((Update(id, record, b""),), id)
         for id in "cd":
             roster.accuse(id, 0, "ab")
-        return next_step(revision, page.document, AcceptorSet("a", acceptor_store, roster))
+        return next_step(revision, state.document, AcceptorSet("a", acceptor_store, roster))
 
     def test_no_member_leaves_until_a_new_majority_runs_the_revision(self):
         assert_that(self.step(), none())

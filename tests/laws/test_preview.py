@@ -14,7 +14,7 @@ from flip.errors import CannotAgree, FlipError
 from flip.simulation.distributions import Uniform
 from flip.simulation.host import validated
 from flip.simulation.observer import WorldObserver
-from flip.wire.eligibility import penalties, standing
+from flip.wire.eligibility import eligibility_state, penalties
 from tests.laws import campaign, changes, states
 from tests.samples import sampled
 
@@ -90,7 +90,10 @@ class Truth(WorldObserver):
             if machine.node is not None:
                 record = machine.node.parts.membership.own.record
                 for name in machine.config.me.systems:
-                    found[name, machine.id] = standing(record, name), penalties(record).get(name)
+                    found[name, machine.id] = (
+                        eligibility_state(record, name),
+                        penalties(record).get(name),
+                    )
         return found
 
     def rest(self):

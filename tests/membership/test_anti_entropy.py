@@ -80,34 +80,34 @@ class LargeClusterTests(AntiEntropyTestCase):
         for peer in self.probed:  # grows with each ack
             self.anti_entropy.acked(peer)
         self.quorum_tracker.judge()
-        assert_that((self.begun, self.quorum_tracker.settled), equal_to(([], True)))
+        assert_that((self.begun, self.quorum_tracker.ready), equal_to(([], True)))
 
     def test_differing_digests_start_one_exchange(self):
         self.gain_quorum()
         for peer in self.roster.others:
             self.anti_entropy.acked(peer)
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that((len(self.begun), self.probed), equal_to((1, [])))
 
     def test_running_exchange_postpones_the_next(self):
         self.gain_quorum()
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         self.busy = True
         self.clock.advance(INTERVAL / 2)
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, has_length(1))
         self.clock.advance(INTERVAL / 2)
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, has_length(2))
 
     def test_lag_postpones_the_next_exchange(self):
         self.gain_quorum()
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         self.health.late(1.0)
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, has_length(1))
         self.clock.advance(self.health.backoff)
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, has_length(2))
 
 
@@ -120,18 +120,18 @@ class AntiEntropyTests(AntiEntropyTestCase):
         self.anti_entropy.acked("b")
         self.anti_entropy.acked("c")
         self.quorum_tracker.judge()
-        assert_that((self.begun, self.quorum_tracker.settled), equal_to(([], True)))
+        assert_that((self.begun, self.quorum_tracker.ready), equal_to(([], True)))
 
     def test_failed_sync_is_retried_while_the_peer_is_reachable(self) -> None:
         self.gain_quorum()
         self.failing.add("b")
         for _ in range(6):
-            self.anti_entropy.look()
+            self.anti_entropy.start_due()
             self.clock.advance(RECHECK / 2)
         assert_that(self.begun, equal_to(["b", "b", "b"]))
         self.quorum_tracker.missed("b", 0.0)
         self.clock.advance(RECHECK)
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(len(self.begun), equal_to(3))
 
     def test_starting_node_syncs_with_each_responding_peer_once_per_interval(self) -> None:
@@ -152,14 +152,14 @@ class AntiEntropyTests(AntiEntropyTestCase):
         self.quorum_tracker.judge()
         self.digests.differing["b"] = self.clock.seconds()
         self.anti_entropy.acked("b")
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         self.clock.advance(2 * INTERVAL - 0.1)
         self.quorum_tracker.acked("b", self.clock.seconds())
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, empty())
         self.clock.advance(0.1)
         self.quorum_tracker.acked("b", self.clock.seconds())
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, equal_to(["b"]))
 
     def test_stale_difference_starts_no_sync(self) -> None:
@@ -171,38 +171,38 @@ class AntiEntropyTests(AntiEntropyTestCase):
         self.digests.differing["b"] = self.clock.seconds()
         self.quorum_tracker.acked("b", self.clock.seconds())
         self.clock.advance(60 * INTERVAL)
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, empty())
 
     def test_unreachable_peer_is_not_synced(self) -> None:
         self.gain_quorum()
         self.quorum_tracker.missed("b", self.clock.seconds())
         self.digests.differing["b"] = 0.0
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, empty())
 
     def test_peer_without_tcp_does_not_starve_the_others(self) -> None:
         self.gain_quorum()
         self.digests.differing = {"b": 1.0, "c": 2.0, "d": 3.0}
         for _ in range(4):
-            self.anti_entropy.look()
+            self.anti_entropy.start_due()
         assert_that(self.begun, equal_to(["b", "c", "d"]))
         self.clock.advance(INTERVAL)
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, equal_to(["b", "c", "d", "b"]))
 
     def test_isolated_node_tries_one_peer_per_interval(self) -> None:
         for _ in range(10):
-            self.anti_entropy.look()
+            self.anti_entropy.start_due()
         assert_that(self.begun, has_length(1))
         self.clock.advance(INTERVAL)
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, has_length(2))
 
     def test_single_node_starts_no_sync(self) -> None:
         """A single node that is leaving has no quorum, but no peer to try either."""
         self.anti_entropy = self.build(roster("a", ("a",)))
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, empty())
 
     def test_missing_claims_are_fetched_from_the_sender_of_the_record(self) -> None:
@@ -217,20 +217,20 @@ class AntiEntropyTests(AntiEntropyTestCase):
         self.roster.merge((Update("b", record("b", claims_hash=b"whatever")),), "c")
         self.anti_entropy.fetch(self.roster["b"], "c")
         for _ in range(100):
-            self.anti_entropy.look()
+            self.anti_entropy.start_due()
         assert_that(self.begun, equal_to(["c"]))
         self.clock.advance(INTERVAL)
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, equal_to(["c", "b"]))
 
     def test_claims_of_a_down_member_are_not_fetched_until_it_returns(self) -> None:
         self.gain_quorum()
         self.roster.merge((Update("b", record("b", claims_hash=b"whatever")),), "c")
         self.roster.accuse("b", 5, ("a", "c", "d"))
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, empty())
         self.roster.witness("b", 6)
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, equal_to(["b"]))
 
     def test_claims_of_each_new_record_are_fetched_immediately(self) -> None:
@@ -245,12 +245,12 @@ class AntiEntropyTests(AntiEntropyTestCase):
         self.gain_quorum()
         self.quorum_tracker.missed("b", self.clock.seconds())
         self.roster.merge((Update("b", record("b", claims_hash=b"whatever")),), "c")
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, has_length(1))
         assert_that(self.begun[0], is_in("cde"))
 
     def test_own_claims_are_never_fetched(self) -> None:
         self.gain_quorum()
         self.roster.merge((Update("a", record("a", claims_hash=b"whatever")),), "c")
-        self.anti_entropy.look()
+        self.anti_entropy.start_due()
         assert_that(self.begun, empty())

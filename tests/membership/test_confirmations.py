@@ -91,7 +91,7 @@ class ConfirmationsTests(ClockTestCase):
         assert_that(self.is_confirmed(), equal_to(False))
 
     def test_responding_member_cannot_be_confirmed(self) -> None:
-        self.quorum_tracker.vouched("b", self.clock.seconds())
+        self.quorum_tracker.mark_reachable("b", self.clock.seconds())
         confirming = calling(self.confirmations.confirm).with_args(["b"])
         assert_that(confirming, raises(CannotConfirm, r"\bb\b.*responds"))
 

@@ -27,7 +27,7 @@ from hypothesis import strategies as st
 from twisted.logger import LogLevel, capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.membership.datagram import COMPLAINT_PAUSE, news_room
+from flip.membership.datagram import LOG_PAUSE, piggyback_room
 from flip.membership.dissemination import SMALL
 from flip.wire.claims import Phase, claims_hash, data_digest, encode_claims
 from flip.wire.messages import (
@@ -306,7 +306,7 @@ class InvalidPacketTests(NodeTestCase):
             self.deliver(b"rubbish")
         assert_that(self.warnings(), has_length(1))
         self.node.membership.stopService()
-        self.node.reactor.advance(COMPLAINT_PAUSE)
+        self.node.reactor.advance(LOG_PAUSE)
         self.deliver(b"rubbish")
         assert_that(self.warnings(), has_length(2))
         assert_that(self.warnings()[1], contains_string("1001"))
@@ -386,7 +386,11 @@ class HostileMemberTests(NodeTestCase):
         self.member.send_message(Nack(BIRTH, 0, 1))
         quorum_tracker = self.node.membership.quorum_tracker
         assert_that(
-            [quorum_tracker.last_ack, quorum_tracker.last_sign, quorum_tracker.last_word],
+            [
+                quorum_tracker.last_direct_ack,
+                quorum_tracker.last_direct_reply,
+                quorum_tracker.last_any_ack,
+            ],
             equal_to([{}, {}, {}]),
         )
 
@@ -540,4 +544,7 @@ class PacketSizeTests(SynchronousTestCase):
             assert_that(gets_updates.record, equal_to(node.roster[id].record))
 
     def test_room_for_updates_shrinks_by_the_longest_id_in_bytes(self) -> None:
-        assert_that(news_room(1232, 40, ["a"]) - news_room(1232, 40, ["a", "ü" * 10]), equal_to(19))
+        assert_that(
+            piggyback_room(1232, 40, ["a"]) - piggyback_room(1232, 40, ["a", "ü" * 10]),
+            equal_to(19),
+        )

@@ -63,10 +63,10 @@ class Network:
         probe.answered()
 
     def help(self, probe: Probe, helper: str, sent: float) -> None:
-        self.test.quorum_tracker.signed(helper, sent)
+        self.test.quorum_tracker.replied(helper, sent)
         probe.helped.add(helper)
         if probe.target not in self.dead:
-            self.test.quorum_tracker.vouched(probe.target, sent)
+            self.test.quorum_tracker.mark_reachable(probe.target, sent)
             probe.answered()
 
     def forget(self, probe: Probe) -> None:
@@ -114,10 +114,10 @@ class DetectorTestCase(ClockTestCase):
         return detector
 
     def judge(self) -> None:
-        before = self.quorum_tracker.in_touch
+        before = self.quorum_tracker.has_quorum
         self.quorum_tracker.judge()
-        if self.quorum_tracker.in_touch and not before:
-            self.detector.hear_out()
+        if self.quorum_tracker.has_quorum and not before:
+            self.detector.probe_unacknowledged()
 
     def finish(self) -> None:
         self.detector.stop()
@@ -229,7 +229,7 @@ class RotationTests(DetectorTestCase):
         detector.stop()
         self.network.pings.clear()
         self.roster.merge((votes("c", 5, "d"), Update("b", record("b", 6))), "d")
-        detector.sign_of_life("b")
+        detector.heard_from("b")
         detector.probe_soon("bc")
         self.run_for(3)
         assert_that(self.network.pings, empty())
@@ -262,7 +262,7 @@ class VoteTests(DetectorTestCase):
         self.run_for(20, 0.05)
         for member in "bcde":
             assert_that(self.voters(member), empty())
-        assert_that(self.quorum_tracker.in_touch, is_(False))
+        assert_that(self.quorum_tracker.has_quorum, is_(False))
 
     def test_no_vote_when_too_few_peers_respond(self) -> None:
         """One responding peer is not enough for a quorum of three."""
@@ -277,7 +277,7 @@ class VoteTests(DetectorTestCase):
         self.network.dead.update("cde")
         self.detector.start()
         self.run_for(20, 0.05)
-        assert_that(self.quorum_tracker.in_touch, is_(False))
+        assert_that(self.quorum_tracker.has_quorum, is_(False))
         for member in "cde":
             assert_that(self.voters(member), empty())
 
@@ -302,11 +302,11 @@ class VoteTests(DetectorTestCase):
         self.health.score = WORST
         self.run_for(4 * TIMEOUT, 0.05)
         self.network.dead = {"b"}
-        while not self.quorum_tracker.in_touch:
+        while not self.quorum_tracker.has_quorum:
             self.run_for(0.05)
         self.run_for(0.05)
         began = self.detector._probes["b"].began
-        assert_that(began, greater_than(self.quorum_tracker.in_touch_since - 0.01))
+        assert_that(began, greater_than(self.quorum_tracker.quorum_since - 0.01))
         self.run_for(4 * TIMEOUT)
         assert_that(self.voters("b"), equal_to({"a"}))
 
@@ -540,7 +540,7 @@ class SignOfLifeTests(DetectorTestCase):
         self.detector.probe_soon("b")
         self.run_for(TIMEOUT + 0.1)
         self.network.dead.clear()
-        self.detector.sign_of_life("b")
+        self.detector.heard_from("b")
         assert_that(self.quorum_tracker.reachable["b"], is_(False))
         self.run_for(0.1)
         assert_that(self.quorum_tracker.reachable["b"], is_(True))
@@ -551,7 +551,7 @@ class SignOfLifeTests(DetectorTestCase):
         self.detector.probe_soon("b")
         self.run_for(0.05)
         self.network.pings.clear()
-        self.detector.sign_of_life("b")
+        self.detector.heard_from("b")
         assert_that(self.network.pings, equal_to(["b"]))
 
 
@@ -618,7 +618,7 @@ class HealthTests(DetectorTestCase):
             self.detector.slow_down()
         self.network.pings.clear()
         for _ in range(20):
-            self.detector.ask_somebody()
+            self.detector.ping_unreachable()
         assert_that(len(self.network.pings), less_than(2))
 
 
@@ -635,7 +635,7 @@ class TurnTests(DetectorTestCase):
         back = self.clock.seconds()
         self.network.dead.clear()
         seconds = self.seconds_until(
-            lambda: self.quorum_tracker.last_ack["b"] >= back, 3 * INTERVAL
+            lambda: self.quorum_tracker.last_direct_ack["b"] >= back, 3 * INTERVAL
         )
         assert_that(seconds, less_than(0.4))
 

@@ -8,7 +8,7 @@ from typing import Any, cast
 from hamcrest import assert_that, contains_inanyorder, empty, equal_to, has_length, is_
 
 from flip.membership.datagram import GossipProtocol
-from flip.membership.exchange import ERRANDS, Exchange
+from flip.membership.exchange import MAX_INDIRECT_PROBES, Exchange
 from flip.membership.probe import TRIES, Probe
 from flip.membership.quorum import QuorumTracker
 from flip.wire.messages import Ack, Gossip, Nack, Ping, PingReq, Update
@@ -66,7 +66,7 @@ class ExchangeTestCase(ClockTestCase):
             TIMEOUT,
             keeps_up=lambda: self.keeps_up,
             asked_about=self.asked_about.append,
-            sign_of_life=self.signs.append,
+            heard_from=self.signs.append,
             acked=self.acked.append,
         )
         self.addCleanup(self.exchange.stop)
@@ -119,7 +119,7 @@ class AckTests(ExchangeTestCase):
         self.clock.advance(0.5)
         self.receive("b", Ack(5, 0, nonce, "b", 5))
         assert_that(
-            (self.quorum_tracker.last_ack, self.quorum_tracker.last_sign),
+            (self.quorum_tracker.last_direct_ack, self.quorum_tracker.last_direct_reply),
             equal_to(({"b": sent},) * 2),
         )
         assert_that((self.answered, self.acked), equal_to(([probe], ["b"])))
@@ -133,7 +133,7 @@ class AckTests(ExchangeTestCase):
         (_, _, one), (_, _, two) = self.sent.messages
         assert_that(one == two, is_(False))
         self.receive("b", Ack(5, 0, two, "b", 5))
-        assert_that(self.quorum_tracker.last_ack, equal_to({"b": second}))
+        assert_that(self.quorum_tracker.last_direct_ack, equal_to({"b": second}))
 
     def test_relayed_ack_proves_the_helper_reachable_and_the_target_alive(self) -> None:
         probe = self.probe()
@@ -142,10 +142,10 @@ class AckTests(ExchangeTestCase):
         self.receive("c", Ack(5, 0, nonce, "b", 9))
         assert_that(self.answered, equal_to([probe]))
         assert_that(
-            (self.quorum_tracker.reachable, self.quorum_tracker.last_ack),
+            (self.quorum_tracker.reachable, self.quorum_tracker.last_direct_ack),
             equal_to(({"b": True}, {})),
         )
-        assert_that(set(self.quorum_tracker.last_sign), equal_to({"c"}))
+        assert_that(set(self.quorum_tracker.last_direct_reply), equal_to({"c"}))
         assert_that(probe.helped, equal_to({"c"}))
         assert_that(self.roster["b"].incarnation, equal_to(9))
 
@@ -155,7 +155,9 @@ class AckTests(ExchangeTestCase):
         _, _, nonce, _ = self.sent.pop()
         self.receive("c", Nack(5, 0, nonce))
         assert_that((self.answered, self.quorum_tracker.reachable), equal_to(([], {})))
-        assert_that((set(self.quorum_tracker.last_sign), probe.helped), equal_to(({"c"}, {"c"})))
+        assert_that(
+            (set(self.quorum_tracker.last_direct_reply), probe.helped), equal_to(({"c"}, {"c"}))
+        )
 
     def test_reply_with_the_wrong_nonce_sender_target_or_type_is_ignored(self) -> None:
         probe = self.probe()
@@ -176,7 +178,8 @@ class AckTests(ExchangeTestCase):
             self.receive(sender, message)
         assert_that((self.answered, self.quorum_tracker.reachable), equal_to(([], {})))
         assert_that(
-            (self.quorum_tracker.last_sign, self.quorum_tracker.last_ack), equal_to(({}, {}))
+            (self.quorum_tracker.last_direct_reply, self.quorum_tracker.last_direct_ack),
+            equal_to(({}, {})),
         )
 
     def test_ack_for_a_forgotten_probe_is_ignored(self) -> None:
@@ -185,7 +188,9 @@ class AckTests(ExchangeTestCase):
         _, _, nonce = self.sent.pop()
         self.exchange.forget(probe)
         self.receive("b", Ack(5, 0, nonce, "b", 5))
-        assert_that((self.quorum_tracker.last_ack, self.exchange._requests), equal_to(({}, {})))
+        assert_that(
+            (self.quorum_tracker.last_direct_ack, self.exchange._requests), equal_to(({}, {}))
+        )
 
 
 class IndirectProbeTests(ExchangeTestCase):
@@ -204,7 +209,7 @@ class IndirectProbeTests(ExchangeTestCase):
         assert_that((own == 7, self.asked_about), equal_to((False, ["b"])))
         self.receive("b", Ack(6, 0, own, "b", 6))
         assert_that(self.sent.pop(), equal_to(("ack", "c", 7, "b", 6)))
-        assert_that(self.quorum_tracker.last_ack, equal_to({"b": sent}))
+        assert_that(self.quorum_tracker.last_direct_ack, equal_to({"b": sent}))
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_lagging_node_nacks_immediately_without_pinging(self) -> None:
@@ -235,7 +240,7 @@ class IndirectProbeTests(ExchangeTestCase):
         own = self.request_ping()
         self.receive("d", Ack(5, 0, own, "b", 5))
         self.receive("b", Ack(5, 0, own, "d", 5))
-        assert_that((self.sent.messages, self.quorum_tracker.last_ack), equal_to(([], {})))
+        assert_that((self.sent.messages, self.quorum_tracker.last_direct_ack), equal_to(([], {})))
 
     def test_request_for_an_unknown_member_or_this_node_is_ignored(self) -> None:
         self.receive("c", PingReq(5, 0, 7, "x"))
@@ -243,18 +248,18 @@ class IndirectProbeTests(ExchangeTestCase):
         assert_that((self.sent.messages, self.asked_about), equal_to(([], [])))
 
     def test_open_requests_are_limited_per_requester(self) -> None:
-        for nonce in range(10 * ERRANDS):
+        for nonce in range(10 * MAX_INDIRECT_PROBES):
             self.receive("c", PingReq(5, 0, nonce, "b"))
-        assert_that(self.exchange._indirect_probes, has_length(ERRANDS))
+        assert_that(self.exchange._indirect_probes, has_length(MAX_INDIRECT_PROBES))
         self.receive("d", PingReq(5, 0, 1, "b"))
-        assert_that(self.exchange._indirect_probes, has_length(ERRANDS + 1))
+        assert_that(self.exchange._indirect_probes, has_length(MAX_INDIRECT_PROBES + 1))
         self.run_for(TIMEOUT / TRIES + TIMEOUT + 0.1)
         assert_that(self.exchange._indirect_probes, empty())
         self.sent.messages.clear()
         self.request_ping()
 
     def test_answered_requests_do_not_count_towards_the_limit(self) -> None:
-        for nonce in range(3 * ERRANDS):
+        for nonce in range(3 * MAX_INDIRECT_PROBES):
             own = self.request_ping(nonce=nonce)
             self.receive("b", Ack(5, 0, own, "b", 5))
             self.sent.messages.clear()

@@ -16,21 +16,21 @@ class HealthTests(ClockTestCase):
         self.health = Health(self.clock.seconds)
 
     def test_timeouts_are_not_stretched_initially(self) -> None:
-        assert_that(self.health.stretch, equal_to(1))
+        assert_that(self.health.multiplier, equal_to(1))
 
     def test_timeouts_are_stretched_at_most_fourfold(self) -> None:
         for _ in range(10):
             self.health.worsen("a test")
-        assert_that((self.health.score, self.health.stretch), equal_to((3, 4)))
+        assert_that((self.health.score, self.health.multiplier), equal_to((3, 4)))
 
     def test_successful_probes_reduce_the_stretch_to_one(self) -> None:
         self.health.worsen("a test")
         self.health.worsen("a test")
         self.health.improve()
-        assert_that(self.health.stretch, equal_to(2))
+        assert_that(self.health.multiplier, equal_to(2))
         for _ in range(5):
             self.health.improve()
-        assert_that(self.health.stretch, equal_to(1))
+        assert_that(self.health.multiplier, equal_to(1))
 
     def test_acks_do_not_restore_health_shortly_after_lag(self) -> None:
         self.health.late(0.5)

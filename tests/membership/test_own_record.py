@@ -23,14 +23,14 @@ class Run:
         self.roster: Roster = roster("a", servers)
         self.published: list[frozenset[str]] = []
         self.raised: list[tuple[int, frozenset[str]]] = []
-        self.doubled: list[bool] = []
+        self.duplicate_found: list[bool] = []
         self.own = OwnRecord(
             self.roster,
             record("a", birth, birth=birth, boot=boot),
             DATA,
             published=self.published.append,
             raised=lambda incarnation, voters: self.raised.append((incarnation, voters)),
-            doubled=self.doubled.append,
+            duplicate_found=self.duplicate_found.append,
         )
 
     @property
@@ -124,7 +124,7 @@ class RefutationTests(OwnRecordTestCase):
     def test_votes_against_an_earlier_run_are_not_refuted(self) -> None:
         run = Run()
         run.receive(votes("a", 99, "b", "c"))
-        assert_that((run.incarnation, run.roster.buried), equal_to((100, 99)))
+        assert_that((run.incarnation, run.roster.voted_down_incarnation), equal_to((100, 99)))
 
     def test_lower_record_of_an_earlier_run_is_ignored(self) -> None:
         run = Run()
@@ -136,7 +136,7 @@ class RefutationTests(OwnRecordTestCase):
         run = Run(birth=3)
         run.receive(past(100))
         assert_that((run.incarnation, run.roster_is_current()), equal_to((100 + LEAP, True)))
-        assert_that(run.doubled, empty())
+        assert_that(run.duplicate_found, empty())
 
     def test_run_with_its_clock_set_back_overrides_a_leave_record(self) -> None:
         run = Run(birth=3)
@@ -154,7 +154,7 @@ class RefutationTests(OwnRecordTestCase):
         for version, incarnation in enumerate((100, 101, 102, 103, 150, 150)):
             run.receive(past(incarnation, version))
             run.receive(votes("a", incarnation, "b", "c"))
-        assert_that((run.doubled, run.incarnation), equal_to(([], 100 + LEAP)))
+        assert_that((run.duplicate_found, run.incarnation), equal_to(([], 100 + LEAP)))
 
     def test_failure_to_store_the_incarnation_is_retried_at_the_next_vote(self) -> None:
         run = Run()
@@ -167,7 +167,7 @@ class RefutationTests(OwnRecordTestCase):
         run.receive(votes("a", 100, "b"))
         assert_that(len(self.flushLoggedErrors(ZeroDivisionError)), equal_to(1))
         run.receive(votes("a", 100, "c"))
-        assert_that((run.doubled, run.roster_is_current()), equal_to(([], True)))
+        assert_that((run.duplicate_found, run.roster_is_current()), equal_to(([], True)))
         assert_that(run.roster.state("a"), is_(State.ALIVE))
 
     def test_node_that_has_left_does_not_refute(self) -> None:
@@ -200,14 +200,14 @@ class DuplicateIdTests(OwnRecordTestCase):
     def test_younger_process_yields_within_a_few_rounds(self) -> None:
         older, younger = Run(birth=100, boot=7), Run(birth=200, boot=8)
         assert_that(self.converge(older, younger), less_than(5))
-        assert_that((older.doubled, younger.doubled), equal_to(([False], [True])))
+        assert_that((older.duplicate_found, younger.duplicate_found), equal_to(([False], [True])))
         assert_that(older.roster_is_current(), is_(True))
         assert_that(younger.roster["a"].record, equal_to(older.own.record))
 
     def test_boot_id_breaks_a_tie_in_start_time(self) -> None:
         one, other = Run(boot=8), Run(boot=7)
         self.converge(one, other)
-        assert_that((one.doubled, other.doubled), equal_to(([True], [False])))
+        assert_that((one.duplicate_found, other.duplicate_found), equal_to(([True], [False])))
 
     def test_yielding_process_neither_refutes_nor_publishes(self) -> None:
         older, younger = Run(birth=100, boot=7), Run(birth=200, boot=8)
@@ -222,7 +222,7 @@ class DuplicateIdTests(OwnRecordTestCase):
         """Neither copy can know that it is the one that must exit."""
         run = Run()
         run.receive(Update("a", record("a", 101, birth=100, boot=7)))
-        assert_that((run.doubled, run.roster_is_current()), equal_to(([False], True)))
+        assert_that((run.duplicate_found, run.roster_is_current()), equal_to(([False], True)))
 
 
 class BoundTests(OwnRecordTestCase):
@@ -252,7 +252,7 @@ class BoundTests(OwnRecordTestCase):
             )
             run.receive(votes("a", INCARNATIONS - 1, "c"))
             assert_that(self.criticals, has_length(count), str(nonsense))
-            assert_that(run.doubled, empty())
+            assert_that(run.duplicate_found, empty())
 
     def test_run_can_start_at_the_maximum_incarnation(self) -> None:
         """A faulty peer may have driven the stored incarnation there."""

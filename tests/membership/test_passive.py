@@ -40,7 +40,7 @@ class PassiveMonitorTests(ClockTestCase):
         sent = self.clock.seconds()
         self.ping()
         assert_that(self.monitor.peer, equal_to("b"))
-        assert_that(self.tracker.last_ack["b"], equal_to(sent))
+        assert_that(self.tracker.last_direct_ack["b"], equal_to(sent))
         assert_that(self.overdue + self.unanswered, empty())
 
     def test_late_ping_is_reported_as_overdue(self):

@@ -33,7 +33,7 @@ from flip.membership.port import (
     RECEIVE_BUFFER,
     SO_RCVBUFFORCE,
     STALE,
-    TURN,
+    TIME_SLICE,
     GossipPort,
     SyncPort,
     enlarge,
@@ -109,7 +109,7 @@ class GossipPortTests(SynchronousTestCase):
         assert_that(self.listener.received, has_length(BURST + 7))
 
     def test_slow_handling_yields_to_timers_and_resumes_next_turn(self) -> None:
-        self.listener.takes = TURN / 4
+        self.listener.takes = TIME_SLICE / 4
         self.arrive(*(b"%d" % number for number in range(LEAST + 2)))
         self.port.doRead()
         assert_that(self.listener.received, has_length(LEAST))
@@ -137,7 +137,7 @@ class GossipPortTests(SynchronousTestCase):
         assert_that(self.reactor.seconds() - oldest, less_than(STALE / 10))
 
     def test_short_backlog_is_handled_completely_and_in_order(self):
-        self.listener.takes = TURN / 100
+        self.listener.takes = TIME_SLICE / 100
         burst = [b"%d" % number for number in range(3 * BURST)]
         self.arrive(*burst)
         for _ in range(30):
@@ -156,7 +156,7 @@ class GossipPortTests(SynchronousTestCase):
         assert_that(self.listener.late, equal_to(5))
 
     def test_closing_between_turns_cancels_the_pending_read(self) -> None:
-        self.listener.takes = TURN
+        self.listener.takes = TIME_SLICE
         self.arrive(*[b""] * (LEAST + 1))
         self.port.doRead()
         self.listener.numPorts = 1

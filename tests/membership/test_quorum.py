@@ -36,7 +36,7 @@ class QuorumTestCase(ClockTestCase):
         for member in self.roster.others:
             quorum_tracker.synced(member)
         quorum_tracker.judge()
-        assert_that((quorum_tracker.in_touch, quorum_tracker.settled), equal_to((True, True)))
+        assert_that((quorum_tracker.has_quorum, quorum_tracker.ready), equal_to((True, True)))
 
     def missed(self, quorum_tracker: QuorumTracker, *members: str) -> None:
         """Record misses for probes begun now."""
@@ -55,16 +55,16 @@ class HasQuorumTests(QuorumTestCase):
     def test_quorum_needs_acks_from_quorum_minus_one_peers(self) -> None:
         quorum_tracker = self.quorum_tracker()
         self.acked(quorum_tracker, "b")
-        assert_that(quorum_tracker.in_touch, is_(False))
+        assert_that(quorum_tracker.has_quorum, is_(False))
         self.acked(quorum_tracker, "c")
-        assert_that(quorum_tracker.in_touch, is_(True))
+        assert_that(quorum_tracker.has_quorum, is_(True))
 
     def test_indirect_acks_do_not_count_towards_quorum(self) -> None:
         quorum_tracker = self.quorum_tracker()
         for member in "bcde":
-            quorum_tracker.vouched(member, self.clock.seconds())
+            quorum_tracker.mark_reachable(member, self.clock.seconds())
         quorum_tracker.judge()
-        assert_that(quorum_tracker.in_touch, is_(False))
+        assert_that(quorum_tracker.has_quorum, is_(False))
         assert_that(quorum_tracker.unreachable(), empty())
 
     def test_acks_for_pings_before_the_epoch_do_not_count(self) -> None:
@@ -76,17 +76,17 @@ class HasQuorumTests(QuorumTestCase):
         for member in "bcde":
             quorum_tracker.acked(member, sent)
         quorum_tracker.judge()
-        assert_that(quorum_tracker.in_touch, is_(False))
+        assert_that(quorum_tracker.has_quorum, is_(False))
         self.acked(quorum_tracker, "b", "c")
-        assert_that(quorum_tracker.in_touch, is_(True))
+        assert_that(quorum_tracker.has_quorum, is_(True))
 
     def test_quorum_is_lost_when_too_many_peers_are_unreachable(self) -> None:
         quorum_tracker = self.quorum_tracker()
         self.make_ready(quorum_tracker)
         self.missed(quorum_tracker, "b", "c")
-        assert_that(quorum_tracker.in_touch, is_(True))
+        assert_that(quorum_tracker.has_quorum, is_(True))
         self.missed(quorum_tracker, "d")
-        assert_that((quorum_tracker.in_touch, quorum_tracker.settled), equal_to((False, False)))
+        assert_that((quorum_tracker.has_quorum, quorum_tracker.ready), equal_to((False, False)))
 
     def test_regaining_quorum_needs_fresh_acks(self) -> None:
         quorum_tracker = self.quorum_tracker()
@@ -96,9 +96,9 @@ class HasQuorumTests(QuorumTestCase):
         self.clock.advance(1)
         self.acked(quorum_tracker, "b")
         assert_that(quorum_tracker.unreachable(), contains_inanyorder("c", "d"))
-        assert_that(quorum_tracker.in_touch, is_(False))
+        assert_that(quorum_tracker.has_quorum, is_(False))
         self.acked(quorum_tracker, "e")
-        assert_that(quorum_tracker.in_touch, is_(True))
+        assert_that(quorum_tracker.has_quorum, is_(True))
 
     def test_departed_member_counts_as_unreachable(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
@@ -106,10 +106,10 @@ class HasQuorumTests(QuorumTestCase):
         self.roster.merge((Update("b", record("b", status=Status.LEFT)),), "b")
         quorum_tracker.judge()
         assert_that(
-            (quorum_tracker.in_touch, quorum_tracker.unreachable()), equal_to((True, ["b"]))
+            (quorum_tracker.has_quorum, quorum_tracker.unreachable()), equal_to((True, ["b"]))
         )
         self.missed(quorum_tracker, "c")
-        assert_that(quorum_tracker.in_touch, is_(False))
+        assert_that(quorum_tracker.has_quorum, is_(False))
 
     def test_leaving_node_keeps_quorum(self) -> None:
         """A clean stop must not raise an alarm."""
@@ -118,13 +118,13 @@ class HasQuorumTests(QuorumTestCase):
         self.missed(quorum_tracker, "b")
         self.roster.merge((Update("a", record("a", status=Status.LEFT)),), "a")
         quorum_tracker.judge()
-        assert_that(quorum_tracker.in_touch, is_(True))
+        assert_that(quorum_tracker.has_quorum, is_(True))
 
     def test_reachability_is_forgotten_when_a_member_leaves(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
         self.make_ready(quorum_tracker)
         self.missed(quorum_tracker, "b")
-        quorum_tracker.parted("b")
+        quorum_tracker.member_left("b")
         assert_that(
             (quorum_tracker.reachable.get("b"), quorum_tracker.unreachable()), equal_to((None, []))
         )
@@ -132,15 +132,15 @@ class HasQuorumTests(QuorumTestCase):
     def test_quorum_of_one_is_always_met(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE, 1)
         quorum_tracker.judge()
-        assert_that(quorum_tracker.in_touch, is_(True))
+        assert_that(quorum_tracker.has_quorum, is_(True))
         self.missed(quorum_tracker, "b", "c")
-        assert_that(quorum_tracker.in_touch, is_(True))
+        assert_that(quorum_tracker.has_quorum, is_(True))
 
     def test_quorum_of_all_is_lost_by_one_miss(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE, 3)
         self.make_ready(quorum_tracker)
         self.missed(quorum_tracker, "b")
-        assert_that(quorum_tracker.in_touch, is_(False))
+        assert_that(quorum_tracker.has_quorum, is_(False))
 
     def test_judge_returns_whether_anything_changed(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
@@ -150,7 +150,7 @@ class HasQuorumTests(QuorumTestCase):
         quorum_tracker.synced("b")
         quorum_tracker.acked("c", self.clock.seconds())
         assert_that(
-            (quorum_tracker.judge(), quorum_tracker.judge(), quorum_tracker.settled),
+            (quorum_tracker.judge(), quorum_tracker.judge(), quorum_tracker.ready),
             equal_to((True, False, True)),
         )
 
@@ -163,10 +163,10 @@ class ReadyTests(QuorumTestCase):
         self.acked(quorum_tracker, "b", "c", "d", "e")
         quorum_tracker.synced("b")
         quorum_tracker.judge()
-        assert_that(quorum_tracker.settled, is_(False))
+        assert_that(quorum_tracker.ready, is_(False))
         quorum_tracker.synced("c")
         quorum_tracker.judge()
-        assert_that(quorum_tracker.settled, is_(True))
+        assert_that(quorum_tracker.ready, is_(True))
 
     def test_sync_before_the_epoch_does_not_count(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
@@ -175,7 +175,7 @@ class ReadyTests(QuorumTestCase):
         quorum_tracker.begin_epoch()
         self.acked(quorum_tracker, "b", "c")
         assert_that(
-            (quorum_tracker.in_touch, quorum_tracker.settled, quorum_tracker.in_sync("b")),
+            (quorum_tracker.has_quorum, quorum_tracker.ready, quorum_tracker.in_sync("b")),
             equal_to((True, False, False)),
         )
 
@@ -185,12 +185,14 @@ class ReadyTests(QuorumTestCase):
         quorum_tracker.synced("b")
         self.clock.advance(10)
         quorum_tracker.judge()
-        assert_that((quorum_tracker.settled, quorum_tracker.unheard()), equal_to((False, ["c"])))
+        assert_that(
+            (quorum_tracker.ready, quorum_tracker.unacknowledged()), equal_to((False, ["c"]))
+        )
         self.missed(quorum_tracker, "c")
-        assert_that(quorum_tracker.settled, is_(False))
+        assert_that(quorum_tracker.ready, is_(False))
         self.clock.advance(GRACE)
         quorum_tracker.judge()
-        assert_that(quorum_tracker.settled, is_(True))
+        assert_that(quorum_tracker.ready, is_(True))
 
     def test_miss_begun_before_gaining_quorum_does_not_count(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
@@ -202,7 +204,7 @@ class ReadyTests(QuorumTestCase):
         self.vote_down("c")
         self.clock.advance(60)
         quorum_tracker.judge()
-        assert_that(quorum_tracker.settled, is_(False))
+        assert_that(quorum_tracker.ready, is_(False))
 
     def test_miss_from_an_earlier_epoch_does_not_count(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
@@ -215,7 +217,7 @@ class ReadyTests(QuorumTestCase):
         quorum_tracker.synced("b")
         self.clock.advance(60)
         quorum_tracker.judge()
-        assert_that((quorum_tracker.in_touch, quorum_tracker.settled), equal_to((True, False)))
+        assert_that((quorum_tracker.has_quorum, quorum_tracker.ready), equal_to((True, False)))
 
     def test_own_miss_and_a_quorum_of_votes_skip_the_grace_period(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
@@ -223,9 +225,9 @@ class ReadyTests(QuorumTestCase):
         quorum_tracker.synced("b")
         self.vote_down("c")
         quorum_tracker.judge()
-        assert_that(quorum_tracker.settled, is_(False))
+        assert_that(quorum_tracker.ready, is_(False))
         self.missed(quorum_tracker, "c")
-        assert_that(quorum_tracker.settled, is_(True))
+        assert_that(quorum_tracker.ready, is_(True))
 
     def test_ack_during_the_grace_period_ends_the_wait(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
@@ -235,7 +237,7 @@ class ReadyTests(QuorumTestCase):
         self.acked(quorum_tracker, "c")
         quorum_tracker.synced("b")
         quorum_tracker.judge()
-        assert_that(quorum_tracker.settled, is_(True))
+        assert_that(quorum_tracker.ready, is_(True))
 
     def test_departed_member_does_not_delay_readiness(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
@@ -243,22 +245,22 @@ class ReadyTests(QuorumTestCase):
         quorum_tracker.synced("b")
         self.roster.merge((Update("c", record("c", status=Status.LEFT)),), "b")
         quorum_tracker.judge()
-        assert_that(quorum_tracker.settled, is_(True))
+        assert_that(quorum_tracker.ready, is_(True))
 
     def test_later_failure_does_not_end_readiness(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
         self.make_ready(quorum_tracker)
         self.clock.advance(5)
         self.missed(quorum_tracker, "c")
-        assert_that(quorum_tracker.settled, is_(True))
+        assert_that(quorum_tracker.ready, is_(True))
 
     def test_new_epoch_resets_quorum_and_readiness(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
         self.make_ready(quorum_tracker)
         self.clock.advance(5)
         quorum_tracker.begin_epoch()
-        assert_that((quorum_tracker.in_touch, quorum_tracker.settled), equal_to((False, False)))
-        assert_that(quorum_tracker.unheard(), contains_inanyorder("b", "c"))
+        assert_that((quorum_tracker.has_quorum, quorum_tracker.ready), equal_to((False, False)))
+        assert_that(quorum_tracker.unacknowledged(), contains_inanyorder("b", "c"))
         self.make_ready(quorum_tracker)
 
 
@@ -267,12 +269,12 @@ class SignOfLifeTests(QuorumTestCase):
 
     def test_signs_since_excludes_older_requests_and_the_suspect(self) -> None:
         quorum_tracker = self.quorum_tracker()
-        quorum_tracker.signed("b", 10.0)
-        quorum_tracker.signed("b", 5.0)
+        quorum_tracker.replied("b", 10.0)
+        quorum_tracker.replied("b", 5.0)
         quorum_tracker.acked("c", 12.0)
-        quorum_tracker.signed("d", 9.0)
-        assert_that(quorum_tracker.signs_since(10.0, other_than="e"), equal_to(2))
-        assert_that(quorum_tracker.signs_since(10.0, other_than="c"), equal_to(1))
+        quorum_tracker.replied("d", 9.0)
+        assert_that(quorum_tracker.replies_since(10.0, other_than="e"), equal_to(2))
+        assert_that(quorum_tracker.replies_since(10.0, other_than="c"), equal_to(1))
 
 
 class WitnessTests(QuorumTestCase):
@@ -290,7 +292,7 @@ class WitnessTests(QuorumTestCase):
 
     def judged(self, quorum_tracker: QuorumTracker) -> tuple[bool, bool]:
         quorum_tracker.judge()
-        return quorum_tracker.in_touch, quorum_tracker.settled
+        return quorum_tracker.has_quorum, quorum_tracker.ready
 
     def test_survivor_has_quorum_and_is_ready_once_its_peer_is_voted_down(self) -> None:
         quorum_tracker = self.two_nodes()
@@ -308,7 +310,7 @@ class WitnessTests(QuorumTestCase):
         self.answered = self.clock.seconds()
         self.judged(quorum_tracker)
         self.missed(quorum_tracker, "b")
-        assert_that(quorum_tracker.in_touch, is_(True))
+        assert_that(quorum_tracker.has_quorum, is_(True))
         lost, self.answered = self.answered, -1.0
         assert_that(self.judged(quorum_tracker)[0], is_(False))
         self.clock.advance(1)
@@ -346,7 +348,7 @@ class ConfirmedTests(QuorumTestCase):
         for member in "bc":
             self.roster.accuse(member, 0, (OPERATOR,))
         quorum_tracker.judge()
-        assert_that((quorum_tracker.in_touch, quorum_tracker.settled), equal_to((True, True)))
+        assert_that((quorum_tracker.has_quorum, quorum_tracker.ready), equal_to((True, True)))
         assert_that(quorum_tracker.unreachable(), empty())
 
     def test_one_confirmed_peer_gives_quorum_but_not_readiness(self) -> None:
@@ -354,7 +356,7 @@ class ConfirmedTests(QuorumTestCase):
         self.missed(quorum_tracker, "b", "c")
         self.roster.accuse("b", 0, (OPERATOR,))
         quorum_tracker.judge()
-        assert_that((quorum_tracker.in_touch, quorum_tracker.settled), equal_to((True, False)))
+        assert_that((quorum_tracker.has_quorum, quorum_tracker.ready), equal_to((True, False)))
 
     def test_quorum_is_lost_when_the_confirmations_end(self) -> None:
         quorum_tracker = self.quorum_tracker(THREE)
@@ -365,4 +367,4 @@ class ConfirmedTests(QuorumTestCase):
         for member in "bc":
             self.roster.witness(member, 9)
         quorum_tracker.judge()
-        assert_that(quorum_tracker.in_touch, is_(False))
+        assert_that(quorum_tracker.has_quorum, is_(False))

@@ -22,7 +22,7 @@ def config(servers, quorum):
     return SimpleNamespace(servers=ids(servers), quorum=quorum, witness=object())
 
 
-def in_touch(servers, quorum, side, confirmed, witnessed):
+def side_has_quorum(servers, quorum, side, confirmed, witnessed):
     """Return whether a tracker has quorum in a group of `side` running nodes."""
     members = ids(servers)
     roster = Roster("n0", members, quorum, {})
@@ -34,7 +34,7 @@ def in_touch(servers, quorum, side, confirmed, witnessed):
     for id in members[side : side + confirmed]:
         roster.accuse(id, 0, (OPERATOR,))
     tracker.judge()
-    return tracker.in_touch
+    return tracker.has_quorum
 
 
 def is_down(servers, quorum, voters):
@@ -48,9 +48,9 @@ class QuorumRuleTests(SynchronousTestCase):
         for (servers, quorum), witnessed in product(CLUSTERS, product(BOTH, BOTH)):
             for one in range(1, servers):
                 for two in range(1, servers - one + 1):
-                    both = in_touch(servers, quorum, one, 0, witnessed[0]) and in_touch(
-                        servers, quorum, two, 0, witnessed[1]
-                    )
+                    both = side_has_quorum(
+                        servers, quorum, one, 0, witnessed[0]
+                    ) and side_has_quorum(servers, quorum, two, 0, witnessed[1])
                     tie = 2 * one == 2 * two == servers and all(witnessed) and quorum <= one + 1
                     assert_that(both, equal_to(tie), f"{one} and {two} of {servers}, {quorum}")
 
@@ -61,7 +61,7 @@ class QuorumRuleTests(SynchronousTestCase):
                 if side + confirmed > servers:
                     continue
                 case = f"{side} and {confirmed} confirmed of {servers}, {quorum}"
-                found = [in_touch(servers, quorum, side, confirmed, one) for one in BOTH]
+                found = [side_has_quorum(servers, quorum, side, confirmed, one) for one in BOTH]
                 if found[0] != found[1]:
                     assert_that((found[1], 2 * side), equal_to((True, servers - confirmed)), case)
                 asked = config(servers, quorum), side + confirmed

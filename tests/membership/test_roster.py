@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.membership.member import OPERATOR, WITNESS, spoken
+from flip.membership.member import OPERATOR, WITNESS, voter_names
 from flip.membership.roster import Change, Roster, State, supersedes
 from flip.wire.claims import Phase, claims_hash, data_digest, encode_claims
 from flip.wire.messages import Record, Status, Update
@@ -285,10 +285,10 @@ class VoteTests(SynchronousTestCase):
     def test_operator_vote_against_this_node_declares_it_down(self) -> None:
         view = roster()
         view.merge((Update("a", record("a", 5)), votes("a", 5, OPERATOR)), "b")
-        assert_that(view.buried, equal_to(5))
+        assert_that(view.voted_down_incarnation, equal_to(5))
 
     def test_operator_and_witness_are_described_in_words(self) -> None:
-        named = spoken(("flip1", OPERATOR, WITNESS))
+        named = voter_names(("flip1", OPERATOR, WITNESS))
         assert_that(named, equal_to(["an operator", "the witness", "flip1"]))
 
     def test_node_learns_once_that_a_refuted_incarnation_was_voted_down(self) -> None:
@@ -297,10 +297,10 @@ class VoteTests(SynchronousTestCase):
         view.accuse("a", 5, ("b",))
         view.merge((Update("a", record("a", 6)),), "a")
         items: list[int] = []
-        view.on_buried(lambda: items.append(view.buried))
-        assert_that(view.buried, equal_to(0))
+        view.on_voted_down(lambda: items.append(view.voted_down_incarnation))
+        assert_that(view.voted_down_incarnation, equal_to(0))
         view.accuse("a", 5, ("b", "c", "d"))
-        assert_that((view.buried, view.state("a")), equal_to((5, State.ALIVE)))
+        assert_that((view.voted_down_incarnation, view.state("a")), equal_to((5, State.ALIVE)))
         view.accuse("a", 5, ("b", "c", "d"))
         assert_that(items, equal_to([5]))
 
@@ -472,8 +472,8 @@ class ObserverTests(SynchronousTestCase):
     def test_exception_in_an_on_buried_observer_does_not_affect_others(self) -> None:
         view = roster()
         items: list[object] = []
-        view.on_buried(lambda: 1 / 0)
-        view.on_buried(lambda: items.append("buried"))
+        view.on_voted_down(lambda: 1 / 0)
+        view.on_voted_down(lambda: items.append("buried"))
         view.subscribe(lambda change: items.append(change.member))
         view.accuse("a", 1, ("b", "c", "d"))
         assert_that(items, equal_to(["buried", "a"]))

@@ -20,17 +20,17 @@ class SearchTests(SynchronousTestCase):
 
     def test_searches_once_per_period_until_it_has_quorum(self) -> None:
         for _ in range(3):
-            self.search.follow(in_touch=False)
+            self.search.update(has_quorum=False)
         self.clock.pump([PERIOD] * 3)
         assert_that(self.asked, has_length(3))
-        self.search.follow(in_touch=True)
+        self.search.update(has_quorum=True)
         self.clock.advance(1)
         assert_that(self.asked, has_length(3))
         assert_that(self.clock.getDelayedCalls(), equal_to([]))
 
     def test_stop_leaves_no_timer_whether_searching_or_not(self) -> None:
         self.search.stop()
-        self.search.follow(in_touch=False)
+        self.search.update(has_quorum=False)
         self.search.stop()
         assert_that(self.clock.getDelayedCalls(), equal_to([]))
 
@@ -49,9 +49,9 @@ class HealedTests(ClusterTestCase):
         world.cut(("flip1",), world.others("flip1"))
         world.run(alone)
         membership = world["flip1"].running_node.parts.membership
-        assert_that(membership.in_touch, equal_to(False))
+        assert_that(membership.has_quorum, equal_to(False))
         world.heal()
-        return world.run_until(lambda: membership.in_touch, 2)
+        return world.run_until(lambda: membership.has_quorum, 2)
 
     def test_isolated_node_sends_few_datagrams_per_period(self) -> None:
         world = self.example_cluster()

@@ -159,27 +159,27 @@ class StartupTests(ServiceTestCase):
         members = [self.start(id) for id in "abc"]
         self.run_for(0.1)
         for member in members:
-            assert_that((member.in_touch, member.settled), equal_to((True, True)))
+            assert_that((member.has_quorum, member.ready), equal_to((True, True)))
         digests = {member.roster.digest for member in members}
         assert_that(digests, has_length(1))
 
     def test_lone_node_has_no_quorum_and_casts_no_votes(self) -> None:
         member = self.start("a")
         self.run_for(20, 0.05)
-        assert_that((member.in_touch, member.roster.state("b")), equal_to((False, State.ALIVE)))
+        assert_that((member.has_quorum, member.roster.state("b")), equal_to((False, State.ALIVE)))
 
     def test_two_of_three_are_ready_once_the_third_times_out(self) -> None:
         members = [self.start(id) for id in "ab"]
         self.run_for(TIMEOUT)
-        assert_that([member.settled for member in members], equal_to([False, False]))
+        assert_that([member.ready for member in members], equal_to([False, False]))
         self.run_for(2 * TIMEOUT + INTERVAL)
-        assert_that([member.settled for member in members], equal_to([True, True]))
+        assert_that([member.ready for member in members], equal_to([True, True]))
         assert_that(members[0].roster.state("c"), is_(State.DOWN))
 
     def test_observers_are_notified_of_quorum_changes(self) -> None:
         member = self.start("a")
         seen: list[tuple[bool, bool]] = []
-        member.on_touch(lambda: seen.append((member.in_touch, member.settled)))
+        member.on_quorum_change(lambda: seen.append((member.has_quorum, member.ready)))
         self.start("b")
         self.start("c")
         self.run_for(0.2)
@@ -218,7 +218,7 @@ class FailureTests(ServiceTestCase):
             lambda: not a.roster.present("c") and not b.roster.present("c"),
             INTERVAL + TIMEOUT + TIMEOUT / 3 + 0.1,
         )
-        assert_that(a.in_touch and b.in_touch and a.settled, is_(True))
+        assert_that(a.has_quorum and b.has_quorum and a.ready, is_(True))
 
     def test_restarted_member_is_alive_for_all_peers_immediately(self) -> None:
         a, b, c = self.start_all("a", "b", "c")
@@ -241,12 +241,12 @@ class FailureTests(ServiceTestCase):
         self.run_for(2)
         assert_that([m.roster.state("c") for m in (a, b, again)], equal_to([State.ALIVE] * 3))
         assert_that(again.own.record.incarnation, greater_than(LEAP))
-        assert_that(again.settled, is_(True))
+        assert_that(again.ready, is_(True))
 
     def test_node_learns_once_after_a_partition_that_it_was_declared_down(self) -> None:
         a, b, c = self.start_all("a", "b", "c")
         found: list[int] = []
-        c.on_found_down(lambda: found.append(1))
+        c.on_voted_down(lambda: found.append(1))
         self.isolate("c")
         self.run_for(10, 0.05)
         assert_that(a.roster.state("c"), is_(State.DOWN))
@@ -259,19 +259,19 @@ class FailureTests(ServiceTestCase):
     def test_long_stall_drops_quorum_until_peers_ack_again(self) -> None:
         a, _, _ = self.start_all("a", "b", "c")
         seen: list[bool] = []
-        a.on_touch(lambda: seen.append(a.in_touch))
+        a.on_quorum_change(lambda: seen.append(a.has_quorum))
         self.clock.rightNow += 2 * TIMEOUT
-        a.check_pulse()
-        assert_that((a.in_touch, a.settled, seen), equal_to((False, False, [False])))
+        a.check_stall()
+        assert_that((a.has_quorum, a.ready, seen), equal_to((False, False, [False])))
         assert_that(a.health.score, equal_to(1))
         self.run_for(0.1)
-        assert_that((a.in_touch, a.settled), equal_to((True, True)))
+        assert_that((a.has_quorum, a.ready), equal_to((True, True)))
 
     def test_short_stall_only_worsens_local_health(self) -> None:
         a, _, _ = self.start_all("a", "b", "c")
         self.clock.rightNow += TIMEOUT / 2
-        a.check_pulse()
-        assert_that((a.in_touch, a.health.score), equal_to((True, 1)))
+        a.check_stall()
+        assert_that((a.has_quorum, a.health.score), equal_to((True, 1)))
 
 
 class PushTests(ServiceTestCase):
@@ -377,7 +377,7 @@ class AntiEntropyTests(ServiceTestCase):
         self.network.udp_only = True
         members = self.start_all("a", "b", "c")
         for member in members:
-            assert_that((member.in_touch, member.settled), equal_to((True, True)))
+            assert_that((member.has_quorum, member.ready), equal_to((True, True)))
 
     def test_unreadable_claims_cost_one_sync_per_interval(self) -> None:
         a, b, _ = self.start_all("a", "b", "c")
@@ -437,11 +437,11 @@ class DuplicateIdTests(ServiceTestCase):
         self.start("b")
         self.run_for(1)
         older: list[bool] = []
-        a.on_doubled(older.append)
+        a.on_duplicate(older.append)
         other_host = config(id="a", servers="abc", bind="10.0.0.9")
         duplicate = self.make(other_host, birth=5000, host=Host(self, "10.0.0.9"))
         younger: list[bool] = []
-        duplicate.on_doubled(younger.append)
+        duplicate.on_duplicate(younger.append)
         duplicate.listen()
         duplicate.startService()
         self.running.append(duplicate)
@@ -475,7 +475,7 @@ class ListenTests(ServiceTestCase):
         a = self.start("a", birth=2**62 + 5)
         b = self.start("b")
         self.run_for(1)
-        assert_that((a.in_touch, b.in_touch), equal_to((True, True)))
+        assert_that((a.has_quorum, b.has_quorum), equal_to((True, True)))
         b.roster.merge((votes("a", 2**62 - 1, "c"),), "c")
         self.run_for(1)
-        assert_that((a.in_touch, b.in_touch), equal_to((True, True)))
+        assert_that((a.has_quorum, b.has_quorum), equal_to((True, True)))

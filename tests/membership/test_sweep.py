@@ -37,7 +37,7 @@ class SweepFixture:
         while self.running:
             member = self.running.pop(0)
             if member in dead:
-                self.sweep.doubt(member)
+                self.sweep.start(member)
             self.sweep.ended(member, missed=member in dead)
 
 
@@ -46,49 +46,49 @@ class SweepTests(SynchronousTestCase):
 
     def test_sweep_ends_when_five_other_members_respond(self) -> None:
         fixture = SweepFixture(100)
-        fixture.sweep.doubt("n0")
+        fixture.sweep.start("n0")
         fixture.finish()
         assert_that([len(members) for members in fixture.rounds], equal_to([FIRST]))
         assert_that(fixture.probed, is_not(has_item("n0")))
 
     def test_sweep_doubles_while_probes_fail_and_repeats_no_member(self) -> None:
         fixture = SweepFixture(100)
-        fixture.sweep.doubt("n0")
+        fixture.sweep.start("n0")
         fixture.finish(dead=fixture.members)
         assert_that([len(members) for members in fixture.rounds], equal_to([5, 10, 20, 40, 24]))
         assert_that(set(fixture.probed), has_length(99))
 
     def test_failure_within_a_sweep_widens_it_but_starts_no_other(self) -> None:
         fixture = SweepFixture(50)
-        fixture.sweep.doubt("n0")
+        fixture.sweep.start("n0")
         first = fixture.rounds[0][0]
         fixture.finish(dead=(first,))
         assert_that([len(members) for members in fixture.rounds], equal_to([5, 10]))
 
     def test_second_suspect_starts_no_concurrent_sweep(self) -> None:
         fixture = SweepFixture(50)
-        fixture.sweep.doubt("n0")
-        fixture.sweep.doubt("n1")
+        fixture.sweep.start("n0")
+        fixture.sweep.start("n1")
         assert_that(fixture.rounds, has_length(1))
 
     def test_next_sweep_starts_with_five_again(self) -> None:
         fixture = SweepFixture(100)
-        fixture.sweep.doubt("n0")
+        fixture.sweep.start("n0")
         fixture.finish(dead=fixture.members)
         fixture.rounds.clear()
-        fixture.sweep.doubt("n1")
+        fixture.sweep.start("n1")
         assert_that([len(members) for members in fixture.rounds], equal_to([FIRST]))
 
     def test_sweep_without_other_members_probes_nothing(self) -> None:
         fixture = SweepFixture(1)
-        fixture.sweep.doubt("n0")
-        fixture.sweep.doubt("n0")
+        fixture.sweep.start("n0")
+        fixture.sweep.start("n0")
         assert_that(fixture.rounds, empty())
 
     def test_unrelated_probe_results_are_ignored(self) -> None:
         fixture = SweepFixture(50)
         fixture.sweep.ended("n7", missed=True)
-        fixture.sweep.doubt("n0")
+        fixture.sweep.start("n0")
         fixture.running.clear()
         for member in fixture.members:
             if member not in fixture.probed:
@@ -102,7 +102,7 @@ class SweepTests(SynchronousTestCase):
     ) -> None:
         fixture = SweepFixture(count, rng.randrange(1000))
         dead = {member for member in fixture.members if rng.random() < dead_share}
-        fixture.sweep.doubt("suspect")
+        fixture.sweep.start("suspect")
         fixture.finish(dead)
         assert_that(len(fixture.probed), equal_to(len(set(fixture.probed))))
         fixture.rounds.clear()

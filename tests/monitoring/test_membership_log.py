@@ -173,20 +173,20 @@ class MembershipLoggerTests(SynchronousTestCase):
 
     def test_quorum_readiness_and_quorum_loss_are_each_logged_once(self) -> None:
         for in_touch, settled in ((True, False), (True, False), (True, True)):
-            self.membership.become(in_touch=in_touch, settled=settled)
+            self.membership.become(has_quorum=in_touch, ready=settled)
         assert_that([kind for kind, _ in self.new_events()], equal_to(["in-touch", "settled"]))
         self.membership.quorum_tracker.missed("flip1", 0.0)
         self.membership.quorum_tracker.missed("flip2", 0.0)
         with capturedLogs() as logs:
-            self.membership.become(in_touch=False, settled=False)
+            self.membership.become(has_quorum=False, ready=False)
         ((kind, text),) = self.new_events()
         assert_that(kind, equal_to("out-of-touch"))
         assert_that(text, contains_string("1 of 3 nodes reachable including this one, 2 required"))
         assert_that(logs[0]["log_level"], equal_to(LogLevel.warn))
 
     def test_quorum_loss_after_a_stall_mentions_fresh_responses(self) -> None:
-        self.membership.become(in_touch=True, settled=True)
+        self.membership.become(has_quorum=True, ready=True)
         self.new_events()
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         ((_, text),) = self.new_events()
         assert_that(text, contains_string("waiting for fresh responses from peers"))

@@ -46,7 +46,7 @@ class MovesCase(SynchronousTestCase):
     def begin(self, config: Config) -> None:
         """Start the node."""
         self.config, self.membership = config, FakeMembership(config)
-        self.membership.in_touch = True
+        self.membership.has_quorum = True
         roster = self.membership.roster
         view = ClusterView(config, roster, {})
         roster.subscribe(view.learn)
@@ -81,7 +81,7 @@ class MovesTests(MovesCase):
 
     def test_failover_event_names_the_voters_and_the_unserved_time(self) -> None:
         self.clock.advance(10)
-        self.membership.quorum_tracker.vouched("flip1", 8.0)
+        self.membership.quorum_tracker.mark_reachable("flip1", 8.0)
         self.others.accuse("flip1", "me")
         self.clock.advance(1)
         self.others.accuse("flip1", "flip2")
@@ -184,10 +184,10 @@ class MovesTests(MovesCase):
 
     def test_unserved_resource_is_reported_once_and_only_with_quorum(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
-        self.membership.in_touch = False
+        self.membership.has_quorum = False
         self.clock.advance(LATE)
         assert_that(self.summaries(), empty())
-        self.membership.in_touch = True
+        self.membership.has_quorum = True
         self.clock.pump([LATE] * 3)
         assert_that(self.summaries(), equal_to([("unserved", "a", "flip1", None, "down")]))
         self.others.publish("flip2", ip())
@@ -200,7 +200,7 @@ class MovesTests(MovesCase):
         self.others.publish("flip1")
         self.membership.amend(claims=ip())
         self.summaries()
-        self.membership.in_touch = False
+        self.membership.has_quorum = False
         self.membership.amend(claims=ip(RELEASING))
         self.membership.amend(claims={})
         assert_that(self.summaries(), equal_to([("released", "a", "me", None, "isolated")]))

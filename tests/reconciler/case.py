@@ -92,7 +92,7 @@ class ReconcilerTestCase(SynchronousTestCase):
 
     def act(self) -> None:
         """Make this node ready and active."""
-        self.membership.become(in_touch=True, settled=True)
+        self.membership.become(has_quorum=True, ready=True)
         self.clock.advance(0)
         self.clock.advance(DELAY)
         self.clock.advance(0)

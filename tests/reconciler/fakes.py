@@ -195,7 +195,7 @@ class FakeMembership:
     """
 
     def __init__(self, config: Config) -> None:
-        self.in_touch = self.settled = False
+        self.has_quorum = self.ready = False
         self.roster = roster_of(config)
         self.quorum_tracker = QuorumTracker(self.roster, config.ping_timeout, lambda: 0.0)
         self.quorum_tracker.reachable.update(dict.fromkeys(self.roster.others, True))
@@ -211,7 +211,7 @@ class FakeMembership:
             {name: system.data for name, system in config.systems.items()},
             published=self.concerned.extend,
             raised=lambda incarnation, voters: None,
-            doubled=lambda younger: None,
+            duplicate_found=lambda younger: None,
         )
 
     def backoff(self) -> float:
@@ -238,28 +238,28 @@ class FakeMembership:
             concerns=concerns,
         )
 
-    def check_pulse(self) -> None:
+    def check_stall(self) -> None:
         """Do nothing, because this fake never stalls."""
 
     def push_to_all(self) -> None:
         self.pushes += 1
 
-    def tell(self, concerned: frozenset[str]) -> None:
+    def push_soon(self, concerned: frozenset[str]) -> None:
         self.concerned.extend(sorted(concerned))
 
     def consult(self, member: str) -> Deferred[object]:
         """Succeed at once."""
         return succeed(None)
 
-    def on_touch(self, observer: Callable[[], None]) -> None:
+    def on_quorum_change(self, observer: Callable[[], None]) -> None:
         self._quorum_tracker.append(observer)
 
-    def on_found_down(self, observer: Callable[[], None]) -> None:
-        self.roster.on_buried(observer)
+    def on_voted_down(self, observer: Callable[[], None]) -> None:
+        self.roster.on_voted_down(observer)
 
-    def become(self, *, in_touch: bool, settled: bool) -> None:
+    def become(self, *, has_quorum: bool, ready: bool) -> None:
         """Set the quorum state and notify the observers."""
-        self.in_touch, self.settled = in_touch, settled
+        self.has_quorum, self.ready = has_quorum, ready
         for observer in self._quorum_tracker:
             observer()
 

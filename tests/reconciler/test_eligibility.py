@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
-from flip.wire.eligibility import EligibilityState, standing
+from flip.wire.eligibility import EligibilityState, eligibility_state
 from tests.configuration import config, system
 from tests.reconciler.fakes import FakeMembership
 
@@ -80,7 +80,7 @@ class EligibilityTests(SynchronousTestCase):
 
     def published(self) -> list[EligibilityState]:
         """Return the state of both systems in the own record."""
-        return [standing(self.membership.own.record, name) for name in ("ip", "web")]
+        return [eligibility_state(self.membership.own.record, name) for name in ("ip", "web")]
 
     def test_worse_state_is_published_at_once_and_better_on_declare(self) -> None:
         self.eligibility.exclude("drained", None, ("web",), EligibilityState.DRAINED)

@@ -17,12 +17,12 @@ from flip.web.metrics import MOVE_REASONS
 from flip.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
-    ailment,
     check_penalty,
-    condition,
+    displayed_state,
+    eligibility_state,
+    exclusion_cause,
     penalties,
-    standing,
-    unhindered,
+    state_without_setting,
 )
 from tests.configuration import config, system
 from tests.reconciler.fakes import FakeMembership
@@ -66,7 +66,10 @@ class CauseTests(SynchronousTestCase):
         assert_that({cause.name for cause in ExclusionCause}, equal_to(set(EXPECTED)))
         for name, (value, state, reason, message) in EXPECTED.items():
             change = self.exclude(ExclusionCause[name])
-            published = ailment(change.record, "ip"), condition(change.record, "ip").name
+            published = (
+                exclusion_cause(change.record, "ip"),
+                displayed_state(change.record, "ip").name,
+            )
             assert_that(published, equal_to((value, state)), name)
             assert_that(self.eligibility.reasons("ip")[: len(message)], equal_to(message))
             if state != "UNKNOWN":  # nothing moves until the first result
@@ -79,16 +82,16 @@ class CauseTests(SynchronousTestCase):
             for second in ExclusionCause:
                 record = self.exclude(first, second).record
                 worst = max(first.advertised, second.advertised), max(first.state, second.state)
-                found = standing(record, "ip"), ailment(record, "ip").state
+                found = eligibility_state(record, "ip"), exclusion_cause(record, "ip").state
                 assert_that(found, equal_to(worst))
         for cause in ExclusionCause:
             if cause.state is EligibilityState.FAILING:
                 record = self.exclude(cause, ExclusionCause.RESTARTING).record
-                assert_that(ailment(record, "ip"), equal_to(cause))
+                assert_that(exclusion_cause(record, "ip"), equal_to(cause))
 
     def test_undetected_hides_no_dead_link(self):
         record = self.exclude(ExclusionCause.LINK, ExclusionCause.UNDETECTED).record
-        assert_that(ailment(record, "ip"), equal_to(ExclusionCause.LINK))
+        assert_that(exclusion_cause(record, "ip"), equal_to(ExclusionCause.LINK))
 
     def test_host_setting_ranks_between_healthy_and_failed_nodes(self):
         """A drain still moves the node's VIPs."""
@@ -100,7 +103,7 @@ class CauseTests(SynchronousTestCase):
             }
             assert_that({check_penalty(one, "ip") for one in records.values()}, equal_to({0}))
             return candidates(
-                {id: standing(one, "ip") for id, one in records.items()},
+                {id: eligibility_state(one, "ip") for id, one in records.items()},
                 "release",
                 {id: penalties(one).get("ip", 0) for id, one in records.items()},
             )
@@ -123,14 +126,14 @@ class CauseTests(SynchronousTestCase):
 
         def chosen(pair, more):
             both = {id: records[node, more] for id, node in zip("ab", pair, strict=True)}
-            states = {id: standing(one, "ip") for id, one in both.items()}
+            states = {id: eligibility_state(one, "ip") for id, one in both.items()}
             return candidates(states, "stay", {id: penalties(both[id])["ip"] for id in both})
 
         for pair in product(nodes, repeat=2):
             assert_that(chosen(pair, ("SETTING",)), equal_to(chosen(pair, ())), str(pair))
         for node in nodes:
-            found = unhindered(records[node, ("SETTING",)], "ip")
-            assert_that(found, equal_to(standing(records[node, ()], "ip")))
+            found = state_without_setting(records[node, ("SETTING",)], "ip")
+            assert_that(found, equal_to(eligibility_state(records[node, ()], "ip")))
 
     def test_old_host_setting_is_not_the_reason(self):
         for cause, reason in (("DRAINED", "drained"), ("LINK", "link"), ("SETTING", "back")):

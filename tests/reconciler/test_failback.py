@@ -14,9 +14,9 @@ from flip.wire.eligibility import (
     SETTING_PENALTY,
     EligibilityState,
     ExclusionCause,
-    encode_standings,
-    standing,
-    unhindered,
+    eligibility_state,
+    encode_eligibility,
+    state_without_setting,
 )
 from flip.wire.messages import Status
 from tests.reconciler.case import ReconcilerTestCase
@@ -30,7 +30,7 @@ class FailbackCase(ReconcilerTestCase):
 
     def state(self) -> EligibilityState:
         """Return the published eligibility state."""
-        return standing(self.membership.own.record, "ip")
+        return eligibility_state(self.membership.own.record, "ip")
 
     def reasons(self) -> str:
         return self.reconciler.eligibility.reasons("ip") or ""
@@ -70,7 +70,7 @@ class ManualTests(FailbackCase):
         self.hold_own()
         self.reconciler.eligibility.add(ExclusionCause.SETTING, ("ip",))
         self.fail_check()
-        standings = encode_standings(
+        standings = encode_eligibility(
             [EligibilityState.DRAINED], [ExclusionCause.SETTING], {"ip": SETTING_PENALTY}
         )
         self.peers.publish(
@@ -78,7 +78,7 @@ class ManualTests(FailbackCase):
         )
         self.recover()
         record = self.membership.own.record
-        assert_that(unhindered(record, "ip"), equal_to(EligibilityState.RETURNED))
+        assert_that(state_without_setting(record, "ip"), equal_to(EligibilityState.RETURNED))
         self.reconciler.eligibility.remove(ExclusionCause.SETTING, "ip")
         self.wait()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
@@ -89,7 +89,9 @@ class ManualTests(FailbackCase):
         published = []
         self.membership.roster.subscribe(
             lambda change: (
-                published.append(standing(change.record, "ip")) if change.member == "me" else None
+                published.append(eligibility_state(change.record, "ip"))
+                if change.member == "me"
+                else None
             )
         )
         self.recover()
@@ -196,7 +198,7 @@ class StartTests(FailbackCase):
     def test_regaining_quorum_is_not_a_start(self) -> None:
         self.act()
         self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         self.act()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
@@ -288,12 +290,12 @@ class StallTests(FailbackCase):
 
     def stall(self) -> None:
         """Lose quorum, then receive the failure votes while peer records are still stale."""
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         self.membership.find_down()
         self.clock.advance(0)
 
     def finish_sync(self) -> None:
-        self.membership.become(in_touch=True, settled=True)
+        self.membership.become(has_quorum=True, ready=True)
         self.clock.advance(0)
 
     def test_node_waits_for_the_delay_if_a_peer_took_over(self) -> None:
@@ -321,7 +323,7 @@ class StallTests(FailbackCase):
     def test_wait_does_not_end_on_stale_records(self) -> None:
         self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.find_down()
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         self.peers.publish("flip1", status=Status.LEAVING)
         self.clock.advance(0)
         assert_that(self.state(), equal_to(EligibilityState.RETURNED))
@@ -335,14 +337,14 @@ class StallTests(FailbackCase):
         self.finish_sync()
         assert_that([self.state(), self.reasons()], equal_to([EligibilityState.FIT, ""]))
         self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         self.finish_sync()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
     def test_recovery_before_the_sync_still_waits(self) -> None:
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.wait()
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         self.recover()
         self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
         self.finish_sync()
@@ -369,7 +371,7 @@ class AutoTests(FailbackCase):
 
     def test_stalled_node_is_eligible_at_once(self) -> None:
         self.hold_own()
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         self.membership.find_down()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 

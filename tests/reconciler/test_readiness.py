@@ -52,8 +52,8 @@ class ReadinessTests(SynchronousTestCase):
             new=new,
         )
 
-    def become(self, *, in_touch: bool, settled: bool) -> None:
-        self.membership.in_touch, self.membership.settled = in_touch, settled
+    def become(self, *, has_quorum: bool, ready: bool) -> None:
+        self.membership.has_quorum, self.membership.ready = has_quorum, ready
         self.readiness.update()
         self.clock.advance(0)
 
@@ -62,23 +62,23 @@ class ReadinessTests(SynchronousTestCase):
 
     def test_node_becomes_active_a_delay_after_the_initial_sync(self) -> None:
         """The node is joining until then, because peers release resources to an active node."""
-        self.become(in_touch=True, settled=False)
+        self.become(has_quorum=True, ready=False)
         assert_that([self.readiness.open, self.status()], equal_to([False, Status.JOINING]))
-        self.become(in_touch=True, settled=True)
+        self.become(has_quorum=True, ready=True)
         assert_that([self.readiness.open, self.status()], equal_to([False, Status.JOINING]))
         self.clock.advance(DELAY)
         assert_that(self.status(), equal_to(Status.ACTIVE))
         assert_that(self.changes, equal_to([(True, False)]))
 
     def test_quorum_loss_deactivates_at_once_and_isolates_later(self) -> None:
-        self.become(in_touch=True, settled=True)
+        self.become(has_quorum=True, ready=True)
         self.clock.advance(DELAY)
-        self.become(in_touch=False, settled=False)
+        self.become(has_quorum=False, ready=False)
         assert_that([self.readiness.open, self.readiness.isolated], equal_to([False, False]))
         assert_that(self.status(), equal_to(Status.JOINING))
         self.clock.advance(TIMEOUT)
         assert_that(self.readiness.isolated, equal_to(True))
-        self.become(in_touch=True, settled=False)
+        self.become(has_quorum=True, ready=False)
         assert_that([self.readiness.open, self.readiness.isolated], equal_to([False, False]))
         assert_that(
             self.changes, equal_to([(True, False), (False, False), (False, True), (False, False)])
@@ -86,23 +86,23 @@ class ReadinessTests(SynchronousTestCase):
 
     def test_short_partitions_do_not_add_up_to_an_isolation(self) -> None:
         for _ in range(3):
-            self.become(in_touch=False, settled=False)
+            self.become(has_quorum=False, ready=False)
             self.clock.advance(TIMEOUT - 0.1)
-            self.become(in_touch=True, settled=True)
+            self.become(has_quorum=True, ready=True)
         assert_that(self.readiness.isolated, equal_to(False))
 
     def test_quorum_loss_during_the_delay_prevents_activation(self) -> None:
-        self.become(in_touch=True, settled=True)
-        self.become(in_touch=False, settled=False)
+        self.become(has_quorum=True, ready=True)
+        self.become(has_quorum=False, ready=False)
         self.clock.advance(1)
         assert_that(self.changes, empty())
 
     def test_overdue_sync_excludes_the_node_until_it_completes(self) -> None:
-        self.become(in_touch=True, settled=False)
-        self.become(in_touch=True, settled=False)
+        self.become(has_quorum=True, ready=False)
+        self.become(has_quorum=True, ready=False)
         self.clock.advance(PATIENCE)
         self.clock.advance(PATIENCE)
-        self.become(in_touch=True, settled=True)
+        self.become(has_quorum=True, ready=True)
         assert_that(self.unsettled, equal_to([True, False]))
 
     def test_slow_node_of_a_large_cluster_gets_a_bounded_extension(self) -> None:
@@ -116,13 +116,13 @@ class ReadinessTests(SynchronousTestCase):
 
     def test_overdue_node_stays_eligible_if_no_peer_could_take_over(self) -> None:
         self.readiness = self.build(large=True)
-        self.become(in_touch=True, settled=False)
+        self.become(has_quorum=True, ready=False)
         self.clock.pump([PATIENCE] * 2 * INDULGENCE)
         assert_that(self.unsettled, empty())
 
     def assert_extended(self) -> None:
         FakePeers(config(), self.membership.roster).publish("flip1")
-        self.become(in_touch=True, settled=False)
+        self.become(has_quorum=True, ready=False)
         for _ in range(INDULGENCE - 1):
             self.clock.advance(PATIENCE)
         assert_that(self.unsettled, empty())
@@ -131,61 +131,61 @@ class ReadinessTests(SynchronousTestCase):
 
     def test_sync_is_not_overdue_without_quorum(self) -> None:
         """Peers decide by failure votes in that case."""
-        self.become(in_touch=True, settled=False)
-        self.become(in_touch=False, settled=False)
+        self.become(has_quorum=True, ready=False)
+        self.become(has_quorum=False, ready=False)
         self.clock.advance(2 * PATIENCE)
         assert_that(self.unsettled, empty())
 
     def test_isolated_new_node_excludes_itself(self) -> None:
         """Most peers do not have it in their configuration, and so cannot vote against it."""
         self.readiness = self.build(new=True)
-        self.become(in_touch=False, settled=False)
+        self.become(has_quorum=False, ready=False)
         self.clock.advance(TIMEOUT)
-        self.become(in_touch=True, settled=True)
+        self.become(has_quorum=True, ready=True)
         assert_that(self.unsettled, equal_to([True, False]))
 
     def test_leaving_status_is_not_overwritten(self) -> None:
-        self.become(in_touch=True, settled=True)
+        self.become(has_quorum=True, ready=True)
         self.membership.amend(status=Status.LEAVING)
         self.readiness.leave()
-        self.become(in_touch=False, settled=False)
-        self.become(in_touch=True, settled=True)
+        self.become(has_quorum=False, ready=False)
+        self.become(has_quorum=True, ready=True)
         assert_that(self.status(), equal_to(Status.LEAVING))
 
     def test_new_timeouts_apply_to_running_timers(self) -> None:
-        self.become(in_touch=False, settled=False)
+        self.become(has_quorum=False, ready=False)
         self.clock.advance(1)
         self.readiness.switch(delay=9, timeout=3, patience=PATIENCE, large=False)
         self.clock.advance(1.9)
         assert_that(self.readiness.isolated, equal_to(False))
         self.clock.advance(0.2)
         assert_that(self.readiness.isolated, equal_to(True))
-        self.become(in_touch=True, settled=True)
+        self.become(has_quorum=True, ready=True)
         self.clock.advance(1)
         self.readiness.switch(delay=0.5, timeout=3, patience=PATIENCE, large=False)
         self.clock.advance(0)
         assert_that(self.readiness.open, equal_to(True))
 
     def test_restart_does_not_postpone_isolation(self) -> None:
-        self.become(in_touch=False, settled=False)
+        self.become(has_quorum=False, ready=False)
         self.clock.advance(TIMEOUT - 0.1)
         memory = self.readiness.memory()
         self.readiness.stop()
         self.readiness = self.build()
         self.readiness.resume(memory)
-        self.become(in_touch=False, settled=False)
+        self.become(has_quorum=False, ready=False)
         self.clock.advance(0.2)
         assert_that(self.readiness.isolated, equal_to(True))
 
     def test_readmitted_node_publishes_readiness_gained_while_removed(self) -> None:
         self.readiness.leave()
-        self.become(in_touch=True, settled=True)
+        self.become(has_quorum=True, ready=True)
         self.clock.advance(DELAY)
         self.readiness.stay()
         assert_that([self.readiness.leaving, self.status()], equal_to([False, Status.ACTIVE]))
 
     def test_stop_cancels_all_timers(self) -> None:
-        self.become(in_touch=True, settled=True)
-        self.become(in_touch=False, settled=False)
+        self.become(has_quorum=True, ready=True)
+        self.become(has_quorum=False, ready=False)
         self.readiness.stop()
         assert_that(self.clock.getDelayedCalls(), empty())

@@ -67,7 +67,7 @@ class ReannouncerTests(ReconcilerTestCase):
         assert_that(self.wait(), equal_to(["alive b"]))
 
     def test_node_announces_after_regaining_quorum(self) -> None:
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         assert_that(self.wait(3), empty())
         self.act()
         assert_that(self.hooks.take_started(), equal_to(["alive a"]))

@@ -56,7 +56,7 @@ class StartTests(ReconcilerTestCase):
 
     def test_first_acquisition_waits_for_the_delay(self) -> None:
         """Nodes that start together then cause only one placement."""
-        self.membership.become(in_touch=True, settled=True)
+        self.membership.become(has_quorum=True, ready=True)
         assert_that(self.wait(DELAY - 0.01), empty())
         assert_that(self.wait(0.01), equal_to(["alive a"]))
 
@@ -116,14 +116,14 @@ class FailoverTests(ReconcilerTestCase):
 
     def test_nothing_is_acquired_or_released_without_quorum(self) -> None:
         self.hold_own()
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         self.peers.accuse("flip1", "me", "flip2")
         assert_that([self.wait(60), self.claims()], equal_to([[], {"a": "HELD"}]))
 
     def test_release_on_isolation_releases_then_reacquires_with_quorum(self) -> None:
         self.build(on_isolation="release")
         self.hold_own()
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         assert_that(self.wait(self.config.ping_timeout - 0.1), empty())
         with capturedLogs() as logs:
             assert_that(self.wait(0.1), equal_to(["down a"]))
@@ -136,7 +136,7 @@ class FailoverTests(ReconcilerTestCase):
     def test_resource_is_reacquired_if_quorum_returns_during_down(self) -> None:
         self.build(on_isolation="release")
         self.hold_own()
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         assert_that(self.wait(2), equal_to(["down a"]))
         self.act()
         self.hooks.succeed("a")
@@ -337,7 +337,7 @@ class FlappingTests(ReconcilerTestCase):
         assert_that(
             [self.wait(), self.membership.own.record.ineligible], equal_to([["alive a"], ()])
         )
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         assert_that(self.find_down(), equal_to(("ip",)))
         assert_that(self.journal.downs_since(600), equal_to(3))
 
@@ -346,8 +346,8 @@ class FlappingTests(ReconcilerTestCase):
         self.hold_own()
         own = self.membership.own.record.incarnation
         self.membership.roster.accuse("me", own, ("flip1",))
-        self.membership.check_pulse = lambda: self.membership.become(  # type: ignore[method-assign]
-            in_touch=False, settled=False
+        self.membership.check_stall = lambda: self.membership.become(  # type: ignore[method-assign]
+            has_quorum=False, ready=False
         )
         self.membership.roster.accuse("me", own, ("flip1", "flip2"))
         assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
@@ -369,7 +369,7 @@ class OverdueSyncTests(ReconcilerTestCase):
     """Peers must not wait for a node that has quorum but cannot finish its sync."""
 
     def test_node_is_ineligible_until_it_is_ready(self) -> None:
-        self.membership.become(in_touch=True, settled=False)
+        self.membership.become(has_quorum=True, ready=False)
         self.clock.advance(2 * (self.config.ping_timeout + self.config.gossip_interval))
         assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
         self.act()
@@ -432,9 +432,9 @@ class StopTests(ReconcilerTestCase):
         self.peers.publish("flip1", incarnation=2)
         self.membership.find_down()
         self.membership.find_down()
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         self.clock.advance(0)
         self.reconciler.stop()
         self.peers.accuse("flip2", "me", "flip1")
-        self.membership.become(in_touch=True, settled=True)
+        self.membership.become(has_quorum=True, ready=True)
         assert_that(self.clock.getDelayedCalls(), empty())

@@ -131,7 +131,7 @@ class DepartureTests(ReconcilerTestCase):
 
     def test_node_without_quorum_still_releases(self) -> None:
         self.hold_own()
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         left = self.leave()
         self.clock.advance(0)
         assert_that(self.hooks.take_started(), equal_to(["down a"]))
@@ -162,7 +162,7 @@ class DepartureTests(ReconcilerTestCase):
         self.seconds_until(left)
         self.reconciler.stop()
         self.hooks.succeed("a")
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         self.membership.find_down()
         self.peers.accuse("flip1", "me", "flip2")
         assert_that(self.clock.getDelayedCalls(), empty())

@@ -70,7 +70,7 @@ class HeldTests(VerificationCase):
         """This is rule R1."""
         self.hold_own()
         self.next_round()
-        self.membership.become(in_touch=False, settled=False)
+        self.membership.become(has_quorum=False, ready=False)
         self.hooks.fail("a")
         assert_that([self.wait(1), len(self.events())], equal_to([[], 1]))
         self.act()

@@ -218,11 +218,11 @@ class SurvivorTests(FoundersCase):
         """Adding an address does not interrupt the quorum."""
         file, good, typo = self.survivor(), "10.0.0.254", "10.0.0.253"
         membership = self.node("n0").parts.membership
-        since = membership.quorum_tracker.in_touch_since
+        since = membership.quorum_tracker.quorum_since
         ask = SimulatedEcho.ask
         self.patch(SimulatedEcho, "ask", lambda echo, to, nonce: to == typo or ask(echo, to, nonce))
         self.reload("n0", file | {"witness": {"ping": [good, typo]}})
-        assert_that(membership.quorum_tracker.in_touch_since, equal_to(since))
+        assert_that(membership.quorum_tracker.quorum_since, equal_to(since))
         error = self.assertRaises(
             ConfigError, self.reload, "n0", file | {"witness": {"ping": [typo]}}
         )

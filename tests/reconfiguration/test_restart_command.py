@@ -119,7 +119,7 @@ class CommandTests(FileTestCase):
             self.addCleanup(copy.close)
             found = copy.clean, copy.held(), copy.drained, copy.has_grants_of("flip1")
             assert_that(found, equal_to((True, [held], {"ip"}, True)), name)
-            assert_that(stored("", self.state, str), equal_to(self.store.page))
+            assert_that(stored("", self.state, str), equal_to(self.store.state))
 
     def test_restart_is_refused_if_deleted_state_cannot_be_written(self):
         self.parts.journal.durable()
@@ -158,7 +158,7 @@ class CommandTests(FileTestCase):
         self.refused("only through its witness")
 
     def test_response_reports_missing_quorum(self):
-        self.parts.membership.in_touch = False
+        self.parts.membership.has_quorum = False
         assert self.successResultOf(self.restart())["in_touch"] is False
 
 

@@ -220,7 +220,7 @@ class InvariantTests(ClusterTestCase):
             (False, violation_of("Minority", f"{TWO} .* ready")),
             (True, violation_of("BreakBeforeMake", f"{TWO}.* flip claims")),
         ):
-            machine.running_node.parts.membership.quorum_tracker.settled = settled
+            machine.running_node.parts.membership.quorum_tracker.ready = settled
             with self.assertRaises(Violation) as caught:
                 machine.hook_started(self.call("alive", TWO))
             assert_that(caught.exception, expected)
@@ -242,7 +242,7 @@ class InvariantTests(ClusterTestCase):
         """Return the owner of TWO, made not ready and no longer serving it."""
         machine = self.world["flip1"]
         parts = machine.running_node.parts
-        parts.membership.quorum_tracker.settled = False
+        parts.membership.quorum_tracker.ready = False
         machine.cease(("ip", TWO))
         parts.reconciler.systems["ip"].holdings[TWO].phase = phase
         return machine

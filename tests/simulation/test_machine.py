@@ -214,7 +214,7 @@ class WarmStartTests(ClusterTestCase):
         world.start_acquainted()
         world.run(2.0)
         nodes = [machine.running_node.parts for machine in world.machines.values()]
-        assert_that(all(node.membership.settled for node in nodes), equal_to(True))
+        assert_that(all(node.membership.ready for node in nodes), equal_to(True))
         assert_that({len(machine.served) for machine in world.machines.values()}, equal_to({1}))
 
     def test_nodes_send_only_small_packets(self) -> None:

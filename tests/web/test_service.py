@@ -58,7 +58,7 @@ class WebServiceTests(SynchronousTestCase):
         )
         self.following: list[object] = []
         self.parts.events = SimpleNamespace(follow=self.follow)
-        self.parts.membership.in_touch = self.parts.membership.settled = True
+        self.parts.membership.has_quorum = self.parts.membership.ready = True
 
     def follow(self, observer: object) -> SimpleNamespace:
         """Stand in for `EventLog.follow`."""
@@ -159,7 +159,7 @@ class WebServiceTests(SynchronousTestCase):
     def test_ready_needs_quorum_and_sync(self):
         self.service(HERE)
         for in_touch, settled, code in ((True, False, 503), (False, True, 503), (True, True, 200)):
-            self.parts.membership = SimpleNamespace(in_touch=in_touch, settled=settled)
+            self.parts.membership = SimpleNamespace(has_quorum=in_touch, ready=settled)
             assert_that(self.code(HERE), equal_to(code))
 
     def test_port_lost_during_rollback_raises_an_alarm_until_restored(self):

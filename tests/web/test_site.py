@@ -56,7 +56,7 @@ class SiteTests(ClusterTestCase):
         world = self.cluster()
         world.start("flip", "flip1")
         world.await_touch("flip", 5)
-        assert_that(world["flip"].running_node.parts.membership.settled, equal_to(False))
+        assert_that(world["flip"].running_node.parts.membership.ready, equal_to(False))
         assert_that(get(site_of(world, "flip"), "/v1/ready").code, equal_to(503))
 
     def test_health_is_503_with_the_problems_when_a_node_is_down(self) -> None:

@@ -10,10 +10,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
-    ailment,
-    encode_standings,
+    eligibility_state,
+    encode_eligibility,
+    exclusion_cause,
     penalties,
-    standing,
 )
 from flip.wire.messages import Record, Status
 
@@ -42,38 +42,40 @@ class EligibilityTests(SynchronousTestCase):
         self, states: dict[str, EligibilityState]
     ) -> None:
         one = record(
-            tuple(sorted(states)), encode_standings(states[name] for name in sorted(states))
+            tuple(sorted(states)), encode_eligibility(states[name] for name in sorted(states))
         )
-        found = {name: standing(one, name) for name in SYSTEMS}
+        found = {name: eligibility_state(one, name) for name in SYSTEMS}
         assert_that(found, equal_to(dict.fromkeys(SYSTEMS, EligibilityState.FIT) | states))
 
     def test_member_without_a_record_counts_as_eligible(self) -> None:
         """Resources must not move without agreement."""
-        assert_that(standing(None, "ip"), equal_to(EligibilityState.FIT))
+        assert_that(eligibility_state(None, "ip"), equal_to(EligibilityState.FIT))
 
     def test_system_listed_without_a_state_counts_as_failing(self) -> None:
         """Older versions send only the names of the systems."""
-        assert_that(standing(record(("db", "ip")), "ip"), equal_to(EligibilityState.FAILING))
+        assert_that(
+            eligibility_state(record(("db", "ip")), "ip"), equal_to(EligibilityState.FAILING)
+        )
 
     @given(st.integers(0, 255))
     def test_unknown_state_code_counts_as_failing(self, code: int) -> None:
         known = EligibilityState.FIT < code <= EligibilityState.UNKNOWN
-        read = standing(record(("ip",), bytes((code,))), "ip")
+        read = eligibility_state(record(("ip",), bytes((code,))), "ip")
         assert_that(read, equal_to(EligibilityState(code) if known else EligibilityState.FAILING))
 
     def test_exclusion_causes_round_trip_and_are_optional(self) -> None:
         """They follow all states, where older versions do not read."""
         unfit = (EligibilityState.DRAINED, EligibilityState.UNFIT)
         ailments = (ExclusionCause.UNTOLD, ExclusionCause.LINK)
-        one = record(("db", "ip"), encode_standings(unfit, ailments))
-        assert_that([standing(one, name) for name in ("db", "ip")], equal_to([*unfit]))
-        assert_that([ailment(one, name) for name in ("db", "ip")], equal_to([*ailments]))
+        one = record(("db", "ip"), encode_eligibility(unfit, ailments))
+        assert_that([eligibility_state(one, name) for name in ("db", "ip")], equal_to([*unfit]))
+        assert_that([exclusion_cause(one, name) for name in ("db", "ip")], equal_to([*ailments]))
         for without_cause in (
-            record(("db", "ip"), encode_standings(unfit)),
+            record(("db", "ip"), encode_eligibility(unfit)),
             record(("ip",), bytes((4, 99))),
             record((), b""),
         ):
-            assert_that(ailment(without_cause, "ip"), equal_to(ExclusionCause.UNTOLD))
+            assert_that(exclusion_cause(without_cause, "ip"), equal_to(ExclusionCause.UNTOLD))
 
 
 class PenaltyTests(SynchronousTestCase):
@@ -88,10 +90,10 @@ class PenaltyTests(SynchronousTestCase):
     ) -> None:
         """They need no new field, and leave the bytes that older versions read unchanged."""
         listed = SYSTEMS[: len(states)]
-        one = record(listed, encode_standings(states, (), sums))
+        one = record(listed, encode_eligibility(states, (), sums))
         assert_that(dict(penalties(one)), equal_to(sums))
-        assert_that([standing(one, name) for name in listed], equal_to(states))
-        assert_that(any(ailment(one, name) for name in SYSTEMS), equal_to(False))
+        assert_that([eligibility_state(one, name) for name in listed], equal_to(states))
+        assert_that(any(exclusion_cause(one, name) for name in SYSTEMS), equal_to(False))
 
     @given(st.binary())
     def test_arbitrary_bytes_yield_no_negative_penalty(self, standings: bytes) -> None:

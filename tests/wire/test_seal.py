@@ -28,7 +28,7 @@ from flip.errors import (
     WireError,
 )
 from flip.wire.seal import (
-    LIVES,
+    KEPT_RUNS,
     PROTOCOL_VERSION,
     VERSIONS,
     Cipher,
@@ -80,7 +80,7 @@ class SealTests(SynchronousTestCase):
         self, payload: bytes, channel: Transport, boot: int, version: int
     ) -> None:
         sender = seal("ü", boot)
-        sender.speak("b", version)
+        sender.set_version("b", version)
         packet = sender.seal(payload, channel, "b")
         assert_that(packet[0], equal_to(version))
         opened = seal("b", 2).unseal(packet, channel)
@@ -220,13 +220,13 @@ class SealTests(SynchronousTestCase):
         payloads, sealed = (b"before the revert", b"after that, again"), []
         for payload in payloads:
             reverted = seal("a", 1)
-            reverted.speak("b", PROTOCOL_VERSION)
+            reverted.set_version("b", PROTOCOL_VERSION)
             sealed.append(reverted.seal(payload, Transport.UDP, "b"))
         assert_that(sealed[0][:20], equal_to(sealed[1][:20]))
         assert_that(xor(*payloads) in xor(*sealed), equal_to(False))
 
     def test_newer_peer_gets_the_highest_locally_supported_version(self) -> None:
-        self.a.speak("b", PROTOCOL_VERSION + 5)
+        self.a.set_version("b", PROTOCOL_VERSION + 5)
         assert_that(self.a.seal(b"x", Transport.UDP, "b")[0], equal_to(PROTOCOL_VERSION))
 
     def test_forged_runs_are_not_stored(self) -> None:
@@ -239,8 +239,8 @@ class SealTests(SynchronousTestCase):
     def test_only_the_latest_runs_are_stored(self) -> None:
         for boot in range(100):
             self.b.unseal(seal("a", boot).seal(b"", Transport.UDP, "b"), Transport.UDP)
-            assert_that(len(self.b._runs["a"]), less_than_or_equal_to(LIVES))
-        assert_that(list(self.b._runs["a"]), equal_to(list(range(100 - LIVES, 100))))
+            assert_that(len(self.b._runs["a"]), less_than_or_equal_to(KEPT_RUNS))
+        assert_that(list(self.b._runs["a"]), equal_to(list(range(100 - KEPT_RUNS, 100))))
 
     def test_replaying_old_runs_does_not_evict_the_current_run(self) -> None:
         present = self.a.seal(b"", Transport.UDP, "b")
@@ -249,7 +249,7 @@ class SealTests(SynchronousTestCase):
         for boot in range(10, 30):
             self.b.unseal(seal("a", boot).seal(b"", Transport.UDP, "b"), Transport.UDP)
         self.assert_refused(present, ReplayedPacket)
-        assert_that(self.b._runs["a"], has_length(LIVES))
+        assert_that(self.b._runs["a"], has_length(KEPT_RUNS))
 
 
 class StretchTests(SynchronousTestCase):

@@ -65,7 +65,7 @@ class Minority(Invariant):
             return
         if self.world.now - machine.guards_thawed < LATE:
             return  # the hook was requested before the stall, and its grants are still valid
-        if not parts.membership.settled:
+        if not parts.membership.ready:
             raise self.violated(f"{machine.id} acquires {call.datum} although it is not ready")
         config = self.truth.configs.slowest
         alone = self.truth.noticeably_alone(machine.id)

@@ -88,7 +88,7 @@ class FailbackRespected(Invariant):
                 if self._advertised.pop((machine.id, name), None) is EligibilityState.RETURNED:
                     self._wait_ended[machine.id, name] = self.world.now  # it may have
         else:
-            known = node.parts.membership.roster.buried
+            known = node.parts.membership.roster.voted_down_incarnation
             self._thawed[machine.id] = self.world.now, known
 
     def stepped(self, now: float) -> None:
@@ -206,7 +206,7 @@ class FailbackRespected(Invariant):
         back = self._recovered(next_owner, system)
         thawed, known = self._thawed.get(next_owner, (0.0, 0))
         node = self.world.machines[next_owner].node
-        if node is not None and node.parts.membership.roster.buried > known:
+        if node is not None and node.parts.membership.roster.voted_down_incarnation > known:
             return max(back, thawed)
         return back
 
@@ -215,5 +215,5 @@ def _knows_incarnation(machine: Machine, other: Machine) -> bool:
     """Return whether a node knows the current incarnation of another node."""
     if other.node is None:
         return True
-    known = machine.running_node.parts.membership.roster[other.id].heard
+    known = machine.running_node.parts.membership.roster[other.id].reported_incarnation
     return known >= other.node.parts.membership.own.record.incarnation

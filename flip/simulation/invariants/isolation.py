@@ -65,7 +65,7 @@ class Isolated(Invariant):
     def _check(self, machine: Machine, alone: float) -> None:
         config = self.truth.configs.slowest
         membership = machine.running_node.parts.membership
-        stretch, pace = membership.health.stretch, 1 / (1 + machine.drift)
+        stretch, pace = membership.health.multiplier, 1 / (1 + machine.drift)
         if alone >= SLACK:  # detection takes longer if local health worsens in the meantime
             stretch = max(stretch, self._stretch.get(machine.id, STRETCH))
             pace = max(pace, self._pace.get(machine.id, pace))
@@ -73,7 +73,7 @@ class Isolated(Invariant):
         probe = config.ping_timeout * stretch * pace
         answered = max(2 * config.ping_timeout * pace, min(self._answer, probe))
         knows = rotation(config) * pace + probe + answered + SLACK
-        if alone > knows and membership.in_touch:
+        if alone > knows and membership.has_quorum:
             raise self.violated(
                 f"{machine.id} reports quorum although it has been isolated for {alone:.3f} s"
             )
@@ -124,7 +124,7 @@ class LiveNextOwner(Invariant):
         reconciler = node.parts.reconciler.systems.get(call.system) if node is not None else None
         if node is None or reconciler is None or reconciler.ending or machine.leaving:
             return
-        if not node.parts.membership.in_touch:
+        if not node.parts.membership.has_quorum:
             return  # a release without quorum is not a handover
         next_owner = reconciler.owners.get(call.datum)
         holding = reconciler.holdings.get(call.datum)
@@ -137,7 +137,9 @@ class LiveNextOwner(Invariant):
         if holding.phase is not Phase.RELEASING or holding.failures:
             return
         slowest = self.truth.configs.slowest
-        bound = detection_bound(slowest, node.parts.membership.health.stretch) + rotation(slowest)
+        bound = detection_bound(slowest, node.parts.membership.health.multiplier) + rotation(
+            slowest
+        )
         if self._dead(next_owner) > bound and not self._yields(machine, call, bound):
             raise self.violated(
                 f"{machine.id} releases {call.datum} to {next_owner}, which has been dead for"

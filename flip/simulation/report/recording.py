@@ -252,7 +252,7 @@ class Recording(WorldObserver):
         now = self._world.now
         self._network_changes = -1
         if machine.node is not None and self.life[machine.id].now is ProcessState.STOPPED:
-            machine.node.parts.membership.on_touch(partial(self._record_quorum, machine))
+            machine.node.parts.membership.on_quorum_change(partial(self._record_quorum, machine))
             machine.node.parts.membership.roster.subscribe(lambda _: self._record_penalty(machine))
         if machine.node is None and machine.id in self._restarting:
             self._restarting.remove(machine.id)
@@ -275,7 +275,7 @@ class Recording(WorldObserver):
                 self._network_changes = -1
 
     def _record_quorum(self, machine: Machine) -> None:
-        in_touch = machine.node is not None and machine.node.parts.membership.in_touch
+        in_touch = machine.node is not None and machine.node.parts.membership.has_quorum
         self.has_quorum[machine.id].set(self._world.now, in_touch)
 
     def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:

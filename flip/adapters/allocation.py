@@ -1,0 +1,19 @@
+"""The released name and keywords of a topology's placement function."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from flip.allocation.preferences import NO_PREFERENCES, PlacementPreferences
+from flip.allocation.topology import Placement, Topology
+
+
+def divide(
+    self: Topology,
+    data: Sequence[str],
+    servers: Sequence[str],
+    eligible: Collection[str],
+    wishes: PlacementPreferences = NO_PREFERENCES,
+) -> Placement:
+    """Call `Topology.place`."""
+    return self.place(data, servers, eligible, wishes)
