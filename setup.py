@@ -5,6 +5,7 @@ looks for plugins only in the directories of sys.path, so the import hook that
 setuptools installs otherwise would hide ``twistd flip``.
 """
 
+import sys
 from pathlib import Path
 from runpy import run_path
 from tempfile import TemporaryDirectory
@@ -12,7 +13,8 @@ from tempfile import TemporaryDirectory
 from setuptools import find_packages, setup
 
 ROOT = Path(__file__).parent
-# Executed rather than imported, because the dependencies may not be installed yet.
+# A build frontend leaves the sources off the path. This module needs only the standard library.
+sys.path.insert(0, str(ROOT))
 find_version = run_path(str(ROOT / "flip" / "version.py"))["find"]
 # The systemd unit and other examples, for users who install a wheel. Paths must be relative.
 EXAMPLES = [file.relative_to(ROOT) for file in (ROOT / "etc").rglob("*") if file.is_file()]

@@ -247,6 +247,10 @@ class NotWritten(FlipError):
     """No file was written."""
 
 
+class NoExitStatus(FlipError):
+    """A command could not be started, or did not finish in time."""
+
+
 class SetupFailed(FlipError):
     """The system service was not set up."""
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-import subprocess
 from functools import cache
 from pathlib import Path
+
+from flip.errors import NoExitStatus
+from flip.subprocesses import run_command
 
 NEXT = "0.2.0"  # the version of the next release
 PATIENCE = 5  # timeout for git, in seconds
@@ -40,15 +42,15 @@ def _of_checkout(root: Path) -> str:
     git = ["git", "--no-optional-locks", f"--git-dir={root / '.git'}", f"--work-tree={root}"]
     try:
         last, changes = (
-            subprocess.run(
-                [*git, *words], check=True, capture_output=True, text=True, timeout=PATIENCE
-            ).stdout
+            run_command([*git, *words], timeout=PATIENCE)
             for words in (
                 ["log", "-1", "--format=%cd+g%H", "--date=format:%Y%m%d"],
                 ["status", "--porcelain", "--untracked-files=no"],
             )
         )
-    except (OSError, subprocess.SubprocessError):
+    except NoExitStatus:
         return f"{NEXT}.dev0"
-    day, _, commit = last.partition("+")
-    return f"{NEXT}.dev{day}+{commit[:9]}{'.changed' if changes else ''}"
+    if last.returncode or changes.returncode:
+        return f"{NEXT}.dev0"
+    day, _, commit = last.stdout.partition("+")
+    return f"{NEXT}.dev{day}+{commit[:9]}{'.changed' if changes.stdout else ''}"

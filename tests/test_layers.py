@@ -34,6 +34,7 @@ BASE = {
     "flip.escaping",
     "flip.log",
     "flip.observers",
+    "flip.subprocesses",
     "flip.timers",
     "flip.version",
 }
@@ -53,6 +54,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.escaping": set(),
     "flip.log": set(),
     "flip.observers": set(),
+    "flip.subprocesses": set(),
     "flip.timers": set(),
     "flip.version": set(),
     "flip.config": set(),
@@ -109,6 +111,7 @@ CLOCKS = {
 MAIN_OF_GUARD = "flip.guard.__main__"
 # Processes that run without site-packages: their entry modules, and one indirect import.
 STDLIB_ONLY = {
+    ("flip.version",): "flip.subprocesses",  # for setup.py
     (MAIN_OF_GUARD,): "flip.programs.call",
     ("flip.hooks.command", "flip.hooks.linux", "flip.hooks.bsd"): "flip.kernel.netlink.rtnetlink",
 }
@@ -116,6 +119,14 @@ RANDOM_CLASSES = {"random.Random", "random.SystemRandom"}
 
 # These layers own their process, so they may use the global reactor.
 REACTOR_IN_FUNCTIONS = {"flip.process", "flip.demo", "flip.cli"}
+
+# The modules that may start a process with `subprocess`; the others call `run_command`.
+USE_SUBPROCESS = {
+    "flip.subprocesses",
+    # It serves peers and neighbours while a command runs, and the daemon that the command starts
+    # lives on with its output.
+    "flip.cutover.procedure",
+}
 
 
 @cache
@@ -333,6 +344,16 @@ class StructureTests(SynchronousTestCase):
             if name.asname not in {None, name.name}
         ]
         assert_that(renaming, empty())
+
+    def test_blocking_commands_run_through_one_function(self) -> None:
+        found = {
+            name
+            for name, _, tree in modules()
+            for target, _ in used(tree)
+            if target.startswith("subprocess.") or target in ("os.system", "os.popen")
+            if target != "subprocess.CompletedProcess"
+        }
+        assert_that(found, equal_to(USE_SUBPROCESS))
 
     def test_every_module_has_a_docstring(self) -> None:
         undocumented = [name for name, _, tree in modules() if not ast.get_docstring(tree)]

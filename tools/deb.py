@@ -58,6 +58,7 @@ def copy_sources(target: Path) -> None:
         )
     for name in FILES:
         shutil.copy(ROOT / name, target)
+    sys.path.insert(0, str(ROOT))
     version = run_path(str(ROOT / "flip" / "version.py"))["find"](ROOT)
     (target / "PKG-INFO").write_text(f"Metadata-Version: 2.1\nName: flip\nVersion: {version}\n")
     (target / "debian" / "changelog").write_text(changelog(version, commit_time()))

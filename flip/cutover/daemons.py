@@ -7,21 +7,23 @@ import shlex
 import shutil
 import socket
 import struct
-import subprocess
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
+from subprocess import CompletedProcess
 from typing import Any
 
 from flip.control.client import request
-from flip.errors import ControlUnavailable, CutoverFailed, RequestRefused
+from flip.errors import ControlUnavailable, CutoverFailed, NoExitStatus, RequestRefused
 from flip.guard.interface import Point
 from flip.log import few
+from flip.subprocesses import run_command
 
 PROGRAMS = {"keepalived": {"keepalived"}, "vippy": {"vippy", "vippyd", "vippyd.js"}}
 INTERPRETERS = {"node", "nodejs"}
 CREDENTIALS = struct.Struct("=iII")  # SO_PEERCRED: process, user and group ID
 ALONE = 3.0  # seconds after which a node without quorum is taken to need its peers
+SYSTEMCTL_TIMEOUT = 300.0  # seconds; `enable` reloads systemd, which can take minutes
 
 
 class ManagedDaemon:
@@ -53,12 +55,21 @@ class ManagedDaemon:
             )
 
     def unit_property(self, name: str) -> str:
-        """Return a property of the daemon's unit, or the error of systemctl."""
-        return _systemctl("show", "--value", f"--property={name}", self.name).stdout.strip()
+        """Return a property of the daemon's unit, or the error of systemctl.
+
+        :raises CutoverFailed: systemctl does not finish.
+        """
+        try:
+            return _systemctl("show", "--value", f"--property={name}", self.name).stdout.strip()
+        except NoExitStatus as error:
+            raise CutoverFailed(f"{error.details}.") from error
 
     def set_enabled(self, enabled: bool) -> str | None:
         """Decide whether the unit starts at boot; return an error message or None."""
-        done = _systemctl("enable" if enabled else "disable", self.name)
+        try:
+            done = _systemctl("enable" if enabled else "disable", self.name)
+        except NoExitStatus as error:
+            return error.details
         return (
             f"'{shlex.join(done.args)}' failed: {done.stdout.strip()}" if done.returncode else None
         )
@@ -160,13 +171,7 @@ def _failing_check(status: Any, points: Collection[Point]) -> str | None:
     return None
 
 
-def _systemctl(*words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        ("systemctl", *words),
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        errors="replace",
-        start_new_session=True,
+def _systemctl(*words: str) -> CompletedProcess[str]:
+    return run_command(
+        ("systemctl", *words), timeout=SYSTEMCTL_TIMEOUT, own_session=True, merge_stderr=True
     )

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import shutil
-import subprocess
 from collections.abc import Collection, Iterable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from flip.errors import CutoverFailed
+from flip.errors import CutoverFailed, NoExitStatus
 from flip.kernel.interface import Link
+from flip.subprocesses import run_command
+
+NFT_TIMEOUT = 60.0  # seconds; a large ruleset takes several
 
 
 def bypass(macvlans: Iterable[tuple[Link, Link]], cleanup: ExitStack) -> None:
@@ -56,9 +58,13 @@ def may_masquerade() -> bool:
                 return True
     if shutil.which("nft") is None:
         return True
-    command = "nft", "--terse", "list", "ruleset"
-    done = subprocess.run(command, capture_output=True, start_new_session=True)
-    return bool(done.returncode) or b"masquerade" in done.stdout.lower()
+    try:
+        done = run_command(
+            ("nft", "--terse", "list", "ruleset"), timeout=NFT_TIMEOUT, own_session=True
+        )
+    except NoExitStatus:
+        return True
+    return bool(done.returncode) or "masquerade" in done.stdout.lower()
 
 
 def _chain(link: Link, hook: str, *rules: str) -> str:
@@ -71,14 +77,26 @@ def _install(name: str, chains: str, purpose: str, cleanup: ExitStack) -> None:
         raise CutoverFailed(f"{purpose} needs the program nft, from the package nftables.")
     table = f"table netdev {name}"
     delete = f"{table}\ndelete {table}\n"  # succeeds whether or not it exists
-    _nft(f"{delete}{table} {{\n{chains}}}\n", name)
+    try:
+        _nft(f"{delete}{table} {{\n{chains}}}\n", name)
+    except CutoverFailed as error:
+        if isinstance(error.__cause__, NoExitStatus):  # the kernel may have accepted the table
+            cleanup.callback(_try_nft, delete, name)
+        raise
     cleanup.callback(_nft, delete, name)
 
 
+def _try_nft(script: str, table: str) -> None:
+    """Ignore a failure, which would hide the first one or abort the rollback."""
+    with suppress(CutoverFailed):
+        _nft(script, table)
+
+
 def _nft(script: str, table: str) -> None:
-    done = subprocess.run(
-        ("nft", "-f", "-"), input=script, capture_output=True, text=True, start_new_session=True
-    )
+    try:
+        done = run_command(("nft", "-f", "-"), timeout=NFT_TIMEOUT, input=script, own_session=True)
+    except NoExitStatus as error:
+        raise CutoverFailed(f"nft cannot change the table {table}: {error.details}.") from error
     if done.returncode:
         reason = done.stderr.strip().partition("\n")[0]
         raise CutoverFailed(f"nft cannot change the table {table}: {reason}.")

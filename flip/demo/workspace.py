@@ -14,7 +14,6 @@ import json
 import os
 import shlex
 import shutil
-import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Mapping
@@ -25,7 +24,8 @@ from typing import Any
 from flip.config.paths import LONGEST_SOCKET
 from flip.demo.records import HookRun, parse
 from flip.demo.scenario import CONFIGURATION, IDS, SYSTEM
-from flip.errors import DemoFailed
+from flip.errors import DemoFailed, NoExitStatus
+from flip.subprocesses import run_command
 
 LAST_LINES = 8  # log lines shown per node after a failure
 TRACEBACK = "Traceback (most recent call last):"
@@ -196,9 +196,9 @@ def _candidate_directories() -> Iterator[str]:
 def _clock() -> str:
     """Return a shell command that prints the time in nanoseconds; not every date has %N."""
     try:
-        printed = subprocess.run(["date", "+%s%N"], capture_output=True, check=False).stdout
-    except OSError:
-        printed = b""
+        printed = run_command(["date", "+%s%N"], timeout=10).stdout
+    except NoExitStatus:
+        printed = ""
     if printed.strip().isdigit():
         return "date +%s%N"
     return f"{shlex.quote(sys.executable)} -c 'import time; print(time.time_ns())'"

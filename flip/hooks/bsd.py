@@ -8,15 +8,17 @@ from __future__ import annotations
 
 import ipaddress
 import os
-import subprocess
 
 from flip.advice import command
+from flip.errors import NoExitStatus
 from flip.hooks.failure import REFUSED, HookError
 from flip.hooks.request import Address
+from flip.subprocesses import run_command
 
 # Fallback directories, which the PATH of an unprivileged user or a service may lack.
 ELSEWHERE = ("/sbin", "/usr/sbin", "/usr/local/sbin", "/bin", "/usr/bin")
 DENIED = ("not permitted", "permission denied")
+TIMEOUT = 60.0  # seconds for `ifconfig`; the daemon also applies the hook's own timeout
 
 
 def up(address: Address, interface: str) -> list[str]:
@@ -60,16 +62,14 @@ def down(address: Address, interface: str) -> list[str]:
 def _ask(*words: str) -> tuple[int, str, str]:
     """Run `ifconfig`; return its exit status, standard output and first line of standard error.
 
-    :raises HookError: `ifconfig` is not installed.
+    :raises HookError: `ifconfig` is not installed, or does not finish.
     """
-    done = subprocess.run(
-        [_ifconfig(), *words],
-        capture_output=True,
-        encoding="utf-8",
-        errors="backslashreplace",
-        env={**os.environ, "LC_ALL": "C"},
-        check=False,
-    )
+    try:
+        done = run_command(
+            [_ifconfig(), *words], timeout=TIMEOUT, env={**os.environ, "LC_ALL": "C"}
+        )
+    except NoExitStatus as failure:
+        raise HookError(failure.details) from None
     error = (done.stderr.strip() or "no reason given").splitlines()[0]
     return done.returncode, done.stdout, error
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -10,7 +9,9 @@ from pathlib import Path
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
+from flip.errors import NoExitStatus
 from flip.log import Logger
+from flip.subprocesses import run_command
 
 QUERY = ("systemctl", "is-system-running")
 OTHER_STATES = {"initializing", "starting", "running", "degraded", "maintenance", "offline"}
@@ -24,16 +25,8 @@ _log = Logger()
 def host_is_stopping(query: Sequence[str] = QUERY, no_login: Path = NO_LOGIN) -> bool:
     """Return whether the host is rebooting, halting or powering off. Blocks."""
     state = ""
-    with suppress(OSError, subprocess.TimeoutExpired):
-        state = subprocess.run(
-            query,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=QUERY_LIMIT,
-            check=False,
-        ).stdout.strip()
+    with suppress(NoExitStatus):
+        state = run_command(query, timeout=QUERY_LIMIT).stdout.strip()
     if state in OTHER_STATES:
         return False
     # Without D-Bus, only root can query systemd. Every shutdown also forbids logins.

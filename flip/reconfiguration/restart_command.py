@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import subprocess
 import sys
 import tempfile
 import time
@@ -18,7 +17,7 @@ from twisted.internet.defer import Deferred
 from flip.config import Config
 from flip.config.loading import locate, read_document
 from flip.consensus.acceptor_store import AcceptorStore
-from flip.errors import CannotRestart, ConfigError, StateDirectoryInUse
+from flip.errors import CannotRestart, ConfigError, NoExitStatus, StateDirectoryInUse
 from flip.journal.disk import StateDirectory
 from flip.journal.relocation import move, must_move
 from flip.log import Logger
@@ -28,6 +27,7 @@ from flip.process.predecessor import DESCRIPTION, Predecessor
 from flip.reconciler.restart import StartupCheck
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration.witness_change import witness_obstacle
+from flip.subprocesses import run_command
 from flip.wire.claims import Phase
 from flip.wire.messages import RESTART_GRACE
 
@@ -197,18 +197,9 @@ def check_installed(file: str, id: str, running: Predecessor | None = None) -> s
     if running is not None:
         environment[DESCRIPTION] = msgspec.json.encode(running).decode()
     try:
-        ended = subprocess.run(
-            command,
-            env=environment,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=CHECK_LIMIT,
-            check=False,
-        )
-    except (OSError, subprocess.TimeoutExpired) as error:
-        output = str(error)
+        ended = run_command(command, timeout=CHECK_LIMIT, env=environment)
+    except NoExitStatus as error:
+        output = error.details
     else:
         if ended.returncode == 0 and ended.stdout.strip():
             return ended.stdout.split()[-1]

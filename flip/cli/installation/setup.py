@@ -7,7 +7,6 @@ import os
 import re
 import shutil
 import stat
-import subprocess
 import sys
 import sysconfig
 from hashlib import sha256
@@ -17,7 +16,8 @@ from typing import Any
 import flip
 from flip.cli.help_text import add_command
 from flip.cli.installation.private_files import ACCOUNT, DIRECTORY_MODE, FILE_MODE
-from flip.errors import SetupFailed
+from flip.errors import NoExitStatus, SetupFailed
+from flip.subprocesses import run_command
 
 ROOT = Path("/")
 # Relative to the root directory.
@@ -27,6 +27,7 @@ PACKAGED_UNIT = Path("usr/lib/systemd/system/flip.service")
 LINK = Path("usr/local/bin/flip")
 
 USER = f'u {ACCOUNT} - "flip failover daemon" /var/lib/flip'  # in the format of sysusers.d
+COMMAND_TIMEOUT = 300.0  # seconds; a reload of systemd can take minutes on a busy host
 UNITS = ("flip.service", "flip@.service")
 PLACEHOLDER = "/opt/flip/bin/"  # the directory of the programs in the distributed units
 STAMP = "# Installed by 'flip setup'; change it with 'systemctl edit'. Checksum: "
@@ -206,6 +207,9 @@ def _call(program: str, *arguments: str) -> None:
             f"{program} is not installed. Install it; on a host without systemd, have your"
             " service manager run 'twistd -n flip' instead."
         )
-    result = subprocess.run([program, *arguments], capture_output=True, text=True, check=False)
+    try:
+        result = run_command([program, *arguments], timeout=COMMAND_TIMEOUT)
+    except NoExitStatus as error:
+        raise SetupFailed(f"{error.details}.") from error
     if result.returncode:
         raise SetupFailed(f"{program} exited with {result.returncode}: {result.stderr.strip()}")
