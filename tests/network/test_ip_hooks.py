@@ -330,7 +330,7 @@ class IpHooksTests(SynchronousTestCase):
         python = "/usr/bin/python3"  # an interpreter that the user nobody can run
         args = [python, "-IS", str(OWN / "ip_up"), ADDRESS, CONFIG]
         if self.one.run(*nobody, *args[:-2], check=False).returncode != 2:
-            self.skipTest("nobody cannot run the hooks here: needs setpriv and /usr/bin/python3")
+            self.skipTest("running the hooks as nobody needs setpriv and /usr/bin/python3")
         done = self.one.run(*nobody, *args, check=False)
         assert_that(done.returncode, equal_to(1))
         assert_that(done.stderr, contains_string("CAP_NET_ADMIN is missing"))

@@ -37,7 +37,7 @@ class FilteredLan(PassiveLan):
         kept = status["systems"]["ip"]["addresses"].values() if status else ()
         return {ip for one in kept for ip in one[name]}
 
-    def alarms(self, id: str) -> list[str]:
+    def alarm_texts(self, id: str) -> list[str]:
         alarms = (self.status(id) or {"troubles": []})["troubles"]
         return [one["text"] for one in alarms if one["code"] == "address-unanswered"]
 
@@ -50,11 +50,11 @@ class PeerProbeTests(AddressTestCase):
         self.addCleanup(cluster.close)
         cluster.wait(lambda: cluster.findings("unanswered") == set(DEAD), 60, "the alarm")
         assert_that(cluster.findings("verified"), equal_to(set(ALIVE)))
-        cluster.wait(lambda: all(map(cluster.alarms, cluster.hosts)), 10, "every node knows")
-        assert_that(cluster.alarms(OWNER)[0], contains_string(f"{OWNER} holds {DEAD[0]}"))
+        cluster.wait(lambda: all(map(cluster.alarm_texts, cluster.hosts)), 10, "every node knows")
+        assert_that(cluster.alarm_texts(OWNER)[0], contains_string(f"{OWNER} holds {DEAD[0]}"))
         cluster.hosts[OWNER].run("nft", "delete table arp fault; delete table ip6 fault")
         cluster.wait(lambda: cluster.findings("verified") == cluster.data, 20, "all answer")
-        cluster.wait(lambda: not any(map(cluster.alarms, cluster.hosts)), 10, "it is cleared")
+        cluster.wait(lambda: not any(map(cluster.alarm_texts, cluster.hosts)), 10, "it is cleared")
         self.assert_no_traceback(cluster)
 
     def test_filtered_vips_raise_an_alarm_on_every_node(self) -> None:

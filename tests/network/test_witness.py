@@ -29,12 +29,12 @@ import random, sys
 sys.path.insert(0, sys.argv.pop(1))
 from twisted.internet import reactor
 from flip.membership.ping import Pinger
-ping, heard = Pinger(reactor, random.Random(1)), []
-ping.start(lambda address, nonce: heard.append((address, nonce)))
+ping, replies = Pinger(reactor, random.Random(1)), []
+ping.start(lambda address, nonce: replies.append((address, nonce)))
 for nonce, address in enumerate(sys.argv[1:]):
     ping.ask(address, nonce)
 def end():
-    print(sorted(heard), [line._raw for line in ping._lines.values()], ping.trouble)
+    print(sorted(replies), [line._raw for line in ping._lines.values()], ping.trouble)
     reactor.stop()
 reactor.callLater(1.5, end)
 reactor.run()
