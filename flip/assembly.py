@@ -95,7 +95,7 @@ class ReconfigurableNode(Node):
             env.rng,
             keys=loaded.keys,
             wall=env.wall,
-            journal=Journal(env.disk, now=env.wall, elsewhere=env.sync),
+            journal=Journal(env.disk, now=env.wall, in_thread=env.sync),
             runner=env.runner,
             hooks=loaded.hooks,
             failed=env.failed,

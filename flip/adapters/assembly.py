@@ -8,7 +8,7 @@ from functools import partial
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorStore, read
 from flip.guard.daemon import RemoteGuard, longest_hook
 from flip.journal.disk import Disk
-from flip.journal.grant_store import Elsewhere
+from flip.journal.grant_store import InThread
 from flip.simulation.guard import simulated_guard
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.machine import Machine
@@ -24,7 +24,7 @@ def guard_of(
 
 
 def acceptor_store(
-    disk: Disk, name: str, elsewhere: Elsewhere, now: Callable[[], float]
+    disk: Disk, name: str, elsewhere: InThread, now: Callable[[], float]
 ) -> AcceptorStore:
     """Return the consensus state on a machine's disk; `name` is the storage ID of a new disk."""
     page = read(disk.load(AGREEMENT), lambda: name)

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 
 from flip.consensus.revision import file_digest
 from flip.journal import disk
-from flip.journal.grant_store import Elsewhere, GroupCommit
+from flip.journal.grant_store import GroupCommit, InThread
 from flip.log import Logger
 from flip.wire.messages import Ballot
 
@@ -70,7 +70,7 @@ class AcceptorStore:
         self,
         state: AcceptorState,
         save: Callable[[bytes], None],
-        in_thread: Elsewhere,
+        in_thread: InThread,
         now: Callable[[], float],
         keep: Callable[[int, bytes], None] = lambda number, document: None,
     ) -> None:

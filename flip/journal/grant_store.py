@@ -24,7 +24,7 @@ STUCK = 10.0  # seconds after which a blocked write is reported to the operator
 
 Point = tuple[str, str]  # system, datum
 T = TypeVar("T")
-Elsewhere = Callable[[Callable[[], Any]], Deferred[Any]]  # runs a function, e.g. in a thread
+InThread = Callable[[Callable[[], Any]], Deferred[Any]]  # runs a function, e.g. in a thread
 
 _CHECKSUM = re.compile(rb',"checksum":([0-9]+)}\Z')
 
@@ -65,7 +65,7 @@ class GrantStore:
     """Node state that must be durable before it is acknowledged.
 
     :param now: returns the wall-clock time in seconds.
-    :param elsewhere: runs a blocking write off the reactor thread.
+    :param in_thread: runs a blocking write off the reactor thread.
     :param report: reports a one-time error to the operator.
     :param complain: reports a persistent error; it is called repeatedly.
     :ivar voter: see `_File`. After changing it, `drained` or `drain_scope`, wait for `durable`.
@@ -77,7 +77,7 @@ class GrantStore:
         self,
         disk: Disk,
         now: Callable[[], float],
-        elsewhere: Elsewhere,
+        in_thread: InThread,
         report: Callable[[str], None],
         complain: Callable[[str], None],
     ) -> None:
@@ -92,7 +92,7 @@ class GrantStore:
         self._now = now
         self._report = report
         self._complain = complain
-        self._commits = GroupCommit(self._prepare, elsewhere, now)
+        self._commits = GroupCommit(self._prepare, in_thread, now)
         self._opened = self._behind = False
 
     def open(self, drained: Collection[str] = ()) -> None:
@@ -254,15 +254,15 @@ class GroupCommit(Generic[T]):
 
     :param prepare: called when a write starts; returns a function that blocks until the state as of
         that moment is durable.
-    :param elsewhere: runs that function off the reactor thread.
+    :param in_thread: runs that function off the reactor thread.
     :param now: returns the time in seconds.
     """
 
     def __init__(
-        self, prepare: Callable[[], Callable[[], T]], elsewhere: Elsewhere, now: Callable[[], float]
+        self, prepare: Callable[[], Callable[[], T]], in_thread: InThread, now: Callable[[], float]
     ) -> None:
         self._prepare = prepare
-        self._elsewhere = elsewhere
+        self._in_thread = in_thread
         self._now = now
         self._next: list[Deferred[T]] = []
         self._since: float | None = None  # start time of the write in progress
@@ -290,7 +290,7 @@ class GroupCommit(Generic[T]):
         served, self._next = self._next, []
         self._since = self._now()
         # Starting the thread can fail, too.
-        maybeDeferred(self._elsewhere, self._prepare()).addBoth(self._end, served)
+        maybeDeferred(self._in_thread, self._prepare()).addBoth(self._end, served)
 
     def _end(self, result: T | Failure, served: list[Deferred[T]]) -> None:
         self._since = None

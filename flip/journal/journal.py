@@ -9,7 +9,7 @@ from functools import partial
 from twisted.internet.defer import Deferred, maybeDeferred
 
 from flip.journal.disk import Disk
-from flip.journal.grant_store import DrainScope, Elsewhere, Grant, GrantStore, Point
+from flip.journal.grant_store import DrainScope, Grant, GrantStore, InThread, Point
 from flip.journal.store import (
     DOWNS_KEPT,
     NOTHING,
@@ -38,12 +38,12 @@ class Journal:
     """
 
     def __init__(
-        self, disk: Disk, *, now: Callable[[], float], elsewhere: Elsewhere = maybeDeferred
+        self, disk: Disk, *, now: Callable[[], float], in_thread: InThread = maybeDeferred
     ) -> None:
         """Create a journal without opening it.
 
         :param now: returns the wall-clock time in seconds.
-        :param elsewhere: runs a blocking write off the reactor thread.
+        :param in_thread: runs a blocking write off the reactor thread.
         """
         self.path = disk.name
         self.clean = False
@@ -51,7 +51,7 @@ class Journal:
         self._now = now
         self._writer = Writer(disk, now)
         self._grant_store = GrantStore(
-            disk, now, elsewhere, self._writer.report, self._writer.complain
+            disk, now, in_thread, self._writer.report, self._writer.complain
         )
 
     def open(self) -> None:
