@@ -124,7 +124,7 @@ def _ignore_silent_peers(self: QuorumTracker) -> bool:
 
 
 def _ready_with_quorum(self: QuorumTracker, needed: int) -> bool:
-    return self._has_quorum(needed)
+    return self._reaches_quorum(needed)
 
 
 def _all_peers(self: ClusterView, system: str) -> frozenset[str]:
@@ -364,11 +364,11 @@ def _no_age(self: Claimant, datum: str) -> float | None:
 RULES: Mapping[str, Rule] = {
     "R1": Rule(
         "A node acts only while it has quorum.",
-        [(QuorumTracker, "_has_quorum", _true), (QuorumTracker, "judge", _ignore_silent_peers)],
+        [(QuorumTracker, "_reaches_quorum", _true), (QuorumTracker, "judge", _ignore_silent_peers)],
     ),
     "R1+": Rule(
         "A node that starts or returns finishes the initial sync first.",
-        [(QuorumTracker, "_has_settled", _ready_with_quorum)],
+        [(QuorumTracker, "_is_ready", _ready_with_quorum)],
     ),
     "D5": Rule(
         "After a stall, only fresh acks count.",
@@ -448,7 +448,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "M5": Rule(
         "The younger of two processes with the same ID exits.",
-        [(OwnRecord, "_meet_double", nothing)],
+        [(OwnRecord, "_note_duplicate", nothing)],
     ),
     "R8": Rule(
         "A flapping node stays ineligible for an increasing time.",
@@ -496,7 +496,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "D3": Rule(
         "Only a node that reaches its peers casts failure votes.",
-        [(Detector, "_hears_others", _true)],
+        [(Detector, "_others_replied", _true)],
     ),
     "M6": Rule(
         "The next owner must have answered this node directly.",
@@ -504,14 +504,14 @@ RULES: Mapping[str, Rule] = {
     ),
     "K7": Rule(
         "Nothing is handed over to a silent peer, and a starting node syncs first.",
-        [(QuorumTracker, "_has_settled", _ready_with_quorum), (ClusterView, "ready", _true)],
+        [(QuorumTracker, "_is_ready", _ready_with_quorum), (ClusterView, "ready", _true)],
     ),
     "K8": Rule(
         "An operator can force the release of a data point whose `down` never succeeds.",
         [(Reconciler, "forsake", nothing)],
     ),
     "nonce": Rule("An ack is dated by its ping.", [(QuorumTracker, "acked", _ack_of_any_age)]),
-    "S1": Rule("A sweep's own failures only widen it.", [(Sweep, "doubt", _sweep_again)]),
+    "S1": Rule("A sweep's own failures only widen it.", [(Sweep, "start", _sweep_again)]),
     "S2": Rule(
         "A probe tries six times, and once more when the ack is overdue.",
         [
@@ -525,7 +525,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "anti-entropy": Rule(
         "Nodes whose digests keep differing exchange their full state.",
-        [(AntiEntropy, "look", nothing)],
+        [(AntiEntropy, "start_due", nothing)],
     ),
     "E1": Rule("A voter's grants are on its disk.", [(Voter, "__init__", _grants_are_forgotten)]),
     "E1-wait": Rule(
