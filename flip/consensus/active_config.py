@@ -14,17 +14,19 @@ import msgspec
 from flip.config import Config, Problem
 from flip.config.build import agreed, layout
 from flip.config.changes.canonical import equivalent
+from flip.config.identity import is_local
 from flip.config.loading import OWNERS_ONLY, locate
 from flip.config.parsing.document import Document
 from flip.consensus import acceptor_store
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState
 from flip.consensus.host import HostAccess, LocalHost
-from flip.consensus.renumbering import WHERE, renumbered
 from flip.consensus.revision import OWN, Revision, Values, decode, local, shared, verified
 from flip.errors import ConfigError
 from flip.journal.relocation import must_move
 from flip.programs.hooks import Hook
 from flip.wire.seal import stretch
+
+WHERE = ("ip", "port")
 
 
 class ActiveConfig(NamedTuple):
@@ -77,6 +79,24 @@ def committed(host: HostAccess, id: str, file: Values, revision: Revision) -> Co
         settings = {name: value for name, value in settings.items() if name != "witness"}
     config = configure(host, settings, id)
     return agreed(config, revision.number, revision.homes, revision.fenced)
+
+
+def renumbered(
+    settings: Values, me: str, file: Values, has_address: Callable[[str], bool] = is_local
+) -> Values:
+    """Return `settings`, with the own file's addresses if this host has only the file's address.
+
+    Otherwise a renumbered node could not start, and renumbered nodes would never find each other.
+    """
+    agreed, written = settings["servers"], file.get("servers", {})
+    here, there = written.get(me, {}).get("ip"), agreed[me]["ip"]
+    if "bind" in file or here in (None, there) or has_address(there) or not has_address(here):
+        return settings
+    servers = {
+        id: {**server, **{name: written[id][name] for name in WHERE if name in written.get(id, {})}}
+        for id, server in agreed.items()
+    }
+    return {**settings, "servers": servers}
 
 
 def resolve(host: HostAccess, config: Config, file: Values, running: Values) -> ActiveConfig:

@@ -24,8 +24,7 @@ from flip.membership.probe import PROMPT, TRIES, Probe, Verdict
 from flip.membership.quorum import OTHERS, QuorumTracker
 from flip.membership.restart_grace import RestartGrace
 from flip.membership.roster import Change, Roster, State
-from flip.membership.rotation import Rotation
-from flip.membership.rounds import RoundTimer
+from flip.membership.rounds import Rotation, RoundTimer
 from flip.membership.shedding import LoadShedding
 from flip.membership.triggered_probes import ProbeRateLimiter, Sweep
 from flip.wire.messages import RESTART_GRACE

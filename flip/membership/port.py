@@ -1,4 +1,4 @@
-"""Twisted's UDP and TCP ports, hardened against floods and socket resets."""
+"""A node's port: UDP for gossip and TCP for state exchanges, hardened against floods and resets."""
 
 from __future__ import annotations
 
@@ -11,19 +11,22 @@ from collections import deque
 from typing import Any
 
 from twisted.internet import tcp
-from twisted.internet.error import ConnectionDone
+from twisted.internet.defer import gatherResults, maybeDeferred
+from twisted.internet.error import CannotListenError, ConnectionDone
 from twisted.internet.interfaces import IDelayedCall, IListeningPort, IReactorFDSet
 from twisted.internet.protocol import DatagramProtocol, Factory
 from twisted.internet.udp import Port
 from twisted.python.failure import Failure
 
+from flip.config import Config
+from flip.errors import CannotListen
 from flip.log import Logger
 
 LARGEST = 8192  # bytes; `max_packet` cannot be set higher
 BURST = 512  # datagrams read from the socket at once; a burst of junk costs 2 ms
 TIME_SLICE = 0.02  # seconds of processing before yielding to timers
-LEAST = 32  # datagrams that may overrun a turn, so that a node short of CPU still drains its queue
-LONGEST = 0.25  # seconds after which even those yield, because a longer turn would become a stall
+LEAST = 32  # datagrams that may overrun it, so that a node short of CPU still drains its queue
+LONGEST = 0.25  # seconds after which even those yield, because a longer slice would become a stall
 CONGESTED = 0.5  # seconds of continuous backlog after which the newest datagram is handled first
 STALE = 1.5  # seconds after which a queued datagram is discarded; its sender has already retried
 
@@ -224,3 +227,54 @@ class MarkingConnector:
         if isinstance(handle, socket.socket):  # simulated networks have no socket
             mark(handle)
         return connector
+
+
+class NodeSockets:
+    """The UDP and TCP sockets of a running node."""
+
+    def __init__(self, reactor: Any, gossip: DatagramProtocol, states: Factory) -> None:
+        self._reactor = reactor
+        self._gossip = gossip
+        self._states = states
+        self._ports: list[Any] = []
+
+    def listen(self, config: Config) -> None:
+        """Open both sockets.
+
+        :raises CannotListen: the address is not local to this host, or the port is in use.
+        """
+        address, port = _bind_address(config)
+        try:
+            self._ports.append(listen_udp(self._reactor, port, self._gossip, address))
+            self._ports.append(listen_tcp(self._reactor, port, self._states, address))
+        except CannotListenError as error:
+            while self._ports:
+                self._ports.pop().stopListening()
+            raise CannotListen(
+                f"({address} port {port}: {error.socketError}) Check that servers.{config.id}.ip is"
+                " an address of this host and that the port is free. Behind NAT or in a container,"
+                " set bind."
+            ) from error
+
+    async def move(self, before: Config, after: Config) -> None:
+        """Rebind the sockets if the new configuration has a different address or port.
+
+        :raises CannotListen: the new address cannot be bound; the previous one is restored.
+        """
+        if _bind_address(before) == _bind_address(after):
+            return
+        await self.close()  # a wildcard address conflicts with any other on the same port
+        try:
+            self.listen(after)
+        except CannotListen:
+            self.listen(before)
+            raise
+
+    async def close(self) -> None:
+        """Close both sockets."""
+        ports, self._ports = self._ports, []
+        await gatherResults([maybeDeferred(port.stopListening) for port in ports])
+
+
+def _bind_address(config: Config) -> tuple[str, int]:
+    return config.bind or config.me.ip, config.me.port

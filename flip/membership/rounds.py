@@ -1,4 +1,4 @@
-"""The timer of the probe rounds, which a small cluster spreads over the interval.
+"""The order of routine probes, and their rounds, which a small cluster spreads over the interval.
 
 A failure is noticed at the next probe by any peer. If three nodes probe at the same instant, that
 takes half an interval on average; a third of an interval apart, it takes 0.28 of one. No clocks are
@@ -8,7 +8,8 @@ compared: each node times its rounds from the pings of its predecessor.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+import random
+from collections.abc import Callable, Sequence
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
@@ -16,6 +17,41 @@ from flip.membership.repeat import repeating
 from flip.membership.roster import Change, Roster
 
 JITTER = 0.1  # of the distance between two nodes' rounds
+
+
+class Rotation:
+    """Selects each member once per cycle, in an order that is reshuffled for every cycle."""
+
+    def __init__(self, rng: random.Random, roster: Roster) -> None:
+        self._rng = rng
+        self._roster = roster
+        self._waiting: list[str] = []
+
+    def switch(self) -> None:
+        """Forget the members that are no longer in the roster."""
+        self._waiting = [id for id in self._waiting if id in self._roster]
+
+    def members(self) -> Sequence[str]:
+        """Return the peers that have not left; those that are down stay, so partitions heal."""
+        others, left = self._roster.others, self._roster.left
+        return [id for id in others if id not in left] if left else others
+
+    def next(self, count: int) -> Sequence[str]:
+        """Return the next `count` members to probe, or all if there are no more."""
+        if len(self._roster.others) <= count:
+            return self.members()
+        chosen: list[str] = []
+        while self._waiting and len(chosen) < count:
+            if (id := self._waiting.pop(0)) not in self._roster.left:
+                chosen.append(id)
+        if len(chosen) < count:
+            # Start the next cycle, without probing any member twice in this round.
+            cycle = list(self.members())
+            self._rng.shuffle(cycle)
+            fresh = [id for id in cycle if id not in chosen][: count - len(chosen)]
+            self._waiting = [id for id in cycle if id not in fresh]
+            chosen += fresh
+        return chosen
 
 
 class RoundTimer:

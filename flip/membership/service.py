@@ -22,9 +22,9 @@ from flip.membership.detector import Detector
 from flip.membership.dissemination import Dissemination, GossipBatcher
 from flip.membership.exchange import Exchange
 from flip.membership.health import STARTING_BACKOFF, Health, LagMonitor, lag_period
-from flip.membership.listening import NodeSockets
 from flip.membership.member import OPERATOR, voter_names
 from flip.membership.own_record import OwnRecord
+from flip.membership.port import NodeSockets
 from flip.membership.quorum import QuorumTracker
 from flip.membership.refusals import Refusals
 from flip.membership.roster import Change, Claims, Roster

@@ -23,7 +23,7 @@ from flip.errors import CannotListen, CannotRestart, StateDirectoryInUse
 from flip.journal.disk import StateDirectory
 from flip.journal.relocation import is_same, must_move, occupants
 from flip.log import few
-from flip.membership.listening import NodeSockets
+from flip.membership.port import NodeSockets
 from flip.process.predecessor import Predecessor
 from flip.programs.hooks import search_hooks
 from flip.reconfiguration.inspection import unreachable_bind

@@ -19,7 +19,8 @@ from hamcrest import (
 from twisted.internet.defer import Deferred, maybeDeferred
 
 from flip.config.values import ERA
-from flip.consensus import default_owners, successors
+from flip.consensus import successors
+from flip.consensus import successors as default_owners
 from flip.consensus.acceptor_store import AGREEMENT, read
 from flip.consensus.founders import Founders
 from flip.consensus.paxos import Decision, Outcome
