@@ -121,7 +121,7 @@ class HookedAddresses:
         return {name: one.system for name, one in systems.items() if is_own(one.hooks["alive"])}
 
     def _look(self) -> None:
-        if self._reconciler is None or self._reconciler.readiness.in_touch:
+        if self._reconciler is None or self._reconciler.readiness.has_quorum:
             self._refused = False
             self._close()
             return

@@ -213,7 +213,7 @@ class AddressService:
             self.gate,
             roster,
             self._systems,
-            inherited=lambda name, member: reconciler.systems[name].division.inherited(member),
+            inherited=lambda name, member: reconciler.systems[name].placement.inherited(member),
             pending=lambda name, datum: reconciler.systems[name].pending(datum),
             configured=configured,
             mark=lambda name, datum: reconciler.systems[name].mark((datum,)),
@@ -232,8 +232,8 @@ class AddressService:
         self._unmanaged.served_by_cohost = reconciler.cluster_view.cohosts.serve
         roster.subscribe(lease_wait.learn)
         roster.subscribe(conflicts.learn)
-        reconciler.cluster_view.hinder(lease_wait.obstacle, lease_wait.concerns)
-        reconciler.cluster_view.hinder(conflicts.obstacle, conflicts.concerns)
+        reconciler.cluster_view.add_obstacle(lease_wait.obstacle, lease_wait.concerns)
+        reconciler.cluster_view.add_obstacle(conflicts.obstacle, conflicts.concerns)
         self.gate.switch(config, self._systems)
         reconciler.readiness.on_quorum(self.gate.look)
         self._kernel.observe(self.gate)
@@ -350,7 +350,7 @@ class AddressService:
             dry_run = AddressDryRun(self._kernel, partial(self._configured, reconciler))
             for name in systems:
                 reconciler.eligibility.remove(ExclusionCause.KERNEL, name)
-                reconciler.systems[name].quarantine.try_with(partial(dry_run.run, name))
+                reconciler.systems[name].quarantine.set_dry_run(partial(dry_run.run, name))
         self._detector.look()
         self.gate.look()
         self._shared_lease.watch(self._systems)
@@ -402,7 +402,7 @@ class AddressService:
             self._cluster.duplicates.sweep_soon()
 
     def _has_quorum(self) -> bool:
-        return self._cluster is not None and self._cluster.reconciler.readiness.has_quorum()
+        return self._cluster is not None and self._cluster.reconciler.readiness.check_quorum()
 
     def _serves(self, address: Address) -> bool:
         # A second host's reply to a peer would draw traffic to that host.

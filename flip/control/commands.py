@@ -67,7 +67,7 @@ def commands(
             )
         abandoned = [one.abandon(system, datum) for one in programs()]
         if not any(abandoned):
-            running.parts.reconciler.forsake(system, datum)
+            running.parts.reconciler.force_release(system, datum)
 
     def confirm_down(request: Mapping[str, Any]) -> None:
         ids = request.get("ids")

@@ -81,7 +81,7 @@ def _at_rest(system: SystemReconciler, view: ClusterView, me: str) -> bool:
     """Return whether the placement is final, and every data point is held by its owner."""
     name = system.system.name
     return (
-        not system.division.waiting
+        not system.placement.waiting
         and system.claims() == dict.fromkeys(system.wanted, Phase.HELD)
         and all(
             owner == me or view.claimants(name, datum).get(owner) is Phase.HELD

@@ -202,7 +202,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
             if (why := why_waiting(node, reconciler, datum)) is not None
         },
         "ineligible": node.reconciler.eligibility.reasons(name),
-        "standing": node.reconciler.eligibility.standing(name).name.lower(),
+        "standing": node.reconciler.eligibility.state(name).name.lower(),
         "penalty": node.reconciler.eligibility.penalty(name),
         "check": None if worst is None else _check(node, worst),
         "checks": [
@@ -240,7 +240,7 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
         return "a hook failed and will be retried shortly"
     if not node.reconciler.readiness.open:
         return "this node has no quorum or is not ready yet: it acquires and releases nothing"
-    if node.reconciler.eligibility.standing(name) is EligibilityState.UNKNOWN:
+    if node.reconciler.eligibility.state(name) is EligibilityState.UNKNOWN:
         return "waiting for the first health check result: nothing is acquired or released"
     if not node.reconciler.cluster_view.planning():
         return "this node acquires nothing until all nodes run the same configuration"

@@ -15,7 +15,7 @@ from flip.reconciler.candidates import Candidates, PlacementMode
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.system import SystemReconciler
 
-DONE = {
+CONSEQUENCES = {
     PlacementMode.STAY: "resources stay with their current owners",
     PlacementMode.DIVIDE: "all of them remain candidates",
     PlacementMode.RELEASE: "all resources are released",
@@ -58,7 +58,7 @@ class ConfigMismatchAlarm:
         self.alarm = ""
         self.since = clock.seconds()
         self._digest = config.digest
-        self._agreed = config.revision > 0
+        self._committed = config.revision > 0
         self._grace_timer: IDelayedCall | None = None  # grace period for the rollout of a revision
         self._resumed = False  # the state is the previous run's, until all peers are known again
         self._me = config.id
@@ -70,7 +70,7 @@ class ConfigMismatchAlarm:
         """Apply a new configuration."""
         if config.digest != self._digest:
             self._digest, self.since = config.digest, self._clock.seconds()
-        self._agreed = config.revision > 0
+        self._committed = config.revision > 0
 
     def memory(self) -> MismatchMemory:
         """Return the current state."""
@@ -82,7 +82,7 @@ class ConfigMismatchAlarm:
         if memory.digest == self._digest:
             self.alarm, self._resumed = memory.alarm, memory.since is None
             self.since = math.inf if memory.since is None else memory.since
-            self._cluster_view.divided = bool(self.alarm)
+            self._cluster_view.mismatch_persists = bool(self.alarm)
             if memory.due is not None:
                 left = max(0.0, memory.due - self._clock.seconds())
                 self._grace_timer = self._clock.callLater(left, self.update)
@@ -105,7 +105,7 @@ class ConfigMismatchAlarm:
             self.since = self._clock.seconds()
         if not alarm:
             self.stop()
-        elif self._agreed and not self.alarm:
+        elif self._committed and not self.alarm:
             # Nodes activate a committed revision at slightly different times.
             if self._grace_timer is None:
                 self._grace_timer = self._clock.callLater(ROLLOUT, self.update)
@@ -114,7 +114,7 @@ class ConfigMismatchAlarm:
         if alarm == self.alarm:
             return
         self.alarm = alarm
-        self._cluster_view.divided = bool(alarm)
+        self._cluster_view.mismatch_persists = bool(alarm)
         if alarm:
             _log.error("{alarm}", alarm=alarm)
             self._journal.note_event("configuration", alarm)
@@ -164,7 +164,7 @@ class NoHealthyNodeAlarm:
             del self.alarms[name]
         self._resumed = self._resumed and bool(self._cluster_view.unknown())
         for name, system in () if self._resumed else self._systems.items():
-            alarm = self._describe(name, system.division.candidates)
+            alarm = self._describe(name, system.placement.candidates)
             if alarm == self.alarms.get(name, ""):
                 continue
             if alarm:
@@ -180,6 +180,9 @@ class NoHealthyNodeAlarm:
     def _describe(self, name: str, candidates: Candidates) -> str:
         if not candidates.nobody_fit:
             return ""
-        servers = ", ".join(sorted(self._cluster_view.standings(name)))
-        done = DONE[candidates.way]
-        return f"{name}: no node is healthy ({servers}), so {done} (run 'flip status' on each node)"
+        servers = ", ".join(sorted(self._cluster_view.eligibility_states(name)))
+        consequence = CONSEQUENCES[candidates.way]
+        return (
+            f"{name}: no node is healthy ({servers}), so {consequence}"
+            " (run 'flip status' on each node)"
+        )

@@ -24,7 +24,9 @@ from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.reconciler.run_times import RunTimes
 from flip.wire.claims import Phase
 
-VAIN = 5  # `down` failures (7.5 s) after which a resource that was never live counts as absent
+NEVER_LIVE_FAILURES = (
+    5  # `down` failures (7.5 s) after which a resource that was never live counts as absent
+)
 CLEANING_ATTEMPTS = 3  # for unclaimed resources only; retries under a claim are unlimited
 RETURN_TIME = 2.0  # seconds for peers to learn that this node is eligible again, and to withdraw
 
@@ -277,18 +279,18 @@ class Attempts:
         """Decide whether to drop the claim on a resource for which `alive` and `down` both fail.
 
         Keeping the claim would block every other node. The `verify` hook decides if there is one;
-        otherwise the claim is dropped after `VAIN` failures.
+        otherwise the claim is dropped after `NEVER_LIVE_FAILURES` failures.
         """
         if "verify" in self._resource_table.hooks:
             holding.running, holding.began = "check", self._clock.seconds()
-            ended = await attempt(self._runner, self._resource_table.look(datum))
+            ended = await attempt(self._runner, self._resource_table.verify(datum))
             holding.running = None
             if self._stopped:
                 return AttemptResult.UNDECIDED
             holding.fresh = isinstance(ended, HookFailed)
             absent = isinstance(ended, HookFailed) and self._suggests_absent(ended)
         else:
-            absent = holding.failures >= VAIN
+            absent = holding.failures >= NEVER_LIVE_FAILURES
         if not absent:
             return AttemptResult.FAILED
         name = self._resource_table.system.name

@@ -38,7 +38,7 @@ class Candidates(NamedTuple):
 
 
 def candidates(
-    standings: Mapping[str, EligibilityState],
+    states: Mapping[str, EligibilityState],
     all_unfit: str,
     penalties: Mapping[str, int] = NO_PENALTIES,
 ) -> Candidates:
@@ -53,13 +53,13 @@ def candidates(
     :param penalties: by node; a node that is not listed has none.
     """
     for best in (EligibilityState.FIT, EligibilityState.RETURNED, EligibilityState.DRAINED):
-        servers = frozenset(id for id, state in standings.items() if state is best)
+        servers = frozenset(id for id, state in states.items() if state is best)
         if servers:
             return Candidates(least_penalized(servers, penalties))
-    if not standings or EligibilityState.UNKNOWN in standings.values():
+    if not states or EligibilityState.UNKNOWN in states.values():
         return Candidates(frozenset())  # wait for the first health check result
-    all_nodes = frozenset(standings)
-    if EligibilityState.UNFIT not in standings.values():
+    all_nodes = frozenset(states)
+    if EligibilityState.UNFIT not in states.values():
         return Candidates(all_nodes, nobody_fit=True)
     if all_unfit == "release":
         return Candidates(frozenset(), PlacementMode.RELEASE, nobody_fit=True)
@@ -98,7 +98,7 @@ def least_penalized(servers: Collection[str], penalties: Mapping[str, int]) -> f
     return frozenset(id for id in servers if penalties.get(id, 0) == lowest)
 
 
-def deal(
+def compute_owners(
     topology: Topology,
     data: Sequence[str],
     servers: Sequence[str],
@@ -106,29 +106,29 @@ def deal(
     preferences: PlacementPreferences,
 ) -> dict[str, str]:
     """Return the owner of each data point if exactly these nodes are eligible."""
-    division = topology.place(data, servers, eligible, preferences)
-    return {datum: server for server, share in division.items() for datum in share}
+    shares = topology.place(data, servers, eligible, preferences)
+    return {datum: server for server, share in shares.items() for datum in share}
 
 
 def stay(
     data: Sequence[str],
     servers: Sequence[str],
-    standings: Mapping[str, EligibilityState],
+    states: Mapping[str, EligibilityState],
     claims: Callable[[str], Mapping[str, Phase]],
-    dealt: Callable[[frozenset[str]], Mapping[str, str]],
+    placed: Callable[[frozenset[str]], Mapping[str, str]],
 ) -> dict[str, str]:
     """Return the owner of each data point while no node is healthy.
 
     :param claims: returns the claims on a data point, by node.
-    :param dealt: `deal` for the given eligible nodes; it places the unclaimed data points.
+    :param placed: `compute_owners` for the given eligible nodes, for unclaimed data points.
     """
-    fresh = dealt(frozenset(id for id, one in standings.items() if one is EligibilityState.UNFIT))
-    owners = ((one, stays_with(claims(one), standings, servers) or fresh.get(one)) for one in data)
+    fresh = placed(frozenset(id for id, one in states.items() if one is EligibilityState.UNFIT))
+    owners = ((one, retaining_node(claims(one), states, servers) or fresh.get(one)) for one in data)
     return {datum: owner for datum, owner in owners if owner is not None}
 
 
-def stays_with(
-    claims: Mapping[str, Phase], standings: Mapping[str, EligibilityState], servers: Sequence[str]
+def retaining_node(
+    claims: Mapping[str, Phase], states: Mapping[str, EligibilityState], servers: Sequence[str]
 ) -> str | None:
     """Return the node that keeps a data point while no node is healthy; None if unclaimed.
 
@@ -144,8 +144,8 @@ def stays_with(
         (_RETENTION_ORDER[claims[id]], place)
         for place, id in enumerate(servers)
         if id in claims
-        and id in standings
-        and (claims[id] is Phase.HELD or standings[id] is not EligibilityState.FAILING)
+        and id in states
+        and (claims[id] is Phase.HELD or states[id] is not EligibilityState.FAILING)
     ]
     return servers[min(found)[1]] if found else None
 

@@ -22,34 +22,34 @@ class ClaimBatcher:
     large cluster backs off, it also batches its releases, which at worst delays the next owners.
     """
 
-    def __init__(self, clock: IReactorTime, turn: PassScheduler) -> None:
+    def __init__(self, clock: IReactorTime, scheduler: PassScheduler) -> None:
         self._clock = clock
-        self._turn = turn
+        self._scheduler = scheduler
         self._pause: IDelayedCall | None = None
         self._withheld = False  # whether an update is waiting for the end of the pause
 
-    def is_due(self, told: Claims, claims: Claims, crowded: Collection[str]) -> bool:
+    def should_publish(self, published: Claims, claims: Claims, crowded: Collection[str]) -> bool:
         """Return whether to publish the claims now; if not, a later pass is already scheduled.
 
-        :param told: the claims that were last published.
+        :param published: the claims that were last published.
         :param crowded: the systems with many outstanding hooks.
         """
         if not crowded:
             self._withheld = False
             return True
-        backoff = self._turn.pause()
+        backoff = self._scheduler.pause()
         batched = ACQUIRED | CLEANED_UP if backoff else ACQUIRED
         if self._pause is None or not self._pause.active():
-            if claims == told:
+            if claims == published:
                 return True
-            self._pause = self._clock.callLater(max(PAUSE, PASSES * backoff), self._turn.ask)
+            self._pause = self._clock.callLater(max(PAUSE, PASSES * backoff), self._scheduler.ask)
             if self._withheld or not backoff:
                 self._withheld = False
                 return True
-        self._withheld = told.keys() == claims.keys() and all(
-            name in crowded and (told[name].get(one), now.get(one)) in batched
+        self._withheld = published.keys() == claims.keys() and all(
+            name in crowded and (published[name].get(one), now.get(one)) in batched
             for name, now in claims.items()
-            for one in differing(told[name], now)
+            for one in differing(published[name], now)
         )
         return not self._withheld
 

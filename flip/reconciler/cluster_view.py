@@ -38,7 +38,7 @@ def rank(record: Record) -> tuple[int, bytes]:
     return record.config_version, record.config_digest
 
 
-def decisive(record: Record | None) -> object:
+def decision_fields(record: Record | None) -> object:
     """Return the fields of a record that affect the decisions for many data points."""
     eligibility = record and (record.status, record.ineligible, record.standings)
     return record and (eligibility, rank(record))
@@ -65,14 +65,14 @@ class RivalClaims(NamedTuple):
 
 
 NO_RIVALS = RivalClaims(False, False, False, False, outranking=True, first=True, vacant=True)
-HINDERED = RivalClaims(True, True, False, False, outranking=False, first=True, vacant=False)
+OBSTRUCTED = RivalClaims(True, True, False, False, outranking=False, first=True, vacant=False)
 
 
 class ClusterView:
     """The roster, indexed for the reconciler.
 
     :param reachable: by peer, whether it answered this node's last probe.
-    :ivar divided: whether a configuration mismatch has outlasted the rollout of a revision.
+    :ivar mismatch_persists: whether a configuration mismatch has outlasted a revision's rollout.
     :ivar version: increases with every change to a peer or to the configuration.
     """
 
@@ -84,7 +84,7 @@ class ClusterView:
         is_local: Callable[[str], bool] = lambda ip: False,
     ) -> None:
         self.cohosts = Cohosts(config, is_local, self.present_claimants)
-        self.divided = False
+        self.mismatch_persists = False
         self.version = 0
         self._roster = roster
         self._reachable = reachable
@@ -113,9 +113,9 @@ class ClusterView:
             for member in rest
         }
         self._grouped = {name for name, _ in self._group}
-        self._standings: dict[str, Mapping[str, EligibilityState]] = {}  # cached until one changes
-        self._candidates: dict[str, Candidates] = {}  # cached together with `_standings`
-        self._followers: dict[str, frozenset[str]] = {}  # cached until a peer's rank changes
+        self._states: dict[str, Mapping[str, EligibilityState]] = {}  # cached until one changes
+        self._candidates: dict[str, Candidates] = {}  # cached together with `_states`
+        self._outranked_peers: dict[str, frozenset[str]] = {}  # cached until a peer's rank changes
         self._wildcards: dict[str, dict[str, Phase | None]] = {}  # cached until any node changes
         # Cached because they are read for every data point or pass; None means not computed.
         self._planning: bool | None = None
@@ -146,7 +146,7 @@ class ClusterView:
             left += zip(repeat(system), data)
         return left
 
-    def hinder(
+    def add_obstacle(
         self, obstacle: Obstacle, concerns: Callable[[str], bool], *, always: bool = False
     ) -> None:
         """Register a callback that returns why a data point must not be acquired yet, or None.
@@ -158,8 +158,8 @@ class ClusterView:
 
     def uniform(self, system: str) -> bool:
         """Return whether the system's data points with equal `claimants` have equal `rivals`."""
-        hindered = any(concerns(system) for _, concerns, _ in self._obstacles)
-        return not hindered and system not in self._grouped
+        obstructed = any(concerns(system) for _, concerns, _ in self._obstacles)
+        return not obstructed and system not in self._grouped
 
     def obstacle(self, system: str, datum: str) -> str | None:
         """Return why a data point must not be acquired yet even if unclaimed, or None."""
@@ -177,16 +177,16 @@ class ClusterView:
         if _eligibility(change.record) != _eligibility(change.record_before) or (
             change.state is not change.state_before
         ):
-            self._standings.clear()
+            self._states.clear()
             self._candidates.clear()
         if change.member == self._roster.me:
             return []
         self.version += 1
         if _rank(change.record) != _rank(change.record_before):
-            self._followers.clear()
+            self._outranked_peers.clear()
         if change.record is not None and change.member in self._newcomers:
             self._newcomers.remove(change.member)
-            self._standings.clear()
+            self._states.clear()
             self._candidates.clear()
         if change.claims is None and change.member not in self._newcomers:
             self._unknown.add(change.member)
@@ -214,11 +214,11 @@ class ClusterView:
                 if not index[datum]:
                     del index[datum]
 
-    def standings(self, system: str) -> Mapping[str, EligibilityState]:
+    def eligibility_states(self, system: str) -> Mapping[str, EligibilityState]:
         """Return the eligibility state of each node of a system that is present and staying."""
-        found = self._standings.get(system)
+        found = self._states.get(system)
         if found is None:
-            found = self._standings[system] = {
+            found = self._states[system] = {
                 id: eligibility_state(self._roster[id].record, system)
                 for id in self._servers[system]
                 if self._roster.present(id) and not self._leaves(id) and id not in self._newcomers
@@ -230,14 +230,14 @@ class ClusterView:
         return penalties(self._roster[id].record).get(system, 0)
 
     def _penalties(self, system: str) -> dict[str, int]:
-        return {id: self.penalty(id, system) for id in self.standings(system)}
+        return {id: self.penalty(id, system) for id in self.eligibility_states(system)}
 
     def candidates(self, system: str) -> Candidates:
         """Return the nodes that may be assigned a system's data points."""
         found = self._candidates.get(system)
         if found is None:
             all_unfit = self._config.systems[system].all_unfit
-            found = candidates(self.standings(system), all_unfit, self._penalties(system))
+            found = candidates(self.eligibility_states(system), all_unfit, self._penalties(system))
             self._candidates[system] = found
         return found
 
@@ -246,14 +246,18 @@ class ClusterView:
         others = self.candidates(system).servers - {member}
         if others:
             return others
-        fit = {id for id, state in self.standings(system).items() if state is EligibilityState.FIT}
+        fit = {
+            id
+            for id, state in self.eligibility_states(system).items()
+            if state is EligibilityState.FIT
+        }
         return least_penalized(fit - {member}, self._penalties(system))
 
     def alone(self, system: str) -> bool:
         """Return whether no peer could take over the system's data points."""
         return not any(
             state < EligibilityState.FAILING
-            for id, state in self.standings(system).items()
+            for id, state in self.eligibility_states(system).items()
             if id != self._roster.me
         )
 
@@ -269,14 +273,14 @@ class ClusterView:
 
     def fit(self, system: str) -> frozenset[str]:
         """Return the peers that report no cause of ineligibility, except for a host setting."""
-        peers = self.standings(system).keys() - {self._roster.me}
+        peers = self.eligibility_states(system).keys() - {self._roster.me}
         states = {id: state_without_setting(self._roster[id].record, system) for id in peers}
         return frozenset(id for id, state in states.items() if state is EligibilityState.FIT)
 
-    def spare(self, system: str) -> frozenset[str]:
+    def able_to_serve(self, system: str) -> frozenset[str]:
         """Return the nodes that are able to serve, including drained and returned ones."""
-        standings = self.standings(system).items()
-        return frozenset(id for id, state in standings if state < EligibilityState.FAILING)
+        states = self.eligibility_states(system).items()
+        return frozenset(id for id, state in states if state < EligibilityState.FAILING)
 
     def claimants(self, system: str, datum: str) -> Mapping[str, Phase]:
         """Return the claims of all peers on a data point, including peers that are absent."""
@@ -300,13 +304,13 @@ class ClusterView:
             for id, phase in self.claimants(system, member).items():
                 if self._roster.present(id):
                     found[id] = max(phase, found.get(id) or phase, key=STRENGTH.index)
-        return found | self._silent(system) if self._unknown else found
+        return found | self._unknown_claims(system) if self._unknown else found
 
     def unknown(self) -> set[str]:
         """Return the present peers whose claims are unknown."""
         return self._unknown - self._roster.absent
 
-    def _silent(self, system: str) -> dict[str, Phase | None]:
+    def _unknown_claims(self, system: str) -> dict[str, Phase | None]:
         """Return the present peers of a system whose claims are unknown."""
         found = self._wildcards.get(system)
         if found is None:
@@ -320,8 +324,8 @@ class ClusterView:
         """Summarize the peers' claims on a data point by phase and configuration rank."""
         claims = self.claims(system, datum)
         if not claims:
-            return self.hindrance(system, datum)
-        hindered = self.obstacle(system, datum) is not None
+            return self.obstacle_rivals(system, datum)
+        obstructed = self.obstacle(system, datum) is not None
         phases, mine = set(claims.values()), self.own_rank
         # Unsure and releasing claims are no reason to yield.
         served = not phases.isdisjoint(SERVING)
@@ -338,7 +342,7 @@ class ClusterView:
         rival = next(lasting, None)
         return RivalClaims(
             contested=True,
-            blocked=hindered or phases != {Phase.TAKING},
+            blocked=obstructed or phases != {Phase.TAKING},
             served=served,
             outranked=served and any((self.rank_of(id) or mine) > mine for id in serving),
             outranking=rival is None
@@ -349,12 +353,12 @@ class ClusterView:
 
     def _later(self, system: str) -> frozenset[str]:
         """Return the peers over which this node wins when both claim a data point at once."""
-        found = self._followers.get(system)
+        found = self._outranked_peers.get(system)
         if found is None:
             places, me = self._servers[system], self._roster.me
             after = places[places.index(me) :] if me in places else ()
             ranks = {id: self.rank_of(id) for id in self._roster.others}
-            found = self._followers[system] = frozenset(
+            found = self._outranked_peers[system] = frozenset(
                 id
                 for id, rank in ranks.items()
                 if rank and (rank < self.own_rank or (rank == self.own_rank and id in after))
@@ -372,9 +376,9 @@ class ClusterView:
             and not self._leaves(id)
         ]
 
-    def hindrance(self, system: str, datum: str) -> RivalClaims:
+    def obstacle_rivals(self, system: str, datum: str) -> RivalClaims:
         """Return the `rivals` of a data point considering only obstacles, not peers' claims."""
-        return NO_RIVALS if self.obstacle(system, datum) is None else HINDERED
+        return NO_RIVALS if self.obstacle(system, datum) is None else OBSTRUCTED
 
     def ready(self, id: str, system: str, datum: str) -> bool:
         """Return whether a peer can take over a data point now, or already holds it.
@@ -403,7 +407,7 @@ class ClusterView:
         """Return whether this node may release a replica: unless broken, it waits for a new one."""
         me, claims = self._roster.me, self.claimants(system, datum)
         others = self.candidates(system).servers - {me}
-        waits = others and me in self.spare(system)
+        waits = others and me in self.able_to_serve(system)
         return not waits or any(claims.get(id) is Phase.HELD for id in others)
 
     def rank_of(self, id: str) -> tuple[int, bytes] | None:
@@ -427,7 +431,7 @@ class ClusterView:
 
         Peers that are merely slightly later in activating a revision are not included.
         """
-        if self._config.revision and not self.divided:
+        if self._config.revision and not self.mismatch_persists:
             return frozenset()
         ranks = {id: self.rank_of(id) for id in self.differing()}
         return frozenset(id for id, rank in ranks.items() if rank and rank < self.own_rank)
@@ -449,5 +453,5 @@ def _rank(record: Record | None) -> tuple[int, bytes] | None:
 
 
 def _eligibility(record: Record | None) -> object:
-    """Return the fields of a record on which `standings` depends."""
+    """Return the fields of a record on which `eligibility_states` depends."""
     return (record.status, record.ineligible, record.standings) if record is not None else None

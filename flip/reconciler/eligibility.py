@@ -64,12 +64,12 @@ class Eligibility:
     def __init__(
         self,
         clock: IReactorTime,
-        turn: PassScheduler,
+        scheduler: PassScheduler,
         membership: Membership,
         systems: Iterable[str],
     ) -> None:
         self.clock = clock
-        self._turn = turn
+        self._scheduler = scheduler
         self._membership = membership
         self._systems = tuple(systems)
         self.exclusions: dict[Exclusion, str] = {}
@@ -107,19 +107,19 @@ class Eligibility:
         return tuple(sorted({one.system for one in self.exclusions}))
 
     @property
-    def standings(self) -> list[EligibilityState]:
+    def advertised_states(self) -> list[EligibilityState]:
         """The advertised state for each system in `ineligible`, in the same order."""
         return [
             max(one.cause.advertised for one in self.exclusions if one.system == system)
             for system in self.ineligible
         ]
 
-    def standing(self, system: str) -> EligibilityState:
+    def state(self, system: str) -> EligibilityState:
         """Return the worst eligibility state among a system's causes."""
         found = (one.cause.state for one in self.exclusions if one.system == system)
         return max(found, default=EligibilityState.FIT)
 
-    def unhindered(self, system: str) -> EligibilityState:
+    def state_without_setting(self, system: str) -> EligibilityState:
         """Return the state that this node would have without a host setting."""
         causes = self._causes(system) - {ExclusionCause.SETTING}
         return max((cause.state for cause in causes), default=EligibilityState.FIT)
@@ -127,7 +127,7 @@ class Eligibility:
     def _causes(self, system: str) -> set[ExclusionCause]:
         return {one.cause for one in self.exclusions if one.system == system}
 
-    def ailment(self, system: str) -> ExclusionCause:
+    def advertised_cause(self, system: str) -> ExclusionCause:
         """Return the cause that peers are given for this node's state in a system."""
         found = self._causes(system)
         if ExclusionCause.LINK in found:  # it leaves no VIP working, whereas a setting may
@@ -150,7 +150,7 @@ class Eligibility:
         if amount > before:
             self.declare()
         if amount != before:
-            self._turn.ask()
+            self._scheduler.ask()
 
     def reasons(self, system: str) -> str | None:
         """Return why this node is ineligible for a system, or None if it is eligible."""
@@ -193,7 +193,7 @@ class Eligibility:
             if seconds is not None:
                 self._expiry[one] = self.clock.callLater(seconds, self._expire, one)
         self.declare()
-        self._turn.ask()
+        self._scheduler.ask()
 
     def remove(self, cause: ExclusionCause, system: str | None = None, subject: str = "") -> None:
         """End an exclusion from one system, or by default from all."""
@@ -202,7 +202,7 @@ class Eligibility:
         for one in list(self.exclusions):
             if one.cause is cause and one.subject == subject and system in (None, one.system):
                 self._forget(one)
-        self._turn.ask()
+        self._scheduler.ask()
 
     def declare(self) -> None:
         """Publish the eligibility states and penalties in this node's record."""
@@ -212,9 +212,12 @@ class Eligibility:
         for system in (one for one in ineligible if self.has(ExclusionCause.SETTING, one)):
             room -= penalty_size(system) + 2  # it may need 32 bits
             if room >= 0:  # otherwise the node ties with drained ones
-                penalties[system] = self.penalty(system) + setting_penalty(self.unhindered(system))
-        standings = encode_eligibility(self.standings, map(self.ailment, ineligible), penalties)
-        self._membership.amend(ineligible=ineligible, standings=standings)
+                penalties[system] = self.penalty(system) + setting_penalty(
+                    self.state_without_setting(system)
+                )
+        causes = map(self.advertised_cause, ineligible)
+        encoded = encode_eligibility(self.advertised_states, causes, penalties)
+        self._membership.amend(ineligible=ineligible, standings=encoded)
 
     def stop(self) -> None:
         """Cancel all timers."""
@@ -231,7 +234,7 @@ class Eligibility:
         why = self.exclusions[one]
         self._forget(one)
         _log.info("eligible for {system} again (expired: {why})", system=one.system, why=why)
-        self._turn.ask()
+        self._scheduler.ask()
 
 
 def penalty(downs: int) -> float:
@@ -239,7 +242,9 @@ def penalty(downs: int) -> float:
     return 0.0 if downs < 2 else min(LONGEST_PENALTY, 2.0 ** min(downs - 2, 6))
 
 
-def count_down(roster: Roster, journal: Journal, eligibility: Eligibility, *, acting: bool) -> bool:
+def note_voted_down(
+    roster: Roster, journal: Journal, eligibility: Eligibility, *, acting: bool
+) -> bool:
     """Record that this node was voted down, and apply the flap penalty.
 
     Late votes, against an incarnation that this node has refuted and resumed acting since, count

@@ -153,17 +153,17 @@ class Failback:
         now, found = self._eligibility.clock.seconds(), {}
         peers, senior = frozenset(self._membership.roster.others), frozenset(self._senior)
         for name, origins in system_origins(self._systems, systems).items():
-            failback, (standing, penalty) = systems[name].failback, health[name]
+            failback, (eligibility, penalty) = systems[name].failback, health[name]
             serving = frozenset[str]().union(*map(self._cluster_view.may_serve, origins))
-            able = standing < EligibilityState.FAILING
+            able = eligibility < EligibilityState.FAILING
             state = self._inherit(name, origins)
-            state = step(state, OwnHealth(standing, penalty, Insight.CURRENT))
+            state = step(state, OwnHealth(eligibility, penalty, Insight.CURRENT))
             state = step(state, Peers(now, failback, Insight.CURRENT, able, peers, serving, senior))
             waits = excluded_until(state, failback, Insight.CURRENT) > now + SOON
             found[name] = state.incumbents if waits else frozenset()
         return found
 
-    def heed(self, change: Change) -> None:
+    def member_changed(self, change: Change) -> None:
         """Record whether a newly seen peer was active before this node joined."""
         if change.record_before is not None or change.record is None:
             return
@@ -174,7 +174,7 @@ class Failback:
         if change.record.status == Status.ACTIVE or serves:
             self._senior.add(change.member)
 
-    def away(self) -> None:
+    def voted_down(self) -> None:
         """Apply the failback policy after this node was voted down."""
         starting = self._node is FailbackStage.STARTING  # the votes are against the previous run
         self._node = self._node if starting else FailbackStage.RETURNING
@@ -218,12 +218,15 @@ class Failback:
         """Give a system's state machine its inputs, and report the beginning or end of a wait."""
         before = self.states[name]
         state = before if event is None else step(before, event)
-        standing, penalty = self._eligibility.unhindered(name), self._eligibility.penalty(name)
+        eligibility, penalty = (
+            self._eligibility.state_without_setting(name),
+            self._eligibility.penalty(name),
+        )
         penalty += SETTING_PENALTY * self._eligibility.has(ExclusionCause.SETTING, name)
         view = self._view(name, state)
-        state = step(state, OwnHealth(standing, penalty, view))
+        state = step(state, OwnHealth(eligibility, penalty, view))
         if state.stage in PENDING and view is not Insight.STALE:
-            state = step(state, self._peers(name, state, view, standing))
+            state = step(state, self._peers(name, state, view, eligibility))
         self.states[name] = state
         if self._systems[name].failback and state != before:
             self._report(name, before, state)
@@ -245,7 +248,7 @@ class Failback:
         return any(one is not None and one.revision > self._revision + 1 for one in records)
 
     def _peers(
-        self, name: str, state: FailbackState, view: Insight, standing: EligibilityState
+        self, name: str, state: FailbackState, view: Insight, eligibility: EligibilityState
     ) -> Peers:
         cluster = self._cluster_view
         fit = (id for id in cluster.fit(name) if cluster.penalty(id, name) <= state.penalty)
@@ -253,7 +256,7 @@ class Failback:
             now=self._eligibility.clock.seconds(),
             failback=self._systems[name].failback,
             view=view,
-            able=standing < EligibilityState.FAILING,
+            able=eligibility < EligibilityState.FAILING,
             fit=frozenset(fit),
             # A wait can last for months, and does not need this scan of all claims.
             serving=frozenset()

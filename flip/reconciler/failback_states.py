@@ -66,7 +66,7 @@ class FailbackEvent(enum.Enum):
 class OwnHealth(msgspec.Struct, frozen=True):
     """An input: this node's own eligibility state and penalty."""
 
-    standing: EligibilityState
+    eligibility: EligibilityState
     penalty: int
     view: Insight
 
@@ -112,13 +112,13 @@ def step(state: FailbackState, input: Input) -> FailbackState:
 def _after_health(state: FailbackState, health: OwnHealth) -> FailbackState:
     promoted = health.penalty < state.penalty
     state = replace(state, penalty=health.penalty)
-    if health.standing is EligibilityState.UNKNOWN:
+    if health.eligibility is EligibilityState.UNKNOWN:
         return state
     if state.stage is FailbackStage.STARTING and (
-        health.view is Insight.STALE or health.standing is EligibilityState.FAILING
+        health.view is Insight.STALE or health.eligibility is EligibilityState.FAILING
     ):
         return state  # a slow start is not an absence, because the peers may be starting too
-    if health.standing >= EligibilityState.FAILING:
+    if health.eligibility >= EligibilityState.FAILING:
         return state.at(FailbackStage.ABSENT)
     return (
         state.at(FailbackStage.RETURNING)

@@ -32,7 +32,7 @@ def force_release(
     holding = reconciler.holdings.get(datum) if reconciler is not None else None
     superseded = holding is not None and holding.superseded
     if (system, datum) in orphaned:
-        orphaned.forsake((system, datum))
+        orphaned.drop((system, datum))
     elif reconciler is None or (phase is None and not superseded):
         raise CannotRelease(f"{name} is not claimed by {me}.")
     elif phase in SERVING:
@@ -41,7 +41,7 @@ def force_release(
             " released. To move it, run 'flip drain' or stop this node."
         )
     else:
-        reconciler.forsake(datum)
+        reconciler.force_release(datum)
     text = f"{name}: the claim was dropped by force although the down hook has not succeeded"
     _log.warn("{text}", text=text)
     journal.note_event("forsaken", text, EventDetails(system, (datum,)))

@@ -116,7 +116,7 @@ class FormerHolders:
         self._index()
         self._store()
 
-    def heed(self, change: Change) -> list[Point]:
+    def member_changed(self, change: Change) -> list[Point]:
         """Handle a change of a member; return the data points that may no longer be blocked."""
         id = change.member
         if not self._holders:
@@ -200,12 +200,12 @@ class FormerHolders:
             holder.claimed = {one for one in holder.possible if _phase(claims, one) is not None}
             holder.since = None
         elif claims is not None:
-            renewed = (None, Phase.TAKING, *self._settled_phases(id, holder))
+            renewed = (None, Phase.TAKING, *self._renewed_phases(id, holder))
             holder.claimed = {one for one in holder.claimed if _phase(claims, one) not in renewed}
             if not holder.claimed:
                 del self._holders[id]
 
-    def _settled_phases(self, id: str, holder: FormerHolder) -> tuple[Phase, ...]:
+    def _renewed_phases(self, id: str, holder: FormerHolder) -> tuple[Phase, ...]:
         """Return `HELD` if the peer has had time to begin its releases, so that its holds are new.
 
         Gossip may skip the records between the release of a data point and its next acquisition.
@@ -218,16 +218,16 @@ class FormerHolders:
             eligibility_state(record, name) is EligibilityState.UNKNOWN for name in systems
         )
         answered = self._tracker.last_direct_ack.get(id, -math.inf)
-        settled = holder.since is not None and answered > holder.since + REACTION
+        renewed = holder.since is not None and answered > holder.since + REACTION
         if record is not None and self._tracker.reachable.get(id):
             holder.witnessed = record.stamp
         elif record is not None:
-            settled = settled or record.stamp != holder.witnessed
+            renewed = renewed or record.stamp != holder.witnessed
         if record is None or record.status != Status.ACTIVE or unknown:
             holder.since = None
         elif holder.since is None:
             holder.since = self._clock.seconds()
-        return (Phase.HELD,) if settled else ()
+        return (Phase.HELD,) if renewed else ()
 
     def _index(self) -> None:
         formers: dict[str, set[ResourceSlot]] = {}

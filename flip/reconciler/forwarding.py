@@ -9,7 +9,7 @@ from flip.reconciler.cluster_view import ClusterView, Point, rank
 from flip.reconciler.system import SystemReconciler
 
 
-def uninformed_heirs(
+def uninformed_next_owners(
     change: Change,
     touched: Iterable[Point],
     systems: Mapping[str, SystemReconciler],

@@ -39,10 +39,10 @@ class Handover:
     """
 
     def __init__(
-        self, clock: IReactorTime, turn: PassScheduler, taken: Callable[[str], bool]
+        self, clock: IReactorTime, scheduler: PassScheduler, taken: Callable[[str], bool]
     ) -> None:
         self._clock = clock
-        self._turn = turn
+        self._scheduler = scheduler
         self._taken = taken
         self._waiting: dict[str, float] = {}  # release times, oldest first
         self._overdue: set[str] = set()
@@ -67,7 +67,7 @@ class Handover:
         if data and self._call is None:
             self._call = self._clock.callLater(PATIENCE, self._expire)
 
-    def heed(self, data: Collection[str]) -> None:
+    def claims_changed(self, data: Collection[str]) -> None:
         """Handle a change in the peers' claims on these data points."""
         if late := list(filter(self._taken, self._overdue.intersection(data))):
             self._overdue.difference_update(late)
@@ -76,7 +76,7 @@ class Handover:
         for datum in taken:
             del self._waiting[datum]
         if taken:
-            self._turn.ask()
+            self._scheduler.ask()
 
     def hurry(self) -> None:
         """Limit further waiting to `LINGER`, because this node is stopping."""
@@ -99,4 +99,4 @@ class Handover:
         if self._waiting:
             left = next(iter(self._waiting.values())) + patience - now
             self._call = self._clock.callLater(min(left, PATIENCE), self._expire)
-        self._turn.ask()
+        self._scheduler.ask()

@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.config import System
 
 SHARE = 150  # decisions per pass and system; about 5 ms of CPU
-TURN = 0.02  # seconds of starting hooks before yielding to the event loop
+TIME_SLICE = 0.02  # seconds of starting hooks before yielding to the event loop
 STUCK = 5.0  # seconds, beyond twice its timeout, after which a hook is considered unkillable
 
 
@@ -77,8 +77,8 @@ class UniqueQueue:
     would keep this node from answering probes.
     """
 
-    def __init__(self, turn: PassScheduler) -> None:
-        self._turn = turn
+    def __init__(self, scheduler: PassScheduler) -> None:
+        self._scheduler = scheduler
         self._waiting: dict[str, None] = {}  # ordered, so that hook order is deterministic
 
     def __len__(self) -> int:
@@ -89,7 +89,7 @@ class UniqueQueue:
         before = len(self._waiting)
         self._waiting.update(dict.fromkeys(data))
         if len(self._waiting) > before:
-            self._turn.ask()
+            self._scheduler.ask()
 
     def take(self) -> list[str]:
         """Remove and return up to `SHARE` data points; schedule a pass for the rest."""
@@ -97,7 +97,7 @@ class UniqueQueue:
         for datum in share:
             del self._waiting[datum]
         if self._waiting:
-            self._turn.ask()
+            self._scheduler.ask()
         return share
 
 
@@ -127,12 +127,12 @@ class HookQueue:
     def __init__(
         self,
         clock: IReactorTime,
-        turn: PassScheduler,
+        scheduler: PassScheduler,
         limit: int,
         patience: float | None = None,
     ) -> None:
         self._clock = clock
-        self._turn = turn
+        self._scheduler = scheduler
         self._limit = limit
         self._patience = patience
         self._taken: dict[int, IDelayedCall | None] = {}  # by slot, the timer that frees it
@@ -151,7 +151,7 @@ class HookQueue:
 
     def exceeds(self, count: int) -> bool:
         """Return whether more than `count` hooks are outstanding, or any while passes back off."""
-        return self.outstanding > (0 if self._turn.pause() else count)
+        return self.outstanding > (0 if self._scheduler.pause() else count)
 
     @property
     def full(self) -> bool:
@@ -178,8 +178,8 @@ class HookQueue:
             limit = min(self._limit, downs) if urgency >= HookPriority.DOWN else self._limit
             if self._running + len(gathered) >= limit and urgency is not HookPriority.LAPSED:
                 return
-            if self._clock.seconds() - since > TURN:
-                self._turn.hurry()
+            if self._clock.seconds() - since > TIME_SLICE:
+                self._scheduler.hurry()
                 return
             urgency, _, datum = heapq.heappop(self._heap)
             if self._queued.get(datum) == urgency:  # otherwise requeued at a higher priority
@@ -212,9 +212,9 @@ class HookQueue:
             if limit is not None and limit.active():
                 limit.cancel()
         if self._heap:
-            self._turn.hurry()
+            self._scheduler.hurry()
         else:
-            self._turn.ask()
+            self._scheduler.ask()
 
 
 def limit(system: System) -> int:

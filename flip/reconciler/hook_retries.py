@@ -102,7 +102,7 @@ def resumed_late(clock: IReactorTime, reconciler: Reconciler) -> Parts:
     """Return the parts of the reconciler that resume after its start, before its first pass."""
     return {
         "hook retries": HookRetries(clock, reconciler),
-        "configuration mismatch": reconciler.difference,
+        "configuration mismatch": reconciler.config_mismatch,
         "no healthy node": reconciler.no_healthy_node,
         "orphaned resources": reconciler.orphaned,
     }

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from flip.wire.messages import Status
 
-INDULGENCE = 6  # timeout multiplier for a slow or new node in a large cluster
+GRACE_PERIODS = 6  # timeout multiplier for a slow or new node in a large cluster
 
 
 class NodeStage(enum.Enum):
@@ -172,6 +172,6 @@ def _after_tick(state: NodeState, tick: NodeTick, now: float) -> NodeState:
     if tick.timing.large and not tick.replaceable:
         return replace(state, waited=now, periods=1)
     excused = state.progress is SyncProgress.NEW or tick.slow
-    if tick.timing.large and excused and state.periods < INDULGENCE:
+    if tick.timing.large and excused and state.periods < GRACE_PERIODS:
         return replace(state, waited=now, periods=state.periods + 1)
     return replace(state, progress=SyncProgress.OVERDUE)

@@ -80,7 +80,7 @@ class _System:
     finished: bool = False
 
 
-def transitions(before: Role, held: bool, standing: EligibilityState) -> tuple[Role, ...]:
+def transitions(before: Role, held: bool, state: EligibilityState) -> tuple[Role, ...]:
     """Return the roles that a node passes through to reach its present one.
 
     As in VRRP, only a backup can become master.
@@ -88,9 +88,9 @@ def transitions(before: Role, held: bool, standing: EligibilityState) -> tuple[R
     steps: tuple[Role, ...]
     if held:
         steps = (Role.MASTER,) if before is Role.MASTER else (Role.BACKUP, Role.MASTER)
-    elif standing is EligibilityState.UNFIT:
+    elif state is EligibilityState.UNFIT:
         steps = (Role.FAULT,)
-    elif standing is EligibilityState.UNKNOWN and before is not Role.MASTER:
+    elif state is EligibilityState.UNKNOWN and before is not Role.MASTER:
         steps = ()
     else:
         steps = (Role.BACKUP,)
@@ -178,8 +178,8 @@ class NotifyScriptRunner:
     @property
     def reported(self) -> dict[str, str]:
         """The role in each system, as far as the scripts have been told it successfully."""
-        told = {name: one.reported.value for name, one in self._systems.items()}
-        return {name: role for name, role in told.items() if name not in self._queue.failed}
+        roles = {name: one.reported.value for name, one in self._systems.items()}
+        return {name: role for name, role in roles.items() if name not in self._queue.failed}
 
     def start(
         self,
@@ -290,17 +290,17 @@ class NotifyScriptRunner:
         return ready[:1], [EventCall(script, event, variables, b"", TIMEOUT) for script in scripts]
 
     def ended(self, jobs: Sequence[_Job]) -> None:
-        """Record the reported role, and repeat that of an heir if the scripts contradicted it."""
+        """Record the reported role, and repeat a successor's if the scripts contradicted it."""
         (job,) = jobs
         name, (role, scripts, affects) = job.subject, job.item
         if name in self._systems:
             self._systems[name].reported = role
         if scripts and role is not Role.MASTER and not self._stopped:
-            for heir in self._listing.heirs(name, affects):
-                present = self._systems[heir].role
-                contradicted = heir != name and present not in (role, Role.STOP)
-                if contradicted and not self._queue.awaits(heir):
-                    self._enqueue(heir, present)
+            for successor in self._listing.heirs(name, affects):
+                present = self._systems[successor].role
+                contradicted = successor != name and present not in (role, Role.STOP)
+                if contradicted and not self._queue.awaits(successor):
+                    self._enqueue(successor, present)
 
     def describe(self, jobs: Sequence[_Job]) -> str:
         """Name a transition by its system and role."""
@@ -371,14 +371,16 @@ class NotifyScriptRunner:
             return  # a master that stops does not become a backup first
         held, listing = self._held(), self._listing
         # `notify_backup` would stop the service of a resource that is held under its former name.
-        early = {heir for name in held for heir in listing.heirs(name, held[name])} - held.keys()
+        early = {
+            successor for name in held for successor in listing.heirs(name, held[name])
+        } - held.keys()
         for name, system in self._in_order():
             if name in early and system.role is not Role.MASTER:
                 continue
-            standing = self._reconciler.eligibility.standing(name)
+            state = self._reconciler.eligibility.state(name)
             if system.removed:  # keepalived reports a deleted instance as FAULT
-                standing = EligibilityState.UNFIT
-            for role in transitions(system.role, name in held, standing):
+                state = EligibilityState.UNFIT
+            for role in transitions(system.role, name in held, state):
                 self._enqueue(name, role)
             if not system.removed and not listing.departed(name, held.get(name, ())):
                 system.affects = listing.members[name]

@@ -48,7 +48,7 @@ class OrphanedResources:
         self,
         me: str,
         clock: IReactorTime,
-        turn: PassScheduler,
+        scheduler: PassScheduler,
         journal: Journal,
         runner: Runner,
         replacements: Replacements | None = None,
@@ -60,7 +60,7 @@ class OrphanedResources:
         self._journal = journal
         self._runner = runner
         self._replacements = replacements or Replacements()
-        self._turn = turn
+        self._scheduler = scheduler
         self._left: dict[Point, Held] = {}
         self._rounds = 0
         self._running = self._stopped = False
@@ -125,12 +125,12 @@ class OrphanedResources:
             self._retry.cancel()
             self._try_again()
 
-    def forsake(self, point: Point) -> None:
+    def drop(self, point: Point) -> None:
         """Drop a claim, either after `down` succeeded or by operator request."""
         del self._left[point]
         self.errors.pop(point, None)
         self._journal.forget(*point)
-        self._turn.ask()
+        self._scheduler.ask()
 
     def stop(self) -> None:
         """Stop retrying."""
@@ -162,7 +162,7 @@ class OrphanedResources:
         if point not in self._left:
             return  # force-released in the meantime
         if isinstance(ended, HookResult):
-            self.forsake(point)
+            self.drop(point)
             return
         self.errors[point] = ended.details
         if len(self.errors) <= LISTED:

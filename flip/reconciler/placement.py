@@ -14,7 +14,7 @@ from flip.log import LISTED, Logger
 from flip.reconciler.candidates import (
     Candidates,
     PlacementMode,
-    deal,
+    compute_owners,
     keeps_replica,
     replicates,
     stay,
@@ -36,7 +36,7 @@ class SystemPlacement:
     :param resource_table: this node's claims in the system.
     :ivar owners: the intended owners, by data point; empty for a replicated system.
     :ivar wanted: the data points that this node should hold.
-    :ivar deputed: further data points that this node serves while no other node does (R7).
+    :ivar provisional: further data points that this node serves while no other node does (R7).
     :ivar candidates: the nodes that may currently be assigned data points.
     """
 
@@ -45,17 +45,17 @@ class SystemPlacement:
         config: Config,
         resource_table: ResourceTable,
         clock: IReactorTime,
-        turn: PassScheduler,
+        scheduler: PassScheduler,
         cluster_view: ClusterView,
     ) -> None:
         self.owners: dict[str, str] = {}
         self.wanted: frozenset[str] = frozenset()
-        self.deputed: frozenset[str] = frozenset()
+        self.provisional: frozenset[str] = frozenset()
         self.candidates = Candidates(frozenset())
         self._me = config.id
         self._resource_table = resource_table
         self._clock = clock
-        self._turn = turn
+        self._scheduler = scheduler
         self._cluster_view = cluster_view
         self._eligible: frozenset[str] | None = None
         self._stayed = False  # the last placement was made in STAY mode
@@ -98,7 +98,7 @@ class SystemPlacement:
 
     def update(self) -> list[str]:
         """Recompute the placement if necessary; return the affected data points."""
-        owners, wanted, deputed = self.owners, self.wanted, self.deputed
+        owners, wanted, provisional = self.owners, self.wanted, self.provisional
         self.candidates = self._cluster_view.candidates(self._system.name)
         if not self._topology.single_owner:
             self._place_replicated()
@@ -106,10 +106,10 @@ class SystemPlacement:
             self._stay()
         else:
             self._follow(self.candidates.servers)
-        self._stand_in(replaced=self.owners is not owners)
-        if self.owners is owners and self.wanted is wanted and self.deputed is deputed:
+        self._place_provisionally(replaced=self.owners is not owners)
+        if self.owners is owners and self.wanted is wanted and self.provisional is provisional:
             return []
-        mine = (self.wanted ^ wanted) | (self.deputed ^ deputed)
+        mine = (self.wanted ^ wanted) | (self.provisional ^ provisional)
         now, then = self.owners.get, owners.get
         return [one for one in self._system.data if one in mine or now(one) != then(one)]
 
@@ -117,11 +117,11 @@ class SystemPlacement:
         """Return the data points that would fail over from `member` to this node."""
         if not self._topology.single_owner or member not in self.candidates.servers:
             return []
-        dealt = self.deal(self._cluster_view.successors(self._system.name, member))
+        placed = self.compute_owners(self._cluster_view.successors(self._system.name, member))
         return [
             datum
             for datum, owner in self.owners.items()
-            if owner == member and dealt.get(datum) == self._me
+            if owner == member and placed.get(datum) == self._me
         ]
 
     def stop(self) -> None:
@@ -139,11 +139,11 @@ class SystemPlacement:
         merely displaced by a better candidate does not count as lost.
         """
         if self._eligible is None or self._due:
-            self._divide(eligible)
+            self._place(eligible)
             return
         gone = self._eligible - eligible
-        if gone and not gone <= self._cluster_view.spare(self._system.name):
-            self._divide(self._eligible & eligible or eligible)
+        if gone and not gone <= self._cluster_view.able_to_serve(self._system.name):
+            self._place(self._eligible & eligible or eligible)
         if eligible == self._eligible and not self._stayed:
             self.stop()
         elif self._late is None:
@@ -151,16 +151,18 @@ class SystemPlacement:
 
     def _delayed(self) -> None:
         self._late, self._due = None, True
-        self._turn.ask()
+        self._scheduler.ask()
 
-    def _divide(self, eligible: frozenset[str]) -> None:
+    def _place(self, eligible: frozenset[str]) -> None:
         self.stop()
         self._eligible, self._stayed = eligible, False
-        self._assign(self.deal(eligible))
+        self._assign(self.compute_owners(eligible))
 
-    def deal(self, eligible: frozenset[str]) -> dict[str, str]:
+    def compute_owners(self, eligible: frozenset[str]) -> dict[str, str]:
         """Return the owner of each data point if exactly these nodes were eligible."""
-        return deal(self._topology, self._system.data, self._servers, eligible, self._preferences)
+        return compute_owners(
+            self._topology, self._system.data, self._servers, eligible, self._preferences
+        )
 
     def _stay(self) -> None:
         """Keep each data point with its current owner, because no node is healthy."""
@@ -172,15 +174,15 @@ class SystemPlacement:
             own = {self._me: mine[datum]} if datum in mine else {}
             return {**self._cluster_view.claimants(name, datum), **own}
 
-        standings = self._cluster_view.standings(name)
-        owners = stay(self._system.data, self._servers, standings, claims, self.deal)
+        states = self._cluster_view.eligibility_states(name)
+        owners = stay(self._system.data, self._servers, states, claims, self.compute_owners)
         if owners != self.owners:
             self._assign(owners)
 
     def _place_replicated(self) -> None:
         """Place a replicated system: this node wants every data point unless it is excluded."""
         name, data, view = self._system.name, self._system.data, self._cluster_view
-        state = view.standings(name).get(self._me, EligibilityState.FIT)
+        state = view.eligibility_states(name).get(self._me, EligibilityState.FIT)
         if replicates(self._me, state, view.penalty(self._me, name), self.candidates):
             own = frozenset(data)
         else:
@@ -199,7 +201,7 @@ class SystemPlacement:
         self._report(before)
         self.wanted = frozenset(datum for datum, owner in owners.items() if owner == self._me)
 
-    def _stand_in(self, *, replaced: bool) -> None:
+    def _place_provisionally(self, *, replaced: bool) -> None:
         """Stand in for intended owners that run a lower-ranked configuration (R7).
 
         Such a peer acquires nothing until it runs this configuration. A data point that has a
@@ -211,24 +213,24 @@ class SystemPlacement:
             return
         self._able = able
         waiting = {datum for datum, owner in self.owners.items() if owner not in able}
-        dealt = self.deal(able) if able and waiting else {}
-        self.deputed = frozenset(datum for datum in waiting if dealt.get(datum) == self._me)
+        placed = self.compute_owners(able) if able and waiting else {}
+        self.provisional = frozenset(datum for datum in waiting if placed.get(datum) == self._me)
 
     def _report(self, before: Mapping[str, str]) -> None:
         now, then = self.owners.get, before.get
         moving = [datum for datum in self._system.data if now(datum) != then(datum)]
         if len(moving) > LISTED:
-            ways = Counter((then(datum), now(datum)) for datum in moving)
+            moves = Counter((then(datum), now(datum)) for datum in moving)
             listed = [
                 f"{count} from {source or NOBODY} to {target or NOBODY}"
-                for (source, target), count in ways.most_common(LISTED)
+                for (source, target), count in moves.most_common(LISTED)
             ]
             _log.info(
                 "{system}: {count} of {all} data points move: {ways}",
                 system=self._system.name,
                 count=len(moving),
                 all=len(self._system.data),
-                ways=", ".join(listed) + (", ..." if len(ways) > LISTED else ""),
+                ways=", ".join(listed) + (", ..." if len(moves) > LISTED else ""),
             )
             return
         for datum in moving:

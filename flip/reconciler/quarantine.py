@@ -71,7 +71,7 @@ LOSSES = 3  # disappearances of a data point, each within `CALM` of the last, be
 BRIEF = 1.5  # seconds within which disappearances count as one, as in a network restart
 HOLDING_HOOKS = "alive", "down", "verify"  # no other program can be the cause of a quarantine
 
-Trial = Callable[[str], Deferred[None]]  # a dry run of acquiring a data point
+DryRunner = Callable[[str], Deferred[None]]  # a dry run of acquiring a data point
 
 _log = Logger()
 
@@ -122,7 +122,7 @@ class Quarantine:
         self._unfit: dict[Exclusion, str] = {}  # health checks and links, as of the last pass
         self._losses: dict[str, tuple[int, float]] = {}  # consecutive count, latest time
         self._tolerated = 0.0  # the longest earlier `hook_timeout` during this quarantine
-        self._trial: Trial | None = None
+        self._dry_runner: DryRunner | None = None
         self._resumed = False
         self._timer = DeadlineTimer(clock, self._tick)
 
@@ -133,7 +133,7 @@ class Quarantine:
         return self._describe(stage.cause.message) if isinstance(stage, Quarantined) else ""
 
     @property
-    def lasts(self) -> bool:
+    def indefinite(self) -> bool:
         """True if this node is quarantined and no automatic retry is pending."""
         return isinstance(self.state.stage, Quarantined) and not self.state.stage.earned
 
@@ -143,9 +143,9 @@ class Quarantine:
         retrying = isinstance(self.state.stage, Free) and self.state.stage.retrying
         return 1 if retrying else self._system.alive_attempts
 
-    def try_with(self, trial: Trial) -> None:
+    def set_dry_run(self, dry_run: DryRunner) -> None:
         """Set the dry run, which fails with `HookFailed` if a data point could not be held."""
-        self._trial = trial
+        self._dry_runner = dry_run
 
     def start(self, recorded: Iterable[Held]) -> None:
         """Restore the quarantine if the previous runs ended in it.
@@ -257,7 +257,7 @@ class Quarantine:
             vanishing = GaveUp(ExclusionCause.VANISHING, datum, self._holds_any())
             self._feed(vanishing, f"{datum} disappeared {times} times")
 
-    def forgive(self) -> None:
+    def reset(self) -> None:
         """End the quarantine and clear the failure history, at an operator's request."""
         self._losses.clear()
         self._feed(QuarantineEvent.FORGIVEN)
@@ -270,7 +270,7 @@ class Quarantine:
         failed = self._failed(self._resource_table.system)
         regained = any(self._holds(one) for one in failed if one not in self.given_up)
         claimed = any(map(self._claims, failed))
-        self._feed(Claims(self._holds_any(), regained, claimed, self._trial is not None))
+        self._feed(Claims(self._holds_any(), regained, claimed, self._dry_runner is not None))
 
     def _tick(self, now: float) -> None:
         stage, system = self.state.stage, self._resource_table.system
@@ -331,7 +331,7 @@ class Quarantine:
 
     def _describe(self, what: str) -> str:
         outlook = f"this node retries once after {self._system.retry_after:g} s"
-        if self.lasts:
+        if self.indefinite:
             outlook = "this node is quarantined until there is evidence of recovery"
         return f"{self._name}: {what}, so other nodes take over; {outlook}"
 
@@ -342,10 +342,10 @@ class Quarantine:
             return QuarantineEvent.DRY_RUN_FAILED
 
         system = self._resource_table.system
-        if self._trial is None or not system.data:
+        if self._dry_runner is None or not system.data:
             self._feed(QuarantineEvent.DRY_RUN_FAILED)
             return
-        result = self._trial(min(self._failed(system) or system.data))
+        result = self._dry_runner(min(self._failed(system) or system.data))
         result.addCallbacks(lambda _: QuarantineEvent.DRY_RUN_PASSED, failed).addCallback(
             self._feed
         )
@@ -362,10 +362,10 @@ class Quarantine:
 
     def _served(self, datum: str) -> bool:
         """Return whether a peer that is not known to be unhealthy holds a data point."""
-        standings = self._cluster_view.standings(self._name)
+        states = self._cluster_view.eligibility_states(self._name)
         claims = self._cluster_view.claims(self._name, datum)
         holders = (id for id, phase in claims.items() if phase is Phase.HELD)
-        return any(standings.get(id) is not EligibilityState.UNFIT for id in holders)
+        return any(states.get(id) is not EligibilityState.UNFIT for id in holders)
 
     def _claims(self, datum: str) -> bool:
         """Return whether a data point is claimed, other than for the cleanup of a new system."""

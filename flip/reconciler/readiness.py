@@ -38,7 +38,7 @@ class ReadinessMemory(Memory, frozen=True):
 
 
 class Readiness:
-    """Tracks whether this node may act, from the membership's `in_touch` and `settled`.
+    """Tracks whether this node may act, from the membership's `has_quorum` and `ready`.
 
     :param delay: seconds between becoming ready and acting, so that nodes that start together cause
         a single placement.
@@ -55,7 +55,7 @@ class Readiness:
         self,
         clock: IReactorTime,
         membership: Membership,
-        turn: PassScheduler,
+        scheduler: PassScheduler,
         eligibility: Eligibility,
         *,
         delay: float,
@@ -69,7 +69,7 @@ class Readiness:
         self._vacating: set[str] = set()
         self._clock = clock
         self._membership = membership
-        self._turn = turn
+        self._scheduler = scheduler
         self._eligibility = eligibility
         self._timer = DeadlineTimer(clock, self._tick)
 
@@ -94,17 +94,17 @@ class Readiness:
         return self.state.departure > Departure.REMOVED
 
     @property
-    def in_touch(self) -> bool:
+    def has_quorum(self) -> bool:
         """True while this node has quorum."""
         return self._membership.has_quorum
 
-    def has_quorum(self) -> bool:
-        """Return `in_touch` after checking for a stall, for code that runs from its own timer."""
+    def check_quorum(self) -> bool:
+        """Return `has_quorum` after checking for a stall, for code that runs from its own timer."""
         self._membership.check_stall()
-        return self.in_touch
+        return self.has_quorum
 
     def on_quorum(self, observer: Callable[[], None]) -> None:
-        """Call `observer` whenever `in_touch` may have changed."""
+        """Call `observer` whenever `has_quorum` may have changed."""
         self._membership.on_quorum_change(observer)
 
     def switch(self, *, delay: float, timeout: float, patience: float, large: bool) -> None:
@@ -134,7 +134,7 @@ class Readiness:
     def leave(self, why: Departure = Departure.REMOVED) -> None:
         """Begin leaving; from here on, the shutdown procedure sets the status."""
         self._feed(why)
-        self._turn.ask()
+        self._scheduler.ask()
 
     def stay(self) -> None:
         """Cancel `leave`, if its reason was a removal."""
@@ -147,12 +147,12 @@ class Readiness:
     def vacate(self, system: str) -> None:
         """Release everything in one system, as if this node were leaving."""
         self._vacating.add(system)
-        self._turn.ask()
+        self._scheduler.ask()
 
     def reoccupy(self) -> None:
         """Undo `vacate` for all systems."""
         self._vacating.clear()
-        self._turn.ask()
+        self._scheduler.ask()
 
     def leaves(self, system: str) -> bool:
         """Return whether this node is releasing everything in a system in order to exit."""
@@ -175,7 +175,7 @@ class Readiness:
     def _become(self, state: NodeState) -> None:
         before, self.state = self.state, state
         if state != before:
-            self._turn.ask()  # first, so that eligibility is published before the gate opens
+            self._scheduler.ask()  # first, so that eligibility is published before the gate opens
         self._timer.set(deadline(state, self._timing))
         if state.progress is not before.progress:
             if state.progress is SyncProgress.OVERDUE:

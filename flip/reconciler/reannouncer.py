@@ -54,7 +54,7 @@ class Reannouncer:
             if name in self._systems and datum in self._systems[name].points
         }
 
-    def heed(self, change: Change, touched: Iterable[Point]) -> None:
+    def member_changed(self, change: Change, touched: Iterable[Point]) -> None:
         """Handle a change in a peer's record or state.
 
         :param touched: the data points on which the peer's claims changed.
@@ -99,9 +99,9 @@ class Reannouncer:
                     if held.taken is not None and held.taken > answered
                 ]
                 self._conflicts |= {(name, datum): True for datum in taken}
-                reconciler.mark(taken)  # schedules the pass that calls `speak`
+                reconciler.mark(taken)  # schedules the pass that calls `announce_conflicts`
 
-    def speak(self) -> None:
+    def announce_conflicts(self) -> None:
         """Re-announce the conflicting data points that this node keeps, once placement is final.
 
         While a new placement waits for `delay`, the loser still appears to keep the data point, and
@@ -109,7 +109,7 @@ class Reannouncer:
         """
         for (name, datum), unheard in list(self._conflicts.items()):
             system = self._systems[name]
-            if not system.division.waiting:
+            if not system.placement.waiting:
                 del self._conflicts[name, datum]
                 if datum in system.wanted:
                     holders = self._cluster_view.claims(name, datum).values()

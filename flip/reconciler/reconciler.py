@@ -24,12 +24,12 @@ from flip.programs.runner import Runner
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
 from flip.reconciler.claim_batcher import ClaimBatcher
 from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
-from flip.reconciler.cluster_view import ClusterView, Point, by_system, decisive
-from flip.reconciler.eligibility import Eligibility, count_down
+from flip.reconciler.cluster_view import ClusterView, Point, by_system, decision_fields
+from flip.reconciler.eligibility import Eligibility, note_voted_down
 from flip.reconciler.failback import Failback
-from flip.reconciler.forced_release import force_release
+from flip.reconciler.forced_release import force_release as _force
 from flip.reconciler.former_holders import FormerHolders
-from flip.reconciler.forwarding import uninformed_heirs
+from flip.reconciler.forwarding import uninformed_next_owners
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.local_ownership import LocalOwnership
 from flip.reconciler.orphaned import OrphanedResources
@@ -74,11 +74,11 @@ class Reconciler:
         self._journal = journal
         self._runner = runner
         self._grants = grants
-        self._turn = PassScheduler(
-            clock, self._take_turn, lambda: pass_pause(self._config, membership), self._start_hooks
+        self._scheduler = PassScheduler(
+            clock, self._run_pass, lambda: pass_pause(self._config, membership), self._start_hooks
         )
-        self._claim_batcher = ClaimBatcher(clock, self._turn)
-        self._stopped = self._in_touch = self._all_due = False
+        self._claim_batcher = ClaimBatcher(clock, self._scheduler)
+        self._stopped = self._had_quorum = self._all_due = False
         self._ticket: RestartTicket | None = None
         self._emptied: list[Deferred[None]] = []
         listed = [config.systems[name] for name in hooks]
@@ -86,11 +86,11 @@ class Reconciler:
         self.ownership = LocalOwnership()
         self.replacements = replacements = Replacements(config.systems, hooks)
         self.cluster_view = ClusterView(config, membership.roster, tracker.reachable, is_local)
-        self.eligibility = Eligibility(clock, self._turn, membership, hooks)
+        self.eligibility = Eligibility(clock, self._scheduler, membership, hooks)
         self.readiness = Readiness(
             clock,
             membership,
-            self._turn,
+            self._scheduler,
             self.eligibility,
             **readiness_timing(config, listed),
             new=not journal.clean or {one.phase for one in journal.held()} == {Phase.UNSURE},
@@ -105,15 +105,17 @@ class Reconciler:
             system.name: self._create_system(system, hooks[system.name]) for system in listed
         }
         self.orphaned = OrphanedResources(
-            config.id, clock, self._turn, journal, runner, replacements
+            config.id, clock, self._scheduler, journal, runner, replacements
         )
         self._overlap = Overlap(self.systems, self.orphaned, hooks)
-        self.cluster_view.hinder(self._overlap.obstacle, self._overlap.concerns, always=True)
-        self.cluster_view.hinder(self._fence, lambda name: bool(self._fenced(name)), always=True)
+        self.cluster_view.add_obstacle(self._overlap.obstacle, self._overlap.concerns, always=True)
+        self.cluster_view.add_obstacle(
+            self._fence, lambda name: bool(self._fenced(name)), always=True
+        )
         self._succession = Succession(config, self.systems, self.cluster_view)
         self.former_holders = former = FormerHolders(config, clock, membership, journal)
-        self.cluster_view.hinder(former.obstacle, former.concerns, always=True)
-        self.difference = ConfigMismatchAlarm(config, clock, self.cluster_view, journal)
+        self.cluster_view.add_obstacle(former.obstacle, former.concerns, always=True)
+        self.config_mismatch = ConfigMismatchAlarm(config, clock, self.cluster_view, journal)
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
         answered, monitored = tracker.last_direct_ack, membership.detector.monitors
         self._reannouncer = Reannouncer(
@@ -125,17 +127,17 @@ class Reconciler:
 
     def _create_system(self, system: System, hooks: Mapping[str, Hook]) -> SystemReconciler:
         """Create the reconciler for one system."""
-        clock, turn, cluster_view = self._clock, self._turn, self.cluster_view
+        clock, scheduler, cluster_view = self._clock, self._scheduler, self.cluster_view
         id, journal, ownership = self._config.id, self._journal, self.ownership
         resource_table = ResourceTable(id, system, hooks, journal, ownership, self.replacements)
         permit = self._grants.rights.get(system.name)
         return SystemReconciler(
             resource_table,
             clock,
-            turn,
+            scheduler,
             cluster_view,
             journal,
-            SystemPlacement(self._config, resource_table, clock, turn, cluster_view),
+            SystemPlacement(self._config, resource_table, clock, scheduler, cluster_view),
             Quarantine(resource_table, clock, self.eligibility, cluster_view, journal),
             self._conflict_check,
             UnrestrictedPermit() if permit is None else permit,
@@ -195,8 +197,8 @@ class Reconciler:
         for name, datum in left:
             if name in self.systems and self.systems[name].single_owner:
                 self.systems[name].announce((datum,))
-        self.difference.switch(config)
-        self._turn.ask()
+        self.config_mismatch.switch(config)
+        self._scheduler.ask()
 
     def start(self, ticket: RestartTicket | None = None) -> None:
         """Claim the resources that a previous run may have left, and subscribe to changes.
@@ -217,7 +219,7 @@ class Reconciler:
         self.declare_claims()
         self._membership.roster.subscribe(self._member_changed)
         self._membership.on_quorum_change(self._quorum_changed)
-        self._membership.on_voted_down(self._found_down)
+        self._membership.on_voted_down(self._voted_down)
         self._membership.quorum_tracker.on_reached(self._reached)
         self._grants.on_changed(self._lease_changed)
         self.readiness.update()
@@ -236,7 +238,7 @@ class Reconciler:
         """Claim as unsure the data points that an earlier configuration did not have."""
         for name, system in self.systems.items():
             known = before.systems[name].points if name in before.me.systems else ()
-            system.doubt([datum for datum in system.system.data if datum not in known])
+            system.claim_unsure([datum for datum in system.system.data if datum not in known])
         self.declare_claims()
 
     def declare_claims(self) -> None:
@@ -246,12 +248,12 @@ class Reconciler:
     def stop(self) -> None:
         """Cancel all timers and ignore further changes; running hooks are allowed to finish."""
         self._stopped = True
-        self._turn.stop()
+        self._scheduler.stop()
         self._claim_batcher.stop()
         self.readiness.stop()
         self.eligibility.stop()
         self.orphaned.stop()
-        self.difference.stop()
+        self.config_mismatch.stop()
         for system in self.systems.values():
             system.stop()
 
@@ -293,13 +295,13 @@ class Reconciler:
         if system in self.systems:
             self.systems[system].retry()
 
-    def forsake(self, system: str, datum: str) -> None:
+    def force_release(self, system: str, datum: str) -> None:
         """Force-release a data point: drop its claim although `down` has not succeeded.
 
         :raises CannotRelease: this node does not claim the data point, or is serving it.
         """
-        force_release(self._config.id, self.systems, self.orphaned, self._journal, (system, datum))
-        self._turn.ask()
+        _force(self._config.id, self.systems, self.orphaned, self._journal, (system, datum))
+        self._scheduler.ask()
 
     def lose(self, points: Iterable[tuple[str, str]]) -> None:
         """Mark data points that expired during a stall as unsure; peers may hold them by now."""
@@ -319,17 +321,17 @@ class Reconciler:
             return
         self._grants.heed(change)
         touched = self.cluster_view.learn(change)
-        if freed := self.former_holders.heed(change):
+        if freed := self.former_holders.member_changed(change):
             self._claims_changed(freed)
         if touched:
             self._claims_changed(touched)
         if change.member != self._config.id:
-            self._reannouncer.heed(change, touched)
-            self.failback.heed(change)
-            heirs = uninformed_heirs(change, touched, self.systems, self.cluster_view)
-            if others := heirs - {self._config.id}:
+            self._reannouncer.member_changed(change, touched)
+            self.failback.member_changed(change)
+            next_owners = uninformed_next_owners(change, touched, self.systems, self.cluster_view)
+            if others := next_owners - {self._config.id}:
                 self._membership.push_soon(others)
-        if decisive(change.record) != decisive(change.record_before) or (
+        if decision_fields(change.record) != decision_fields(change.record_before) or (
             change.state is not change.state_before
             or (change.claims is None) != (change.claims_before is None)
         ):
@@ -338,15 +340,15 @@ class Reconciler:
     def _claims_changed(self, touched: Iterable[Point]) -> None:
         for name, data in by_system(touched).items():
             if name in self.systems:
-                self.systems[name].heed(data)
-        self._turn.ask()
+                self.systems[name].claims_changed(data)
+        self._scheduler.ask()
 
     def _quorum_changed(self) -> None:
         if self._stopped:
             return
-        if self._membership.has_quorum != self._in_touch:
+        if self._membership.has_quorum != self._had_quorum:
             # Without quorum, this node cannot see which peers announce the same resources.
-            self._in_touch = self._membership.has_quorum
+            self._had_quorum = self._membership.has_quorum
             ticket, self._ticket = self._ticket, None
             if ticket is None or ticket.reannounce or not ticket.valid(self._clock.seconds()):
                 self._reannouncer.repeat()
@@ -361,28 +363,28 @@ class Reconciler:
         if not self._stopped and system in self.systems:
             self.systems[system].mark(data)
 
-    def _found_down(self) -> None:
+    def _voted_down(self) -> None:
         """Handle being voted down, before the refutation is sent, so that it carries the result."""
         if self._stopped:
             return
         self._membership.check_stall()  # detect a stall first, or this node may seem ready
-        if count_down(
+        if note_voted_down(
             self._membership.roster, self._journal, self.eligibility, acting=self.readiness.open
         ):
-            self.failback.away()
+            self.failback.voted_down()
         self._reannouncer.repeat()
 
     def _mark_all(self) -> None:
         # Deferred to the next pass, because a hundred peers may change at once.
         self._all_due = True
-        self._turn.ask()
+        self._scheduler.ask()
 
-    def _take_turn(self) -> None:
+    def _run_pass(self) -> None:
         # This pass may be the first code to run after a stall.
         self._membership.check_stall()
         self._update_eligibility()
-        self._divide()
-        self.difference.update()
+        self._update_placements()
+        self.config_mismatch.update()
         self.no_healthy_node.update()
         if self._all_due:
             self._all_due = False
@@ -417,11 +419,11 @@ class Reconciler:
         self.failback.update()
         self.eligibility.declare()
 
-    def _divide(self) -> None:
+    def _update_placements(self) -> None:
         """Update the placement of every system."""
         for name, system in self.systems.items():
-            system.look(self.readiness, self.eligibility.standing(name))
-        self._reannouncer.speak()
+            system.update(self.readiness, self.eligibility.state(name))
+        self._reannouncer.announce_conflicts()
         self._overlap.mark()
         if self.readiness.open:
             self._succession.mark()
@@ -438,12 +440,12 @@ class Reconciler:
             system.dropped.clear()
         claims = self._overlap.with_members(self.claims())
         crowded = [name for name, one in self.systems.items() if one.crowded]
-        if self._claim_batcher.is_due(self._membership.own.claims, claims, crowded):
+        if self._claim_batcher.should_publish(self._membership.own.claims, claims, crowded):
             self._membership.amend(claims=claims, concerns=frozenset(concerned))
         self._grants.act()
         for member, question in self._conflict_check.questions().items():
             self._membership.consult(member).addCallback(self._answered, member, question)
 
     def _answered(self, verdict: object, member: str, question: Question) -> None:
-        if heard := self._conflict_check.answered(member, question):
-            self._claims_changed(heard)
+        if checked := self._conflict_check.answered(member, question):
+            self._claims_changed(checked)

@@ -124,7 +124,7 @@ class ResourceTable:
         )
         self._ownership.adopted(held.system, held.datum, held.members)
 
-    def doubt(self, data: Iterable[str]) -> None:
+    def claim_unsure(self, data: Iterable[str]) -> None:
         """Claim as unsure the given data points that have neither a claim nor a running hook."""
         for datum in data:
             holding = self.holdings.get(datum)
@@ -313,7 +313,7 @@ class ResourceTable:
         """Return the hook call that acquires a data point."""
         return self._call("alive", datum, self.hooks["alive"], *self.present(datum))
 
-    def look(self, datum: str) -> HookCall:
+    def verify(self, datum: str) -> HookCall:
         """Return the hook call that verifies that a data point is live."""
         return self._call("check", datum, self.hooks["verify"], *self.present(datum))
 

@@ -139,12 +139,12 @@ class GracefulRestart:
         memories: Memories | None = None,
     ) -> RestartTicket:
         """Return the node's current state, for its next run."""
-        systems, standing = self._reconciler.systems, self._reconciler.eligibility.standing
+        systems, state = self._reconciler.systems, self._reconciler.eligibility.state
         holdings = (one for system in systems.values() for one in system.holdings.values())
         unsure = frozenset(one for one in systems if Phase.UNSURE in systems[one].claims().values())
         return RestartTicket(
             deadline,
-            frozenset(name for name in systems if standing(name) is EligibilityState.FIT),
+            frozenset(name for name in systems if state(name) is EligibilityState.FIT),
             unsure,
             dict(anchors),
             reannounce=any(one.again or one.running == "alive" for one in holdings),

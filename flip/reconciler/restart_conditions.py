@@ -137,15 +137,15 @@ class RestartConditions:
         with which it acquires the resources again.
         """
         view, config = self._reconciler.cluster_view, self._membership.config
-        peers, in_touch = self.peers(), self._membership.has_quorum
+        peers, has_quorum = self.peers(), self._membership.has_quorum
         for name in names:
             system = self._reconciler.systems[name]
             if Phase.HELD not in system.claims().values():
                 continue
-            if not in_touch and system.system.on_isolation != "release":
+            if not has_quorum and system.system.on_isolation != "release":
                 return f"it has to release {name}, and has no quorum to acquire it again"
             shared = name in config.systems and len(config.servers_of(name)) > 1
-            if in_touch and shared and view.spare(name).isdisjoint(peers):
+            if has_quorum and shared and view.able_to_serve(name).isdisjoint(peers):
                 return f"it has to release {name}, and no other node can take over"
         return None
 

@@ -22,7 +22,7 @@ from flip.wire.claims import Phase
 from flip.wire.messages import Status
 
 HANDOVER_LIMIT = 1.0  # seconds for peers to take over
-GOOD_BYES = 3  # transmissions of the leave message, in case one is lost
+LEAVE_MESSAGES = 3  # transmissions of the leave message, in case one is lost
 STEP = 0.02  # seconds between polls, and between leave messages
 FIRST_REPORT, REPORT_INTERVAL = 2.0, 10.0  # seconds until and between logs of what is awaited
 REMEDY = "fix the hook, or stop the resource yourself and run 'flip release SYSTEM DATUM --force'"
@@ -117,7 +117,7 @@ class Shutdown:
     async def _announce_departure(self) -> None:
         self.left = True
         self._membership.amend(status=Status.LEFT)
-        for _ in range(GOOD_BYES):
+        for _ in range(LEAVE_MESSAGES):
             self._membership.push_to_all()
             await deferLater(self._clock, STEP)
 

@@ -29,7 +29,7 @@ class Situations:
 
     system: System
     cluster_view: ClusterView
-    division: SystemPlacement
+    placement: SystemPlacement
     conflict_check: ClaimConflictCheck
     permit: Permit
     acting: bool
@@ -40,10 +40,13 @@ class Situations:
 
     def step(self, datum: str, holding: Holding) -> Step:
         """Return the next step for a data point."""
-        name, division = self.system.name, self.division
-        permitted, heard = self.permit.permitted(datum), self.conflict_check.over(name, datum)
+        name, placement = self.system.name, self.placement
+        permitted, checked = (
+            self.permit.permitted(datum),
+            self.conflict_check.is_complete(name, datum),
+        )
         if not self._uniform:
-            return decide(self._situation(datum, holding, self._rivals(datum), permitted, heard))
+            return decide(self._situation(datum, holding, self._rivals(datum), permitted, checked))
         if permitted and holding.phase is Phase.UNSURE and self._waits(datum, holding):
             return Step.REST
         claimants = self.cluster_view.claimants(name, datum)
@@ -51,30 +54,30 @@ class Situations:
         rivals = self._summaries.get(claims)
         if rivals is None:
             rivals = self._summaries[claims] = self._rivals(datum)
-        likeness = (  # every per-data-point input of `_situation`
+        key = (  # every per-data-point input of `_situation`
             holding.phase,
             holding.started,
             holding.begun,
             holding.recorded,
             holding.error is None,
             holding.outdated is None,
-            datum in division.wanted,
-            datum in division.deputed,
-            owner := division.owners.get(datum),
+            datum in placement.wanted,
+            datum in placement.provisional,
+            owner := placement.owners.get(datum),
             claimants.get(owner) if owner else self._replaced(datum, holding),
             rivals,
             permitted,
-            heard,
+            checked,
         )
-        step = self._steps.get(likeness)
+        step = self._steps.get(key)
         if step is None:
-            situation = self._situation(datum, holding, rivals, permitted, heard)
-            step = self._steps[likeness] = decide(situation)
+            situation = self._situation(datum, holding, rivals, permitted, checked)
+            step = self._steps[key] = decide(situation)
         return step
 
     def cleanable(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
         """Return whether a pending cleanup may run now."""
-        due = holding.cleaning and datum not in self.division.wanted and self.acting
+        due = holding.cleaning and datum not in self.placement.wanted and self.acting
         return due and not self.ending and not self.left_to_cohost(datum, holding, table)
 
     def left_to_cohost(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
@@ -87,7 +90,7 @@ class Situations:
         patient = not (self.ending and holding.recorded)
         for id in view.cohosts.sharing(table.down(datum, holding)):
             unknown = id in claims and claims[id] is None
-            coming = unknown or self.division.owners.get(datum) == id
+            coming = unknown or self.placement.owners.get(datum) == id
             if claims.get(id) in SERVING or (patient and coming):
                 return True
         return False
@@ -108,18 +111,18 @@ class Situations:
 
     def _rivals(self, datum: str) -> RivalClaims:
         view = self.cluster_view
-        summarize = view.rivals if self.system.type in ONE_OWNER else view.hindrance
+        summarize = view.rivals if self.system.type in ONE_OWNER else view.obstacle_rivals
         return summarize(self.system.name, datum)
 
     def _situation(
-        self, datum: str, holding: Holding, rivals: RivalClaims, permitted: bool, heard: bool
+        self, datum: str, holding: Holding, rivals: RivalClaims, permitted: bool, checked: bool
     ) -> Situation:
-        cluster_view, division, name = self.cluster_view, self.division, self.system.name
+        cluster_view, placement, name = self.cluster_view, self.placement, self.system.name
         single_owner = self.system.type in ONE_OWNER
-        owner = division.owners.get(datum)
+        owner = placement.owners.get(datum)
         idle = holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
         begins = idle and checks_conflicts(self.system)
-        assigned = datum in division.wanted or (datum in division.deputed and rivals.vacant)
+        assigned = datum in placement.wanted or (datum in placement.provisional and rivals.vacant)
         return Situation(
             phase=holding.phase,
             started=holding.started,
@@ -138,12 +141,12 @@ class Situations:
             heir_ready=(owner is not None and cluster_view.ready(owner, name, datum))
             if single_owner
             else self._replaced(datum, holding),
-            permitted=permitted and (heard or not begins),
+            permitted=permitted and (checked or not begins),
         )
 
     def _replaced(self, datum: str, holding: Holding) -> bool:
         """Return False for a surplus replica that must stay until a peer has one."""
-        surplus = holding.phase is Phase.HELD and datum not in self.division.wanted
+        surplus = holding.phase is Phase.HELD and datum not in self.placement.wanted
         if self.system.type in ONE_OWNER or not surplus:
             return True
         return self.cluster_view.replaced(self.system.name, datum)

@@ -33,8 +33,8 @@ class Succession:
         self._replicating: set[str] = set()  # until no peer runs an earlier configuration
         self._informed = False  # of the changes that preceded this run
         self._examined: int | None = None  # the version of the cluster view
-        cluster_view.hinder(self._obstacle, self._concerns)
-        cluster_view.hinder(self._sole_owner, self._replicating.__contains__, always=True)
+        cluster_view.add_obstacle(self._obstacle, self._concerns)
+        cluster_view.add_obstacle(self._sole_owner, self._replicating.__contains__, always=True)
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration. A release can outlast several of them."""

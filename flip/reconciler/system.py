@@ -53,10 +53,10 @@ class SystemReconciler:
 
     :param permit: the permission to serve each data point; lease-based in exclusive systems.
     :param conflict_check: detects concurrent claims in systems without leases.
-    :param looker: runs the `verify` hook; differs from `runner` in exclusive systems.
+    :param verify_runner: runs the `verify` hook; differs from `runner` in exclusive systems.
     :ivar acting: whether this node may acquire and release resources (R1).
     :ivar ending: whether this node is releasing everything.
-    :ivar in_touch: whether this node has quorum.
+    :ivar has_quorum: whether this node has quorum.
     :ivar dropped: the data points whose claims were dropped since claims were last published.
     """
 
@@ -64,19 +64,19 @@ class SystemReconciler:
         self,
         resource_table: ResourceTable,
         clock: IReactorTime,
-        turn: PassScheduler,
+        scheduler: PassScheduler,
         cluster_view: ClusterView,
         journal: Journal,
-        division: SystemPlacement,
+        placement: SystemPlacement,
         quarantine: Quarantine,
         conflict_check: ClaimConflictCheck,
         permit: Permit,
         runner: Runner,
-        looker: Runner,
+        verify_runner: Runner,
     ) -> None:
-        self.division = division
+        self.placement = placement
         self.quarantine = quarantine
-        self.acting = self.ending = self.in_touch = self._releases = False
+        self.acting = self.ending = self.has_quorum = self._releases = False
         self.dropped: list[str] = []
         self._resource_table = resource_table
         self._clock = clock
@@ -84,15 +84,15 @@ class SystemReconciler:
         self._journal = journal
         self._conflict_check = conflict_check
         self._permit = permit
-        self._due = UniqueQueue(turn)
+        self._due = UniqueQueue(scheduler)
         self._configure(resource_table.system)
-        self._handover = Handover(clock, turn, self._is_served)
-        self._hook_queue = HookQueue(clock, turn, limit(self.system), patience(self.system))
+        self._handover = Handover(clock, scheduler, self._is_served)
+        self._hook_queue = HookQueue(clock, scheduler, limit(self.system), patience(self.system))
         self._attempts = Attempts(
             resource_table, clock, runner, permit, self._hook_queue, quarantine, journal
         )
         self._verifier = Verification(
-            resource_table, clock, turn, self._due, looker, quarantine, journal
+            resource_table, clock, scheduler, self._due, verify_runner, quarantine, journal
         )
 
     def _configure(self, system: System) -> None:
@@ -114,7 +114,7 @@ class SystemReconciler:
             self.quarantine.switch()
             if shared and self.single_owner:
                 self.announce(self.claims())  # peers held these too, and may have released (R6)
-        self.division.switch(config)
+        self.placement.switch(config)
         self.mark_all()
 
     @property
@@ -135,12 +135,12 @@ class SystemReconciler:
     @property
     def owners(self) -> dict[str, str]:
         """The intended owner of each data point."""
-        return self.division.owners
+        return self.placement.owners
 
     @property
     def wanted(self) -> frozenset[str]:
         """The data points that this node should hold."""
-        return self.division.wanted
+        return self.placement.wanted
 
     @property
     def holdings(self) -> Mapping[str, Holding]:
@@ -171,19 +171,19 @@ class SystemReconciler:
         self.mark(self._resource_table.remember(recorded, complete=complete, adopt=adopt))
         self._verifier.start()
 
-    def look(self, readiness: Readiness, standing: EligibilityState) -> None:
+    def update(self, readiness: Readiness, state: EligibilityState) -> None:
         """Update the placement, and whether this node may act on it (R1).
 
-        :param standing: this node's eligibility state for the system.
+        :param state: this node's eligibility state for the system.
         """
-        self._mark_own(self.division.update())
-        self._conflict_check.look(self.system.name, self.division)
+        self._mark_own(self.placement.update())
+        self._conflict_check.observe(self.system.name, self.placement)
         before = self.acting, self.ending, self._releases
         # This node's health must be known, and reflected in the placement.
-        known = standing is not EligibilityState.UNKNOWN and not self.division.without_me
+        known = state is not EligibilityState.UNKNOWN and not self.placement.without_me
         self.acting = readiness.open and known
-        self.in_touch = readiness.in_touch
-        self._releases = self.division.candidates.releases
+        self.has_quorum = readiness.has_quorum
+        self._releases = self.placement.candidates.releases
         isolated = readiness.isolated and self.system.on_isolation == "release"
         if isolated and not self.ending:
             text = f"{self.system.name}: this node is isolated (no quorum); releasing all resources"
@@ -199,18 +199,18 @@ class SystemReconciler:
         """Queue data points whose situation may have changed."""
         self._due.mark(data)
 
-    def heed(self, data: Collection[str]) -> None:
+    def claims_changed(self, data: Collection[str]) -> None:
         """Handle a change in the peers' claims on these data points."""
-        self._handover.heed(data)
+        self._handover.claims_changed(data)
         self._mark_own(data)
 
     def _mark_own(self, data: Iterable[str]) -> None:
-        wanted, deputed, holdings = self.wanted, self.division.deputed, self.holdings
-        self.mark([one for one in data if one in wanted or one in deputed or one in holdings])
+        wanted, provisional, holdings = self.wanted, self.placement.provisional, self.holdings
+        self.mark([one for one in data if one in wanted or one in provisional or one in holdings])
 
     def mark_all(self) -> None:
         """Queue every data point that this node wants or has state for."""
-        mine = self.division.wanted | self.division.deputed | self.holdings.keys()
+        mine = self.placement.wanted | self.placement.provisional | self.holdings.keys()
         self.mark((*filter(mine.__contains__, self.system.data), *self.holdings))
 
     def announce(self, data: Iterable[str]) -> None:
@@ -225,9 +225,9 @@ class SystemReconciler:
         """Give an unsure claim the phase that it had before a graceful restart."""
         self._resource_table.claim(datum, self.holdings[datum], phase)
 
-    def doubt(self, data: Collection[str]) -> None:
+    def claim_unsure(self, data: Collection[str]) -> None:
         """Treat data points as possibly active here, like those at a start without a journal."""
-        self._resource_table.doubt(data)
+        self._resource_table.claim_unsure(data)
         self.mark(data)
 
     def pending(self, datum: str) -> bool:
@@ -255,7 +255,7 @@ class SystemReconciler:
 
     def stop(self) -> None:
         """Cancel all timers and queued hooks; running hooks are allowed to finish."""
-        self.division.stop()
+        self.placement.stop()
         self.quarantine.stop()
         self._attempts.stop()
         self._verifier.stop()
@@ -266,10 +266,10 @@ class SystemReconciler:
 
     def retry(self) -> None:
         """Clear all failures, end the quarantine, and retry immediately."""
-        self.quarantine.forgive()
+        self.quarantine.reset()
         self.mark([datum for datum, one in self.holdings.items() if one.reset_backoff()])
 
-    def forsake(self, datum: str) -> None:
+    def force_release(self, datum: str) -> None:
         """Drop the claim on a data point that is being released, although `down` fails.
 
         This is an operator override: a failing `down` otherwise blocks every other node.
@@ -289,13 +289,13 @@ class SystemReconciler:
         """Decide on the next batch of marked data points; `run_hooks` starts the hooks."""
         if self._hook_queue.full and self._attempts.provided and not self.system.exclusive:
             return  # claiming more would only delay the addresses that are being added
-        holdings, now, division = self.holdings, self._situations(), self.division
+        holdings, now, placement = self.holdings, self._situations(), self.placement
         for datum in self._due.take():
             holding = holdings.get(datum)
             if holding is None:
-                # A data point that is neither wanted nor present needs no decision, so `heed` and
-                # `mark_all` skip it. In a large cluster, that is most of them.
-                if datum in division.wanted or datum in division.deputed:
+                # A data point that is neither wanted nor present needs no decision, so it is seldom
+                # marked. In a large cluster, that is most of them.
+                if datum in placement.wanted or datum in placement.provisional:
                     self._consider(datum, Holding(), now)
             elif holding.running is None:
                 self._consider(datum, holding, now)
@@ -340,7 +340,7 @@ class SystemReconciler:
 
     def _situations(self) -> Situations:
         ending, table = self.ending or (self._releases and self.acting), self._resource_table
-        parts = self._cluster_view, self.division, self._conflict_check, self._permit
+        parts = self._cluster_view, self.placement, self._conflict_check, self._permit
         return Situations(self.system, *parts, self.acting, ending, equipped=table.equipped)
 
     def _announcing(self, datum: str, holding: Holding) -> bool:
@@ -348,7 +348,7 @@ class SystemReconciler:
             return False
         # Retries and re-announcements do not change ownership, so R1 allows them. Waiting until
         # this node is ready would leave the resource unreachable.
-        keeps = holding.adopted or (self.in_touch and datum in self.wanted)
+        keeps = holding.adopted or (self.has_quorum and datum in self.wanted)
         return self.acting or keeps or holding.error is not None
 
     def _release(self, datum: str, holding: Holding) -> None:
@@ -392,7 +392,7 @@ class SystemReconciler:
         if not self._hook_queue.outstanding:
             more = bool(self._due) or self._resource_table.held < len(self.wanted)
             self._attempts.hook_log.idle(more=more)
-        self._verifier.go_on()
+        self._verifier.run_hooks()
 
     def _event(self, datum: str, holding: Holding, now: Situations) -> str | None:
         """Return the hook event that is needed now, which may differ from the one queued."""

@@ -41,14 +41,14 @@ class Verification:
         self,
         resource_table: ResourceTable,
         clock: IReactorTime,
-        turn: PassScheduler,
+        scheduler: PassScheduler,
         due: UniqueQueue,
         runner: Runner,
         quarantine: Quarantine,
         journal: Journal,
     ) -> None:
         self._resource_table = resource_table
-        self._turn = turn
+        self._scheduler = scheduler
         self._due = due
         self._runner = runner
         self._quarantine = quarantine
@@ -56,7 +56,9 @@ class Verification:
         self._running: dict[str, Deferred[HookResult | HookFailed]] = {}  # except cancelled ones
         self._in_round = False
         self._gone = 0
-        self._hook_queue = HookQueue(clock, turn, self._at_once(), patience(resource_table.system))
+        self._hook_queue = HookQueue(
+            clock, scheduler, self._at_once(), patience(resource_table.system)
+        )
         self._loop = repeating(
             clock, self._begin_round, f"looking after {resource_table.system.name}"
         )
@@ -92,9 +94,9 @@ class Verification:
 
     def end(self, datum: str) -> None:
         """Cancel the running verification of a data point, if any."""
-        look = self._running.pop(datum, None)
-        if look is not None:
-            look.cancel()
+        running = self._running.pop(datum, None)
+        if running is not None:
+            running.cancel()
 
     def may_be_kept(self, holding: Holding) -> bool:
         """Return whether verification can replace `alive` for a resource from a previous run.
@@ -126,9 +128,9 @@ class Verification:
             held = self._runner.doubtful(self._resource_table.system.name, held)
         for datum in held:
             self._hook_queue.add(datum, HookPriority.CLEANING)
-        self._turn.ask()
+        self._scheduler.ask()
 
-    def go_on(self) -> None:
+    def run_hooks(self) -> None:
         """Start queued verifications, up to the concurrency limit."""
         if not self._in_round:
             return
@@ -152,8 +154,8 @@ class Verification:
     async def _verify(self, datum: str, holding: Holding) -> bool | None:
         """Return whether the resource is present, or None if the verification was cancelled."""
         holding.running = CHECK
-        look = self._running[datum] = attempt(self._runner, self._resource_table.look(datum))
-        result = await look
+        running = self._running[datum] = attempt(self._runner, self._resource_table.verify(datum))
+        result = await running
         holding.running = None
         self._due.mark((datum,))
         cut_short = self._running.pop(datum, None) is None

@@ -16,7 +16,7 @@ from flip.reconciler.candidates import (
     Candidates,
     PlacementMode,
     candidates,
-    deal,
+    compute_owners,
     keeps_replica,
     replicates,
     stay,
@@ -257,7 +257,7 @@ class _Rehearsal:
             return self._replicas(health, chosen)
 
         def dealt(eligible: frozenset[str]) -> dict[str, str]:
-            return deal(self._topology, data, self._servers, eligible, self._wishes)
+            return compute_owners(self._topology, data, self._servers, eligible, self._wishes)
 
         def claims(datum: str) -> dict[str, Phase]:
             return {} if datum in vacant else dict.fromkeys(self._kept[datum], Phase.HELD)

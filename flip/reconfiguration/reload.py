@@ -373,7 +373,7 @@ class Reload:
             self.loaded.config,
             after,
             parts.membership.roster,
-            since=parts.reconciler.difference.since,
+            since=parts.reconciler.config_mismatch.since,
             now=parts.clock.seconds(),
         )
 

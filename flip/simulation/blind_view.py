@@ -13,11 +13,11 @@ class BlindView(ClusterView):
     """A cluster view that ignores all peers and their claims."""
 
     def candidates(self, system: str) -> Candidates:
-        return Candidates(frozenset(self.standings(system)))
+        return Candidates(frozenset(self.eligibility_states(system)))
 
-    def standings(self, system: str) -> Mapping[str, EligibilityState]:
+    def eligibility_states(self, system: str) -> Mapping[str, EligibilityState]:
         me = self._roster.me
-        return {id: state for id, state in super().standings(system).items() if id == me}
+        return {id: state for id, state in super().eligibility_states(system).items() if id == me}
 
     def rivals(self, system: str, datum: str) -> RivalClaims:
         return NO_RIVALS

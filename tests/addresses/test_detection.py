@@ -50,7 +50,9 @@ class DetectionTests(AddressesCase):
     def test_node_is_ineligible_until_the_subnet_appears(self):
         self.start()
         self.assert_refused("no interface", ONE)
-        assert_that(self.reconciler.eligibility.ailment("ip"), equal_to(ExclusionCause.UNDETECTED))
+        assert_that(
+            self.reconciler.eligibility.advertised_cause("ip"), equal_to(ExclusionCause.UNDETECTED)
+        )
         self.kernel.add(ELSEWHERE)
         self.settle(1)
         assert_that(self.vips(), equal_to({on(ONE, interface="eth1")}))

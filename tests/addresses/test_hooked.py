@@ -37,7 +37,7 @@ class HookedTests(SynchronousTestCase):
         self.kernel.cached, self.kernel.neighbours = {MAC: [GATEWAY]}, {GATEWAY: MAC}
         observers, ip = [], system(data=[VIP])
         self.observers = observers
-        self.readiness = SimpleNamespace(in_touch=True, on_quorum=observers.append)
+        self.readiness = SimpleNamespace(has_quorum=True, on_quorum=observers.append)
         systems = {"ip": SimpleNamespace(system=ip, hooks={"alive": Hook("up", (str(program),))})}
         hooked = HookedAddresses(self.reactor, Random(0), config(ip), lambda: self.kernel)
         self.config = config(ip)
@@ -49,7 +49,7 @@ class HookedTests(SynchronousTestCase):
         self.set_quorum(False)
 
     def set_quorum(self, quorum):
-        self.readiness.in_touch = quorum
+        self.readiness.has_quorum = quorum
         for observer in self.observers:
             observer()
 
@@ -72,10 +72,10 @@ class HookedTests(SynchronousTestCase):
         self.set_quorum(True)
         assert_that(self.kernel.stopped)
 
-    def restart(self, in_touch):
+    def restart(self, has_quorum):
         self.start()
         self.kernel.prolonged[7] = {on(VIP)}, set()
-        self.readiness.in_touch = in_touch
+        self.readiness.has_quorum = has_quorum
         left = MutedVips(7, frozenset({VIP}))
         hooked = HookedAddresses(self.reactor, Random(0), self.config, lambda: self.kernel, left)
         hooked.start(self.reconciler)
@@ -84,11 +84,11 @@ class HookedTests(SynchronousTestCase):
         assert_that(self.kernel.prolonged, empty())
 
     def test_restart_takes_over_the_muting_at_once(self):
-        self.restart(in_touch=False)
+        self.restart(has_quorum=False)
         assert_that(self.kernel.muted, equal_to({on(VIP)}))
 
     def test_restart_with_quorum_ends_the_muting(self):
-        self.restart(in_touch=True)
+        self.restart(has_quorum=True)
         assert_that(self.kernel.muted, empty())
 
     def test_first_request_of_a_wrapped_ip_up_starts_the_gate(self):

@@ -92,7 +92,7 @@ class HealthCase(SynchronousTestCase):
             self.published.append(state)
 
     def state(self) -> EligibilityState:
-        return self.eligibility.standing("ip")
+        return self.eligibility.state("ip")
 
     def pass_time(self, seconds: float) -> None:
         """Advance the clock in small steps, so that no stall is detected."""

@@ -131,10 +131,10 @@ class DisagreementTests(ClusterTestCase):
     def test_mismatch_alarm_names_the_peer_and_the_deciding_file(self) -> None:
         world = self.disagreeing("flip1", priorities={"flip": 0, "flip1": 1}, config_version=1)
         world.run(SETTLING)
-        alarm = world["flip"].running_node.parts.reconciler.difference.alarm
+        alarm = world["flip"].running_node.parts.reconciler.config_mismatch.alarm
         assert_that(alarm, contains_string("flip1"))
         assert_that(alarm, contains_string("this node's configuration"))
-        alarm = world["flip1"].running_node.parts.reconciler.difference.alarm
+        alarm = world["flip1"].running_node.parts.reconciler.config_mismatch.alarm
         assert_that(alarm, contains_string("the other configuration"))
 
     def test_mismatch_alarm_clears_when_the_files_match_again(self) -> None:
@@ -145,7 +145,7 @@ class DisagreementTests(ClusterTestCase):
         world["flip1"].start(world.configuration_of("flip1", base))
         world.run(SETTLING)
         for machine in world.machines.values():
-            assert_that(machine.running_node.parts.reconciler.difference.alarm, equal_to(""))
+            assert_that(machine.running_node.parts.reconciler.config_mismatch.alarm, equal_to(""))
 
     def test_updated_node_serves_what_an_outdated_owner_cannot_acquire(self) -> None:
         world = self.disagreeing("flip1", config_version=1, data=[TWO])

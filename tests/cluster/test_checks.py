@@ -66,7 +66,7 @@ class ChecksCase(ClusterTestCase):
         return len(world[id].runs)
 
     def eligibility_state(self, world: World, id: str) -> str:
-        return world[id].running_node.parts.reconciler.eligibility.standing("ip").name
+        return world[id].running_node.parts.reconciler.eligibility.state("ip").name
 
 
 class UnhealthyNodeTests(ChecksCase):

@@ -499,7 +499,7 @@ class RecoveryTests(ExclusiveTestCase):
         world["flip1"].cease(("ip", TWO))
         reconciler = world["flip1"].running_node.parts.reconciler
         world.run_until(lambda: reconciler.systems["ip"].holdings[TWO].running is None, 1)
-        reconciler.forsake("ip", TWO)
+        reconciler.force_release("ip", TWO)
         world.await_served("flip", {ONE, TWO}, 1)
 
     def test_owner_releases_and_reacquires_after_a_clock_step(self) -> None:

@@ -368,7 +368,7 @@ class RestartTests(ProgramTestCase):
 
     def test_retry_does_not_run_the_master_script_of_a_killed_run(self):
         self.fail_over(SCRIPT, "master")
-        self.patch(Eligibility, "standing", lambda *_: EligibilityState.UNKNOWN)
+        self.patch(Eligibility, "state", lambda *_: EligibilityState.UNKNOWN)
         self.cluster.restart(STANDBY, "kill")
         since = len(self.cluster.calls)
         ask(self.world, STANDBY, "retry")

@@ -180,7 +180,7 @@ class FailingHookTests(ShutdownTestCase):
         assert_that(status(self.node.parts)["awaited"], has_item(contains_string("which fails")))
         assert_that(self.world[NEXT_OWNER].held(), equal_to({ONE}))
         owner.cease(("ip", TWO))
-        self.node.parts.reconciler.forsake("ip", TWO)
+        self.node.parts.reconciler.force_release("ip", TWO)
         self.world.await_served(NEXT_OWNER, {ONE, TWO}, 1)
         assert_that(self.seconds_until_exit(owner), less_than(2))
 
@@ -188,7 +188,7 @@ class FailingHookTests(ShutdownTestCase):
         owner = self.leave("hanging", exclusive=True, hook_timeout=10000)
         self.world.run(2)
         owner.cease(("ip", TWO))
-        self.node.parts.reconciler.forsake("ip", TWO)
+        self.node.parts.reconciler.force_release("ip", TWO)
         self.world.await_served(NEXT_OWNER, {ONE, TWO}, 10)
 
     def test_host_shutdown_waits_only_for_the_hook_timeout(self):

@@ -136,7 +136,7 @@ class History(WorldObserver):
             machine.ticket = decode_ticket(encode_ticket(machine.ticket))
         elif machine.node is not None and not machine.leaving:
             for name in machine.config.me.systems:
-                standing = machine.node.parts.reconciler.eligibility.standing(name)
+                standing = machine.node.parts.reconciler.eligibility.state(name)
                 self.standing_changed(machine, name, standing)
 
     def close(self):

@@ -54,17 +54,17 @@ class MembershipLoggerTests(SynchronousTestCase):
 
     def test_events_carry_the_member_and_system_as_fields(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
-        self.others.publish("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.others.publish("flip2", ineligible=("ip",), state=EligibilityState.UNFIT)
         about = {event.kind: event.about for event in self.journal.events(9)}
         assert_that(about["down"], equal_to(EventDetails(source="flip1")))
         assert_that(about["standing"], equal_to(EventDetails("ip", source="flip2")))
 
     def test_each_eligibility_change_is_logged_once(self) -> None:
-        self.others.publish("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.others.publish("flip1", ineligible=("ip",), state=EligibilityState.UNFIT)
         self.others.publish(
-            "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
+            "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), state=EligibilityState.UNFIT
         )
-        self.others.publish("flip1", ineligible=("ip",), standing=EligibilityState.RETURNED)
+        self.others.publish("flip1", ineligible=("ip",), state=EligibilityState.RETURNED)
         self.others.publish("flip1")
         texts = [
             "ip: eligibility of flip1 changed from healthy to unhealthy",
@@ -74,11 +74,11 @@ class MembershipLoggerTests(SynchronousTestCase):
         assert_that(self.new_events(), equal_to([("standing", text) for text in texts]))
 
     def test_first_health_check_is_logged_only_if_it_fails(self) -> None:
-        self.others.publish("flip1", ineligible=("ip",), standing=EligibilityState.UNKNOWN)
+        self.others.publish("flip1", ineligible=("ip",), state=EligibilityState.UNKNOWN)
         self.others.publish("flip1")
         assert_that(self.new_events(), empty())
-        self.others.publish("flip1", ineligible=("ip",), standing=EligibilityState.UNKNOWN)
-        self.others.publish("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.others.publish("flip1", ineligible=("ip",), state=EligibilityState.UNKNOWN)
+        self.others.publish("flip1", ineligible=("ip",), state=EligibilityState.UNFIT)
         text = "ip: eligibility of flip1 changed from unknown to unhealthy"
         assert_that(self.new_events(), equal_to([("standing", text)]))
 

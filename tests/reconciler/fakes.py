@@ -58,7 +58,7 @@ class FakePeers:
         status: Status = Status.ACTIVE,
         incarnation: int = 1,
         ineligible: tuple[str, ...] = (),
-        standing: EligibilityState = EligibilityState.FAILING,
+        state: EligibilityState = EligibilityState.FAILING,
         standings: bytes = b"",
         digest: bytes = DIGEST,
         config_version: int = 0,
@@ -68,7 +68,7 @@ class FakePeers:
     ) -> None:
         """Publish a new record for a member.
 
-        :param standing: the reason why it is not eligible.
+        :param state: the reason why it is not eligible.
         :param standings: the same in encoded form, with causes and penalties.
         :param hidden: whether the claims themselves have not arrived.
         :param unheard: the number of preceding records that were missed.
@@ -86,7 +86,7 @@ class FakePeers:
             config_version=config_version,
             claims_hash=claims_hash(body),
             ineligible=ineligible,
-            standings=standings or bytes([standing] * len(ineligible)),
+            standings=standings or bytes([state] * len(ineligible)),
         )
         self._roster.merge((Update(member, record, None if hidden else body),), member)
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.candidates import Candidates, PlacementMode, candidates, stays_with
+from flip.reconciler.candidates import Candidates, PlacementMode, candidates, retaining_node
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
@@ -67,7 +67,7 @@ class StaysWithTests(SynchronousTestCase):
     """Selection of a data point's owner while no server is healthy."""
 
     def owner(self, claims: dict[str, Phase], **states: EligibilityState) -> str | None:
-        return stays_with(claims, dict.fromkeys(SERVERS, UNFIT) | states, SERVERS)
+        return retaining_node(claims, dict.fromkeys(SERVERS, UNFIT) | states, SERVERS)
 
     def test_holder_outranks_acquirer_which_outranks_former_owner(self) -> None:
         claims = {"a": Phase.RELEASING, "b": Phase.TAKING, "c": Phase.HELD}
@@ -82,7 +82,7 @@ class StaysWithTests(SynchronousTestCase):
 
     def test_no_owner_without_a_claim_by_a_present_server(self) -> None:
         assert_that(self.owner({}), none())
-        assert_that(stays_with({"c": Phase.HELD}, {"a": UNFIT}, SERVERS), none())
+        assert_that(retaining_node({"c": Phase.HELD}, {"a": UNFIT}, SERVERS), none())
 
     def test_failing_server_keeps_only_what_it_already_holds(self) -> None:
         assert_that(self.owner({"a": Phase.TAKING}, a=FAILING), none())
@@ -92,5 +92,5 @@ class StaysWithTests(SynchronousTestCase):
     def test_owner_is_always_a_present_claimant(
         self, claims: dict[str, Phase], states: dict[str, EligibilityState]
     ) -> None:
-        owner = stays_with(claims, states, SERVERS)
+        owner = retaining_node(claims, states, SERVERS)
         assert_that(owner, is_in([None, *(claims.keys() & states.keys())]))

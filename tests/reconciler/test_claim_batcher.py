@@ -23,10 +23,10 @@ class ClaimBatcherTests(SynchronousTestCase):
         self.clock, self.passes = Clock(), []
         scheduler = PassScheduler(self.clock, lambda: self.passes.append(self.due(HELD)))
         self.claim_batcher = ClaimBatcher(self.clock, scheduler)
-        self.claim_batcher.is_due({}, PUBLISHED, ["ip"])
+        self.claim_batcher.should_publish({}, PUBLISHED, ["ip"])
 
     def due(self, claims, crowded=("ip",)) -> bool:
-        return self.claim_batcher.is_due(PUBLISHED, claims, crowded)
+        return self.claim_batcher.should_publish(PUBLISHED, claims, crowded)
 
     def test_held_phase_is_published_after_a_pause(self) -> None:
         assert_that(self.due(HELD), equal_to(False))
@@ -54,7 +54,7 @@ class BackoffTests(SynchronousTestCase):
         self.claim_batcher = ClaimBatcher(self.clock, scheduler)
 
     def due(self, crowded=("ip",)):
-        return self.claim_batcher.is_due(UNSURE, RELEASING, crowded)
+        return self.claim_batcher.should_publish(UNSURE, RELEASING, crowded)
 
     def test_cleanup_is_published_after_the_pause(self):
         assert_that([self.due(), self.due()], equal_to([False, False]))
@@ -65,4 +65,4 @@ class BackoffTests(SynchronousTestCase):
         assert_that([self.due(), self.due(())], equal_to([False, True]))
 
     def test_new_claim_is_published_without_a_pause(self):
-        assert_that(self.claim_batcher.is_due(UNSURE, PUBLISHED, ["ip"]), equal_to(True))
+        assert_that(self.claim_batcher.should_publish(UNSURE, PUBLISHED, ["ip"]), equal_to(True))

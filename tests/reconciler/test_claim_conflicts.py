@@ -43,21 +43,21 @@ class ConflictCheckTestCase(SynchronousTestCase):
         """Return the conflict check of a node that has just started."""
         return ClaimConflictCheck(self.cluster_view, self.clock, RECENT)
 
-    def look(self) -> None:
+    def observe(self) -> None:
         """Begin a pass."""
-        self.conflict_check.look("ip", self.placement)
+        self.conflict_check.observe("ip", self.placement)
 
     def candidates(self, *servers: str) -> None:
         """Make these servers the candidates."""
         self.placement.candidates = SimpleNamespace(servers=frozenset(servers))
-        self.look()
+        self.observe()
 
     def answer(self, member: str) -> None:
         cleared = self.conflict_check.answered(member, self.asked.pop(member))
         self.cleared += [datum for _, datum in cleared]
 
-    def over(self, datum: str = "a") -> bool:
-        return self.conflict_check.over("ip", datum)
+    def is_complete(self, datum: str = "a") -> bool:
+        return self.conflict_check.is_complete("ip", datum)
 
 
 class NeededTests(ConflictCheckTestCase):
@@ -66,29 +66,29 @@ class NeededTests(ConflictCheckTestCase):
     def test_single_change_needs_no_check(self) -> None:
         """After one change, all nodes compute the same next owner."""
         self.candidates("me", "flip2")
-        assert_that(self.over(), equal_to(True))
+        assert_that(self.is_complete(), equal_to(True))
 
     def test_start_needs_no_check(self) -> None:
         """Peers see a start as a single change."""
         self.conflict_check = self.new_check()
-        self.look()
-        assert_that(self.over(), equal_to(True))
+        self.observe()
+        assert_that(self.is_complete(), equal_to(True))
 
     def test_two_quick_changes_need_a_check(self) -> None:
         """A peer may know of only one of them."""
         self.candidates("me", "flip2")
         self.clock.advance(0.1)
         self.candidates("me", "flip1", "flip2")
-        assert_that(self.over(), equal_to(False))
+        assert_that(self.is_complete(), equal_to(False))
 
     def test_two_simultaneous_losses_need_a_check(self) -> None:
         self.candidates("me")
-        assert_that(self.over(), equal_to(False))
+        assert_that(self.is_complete(), equal_to(False))
 
     def test_old_changes_need_no_check(self) -> None:
         self.candidates("me")
         self.clock.advance(RECENT + 0.1)
-        assert_that(self.over(), equal_to(True))
+        assert_that(self.is_complete(), equal_to(True))
 
 
 class ConsultationTests(ConflictCheckTestCase):
@@ -107,9 +107,9 @@ class ConsultationTests(ConflictCheckTestCase):
     def test_check_ends_when_all_peers_have_answered(self) -> None:
         self.open("a")
         self.answer("flip1")
-        assert_that((self.over(), self.cleared), equal_to((False, [])))
+        assert_that((self.is_complete(), self.cleared), equal_to((False, [])))
         self.answer("flip2")
-        assert_that((self.over(), self.cleared), equal_to((True, ["a"])))
+        assert_that((self.is_complete(), self.cleared), equal_to((True, ["a"])))
 
     def test_one_question_covers_all_claims_of_a_pass(self) -> None:
         self.open("a", "b")
@@ -124,7 +124,7 @@ class ConsultationTests(ConflictCheckTestCase):
         self.open("a")
         for member, question in earlier.items():
             assert_that(self.conflict_check.answered(member, question), empty())
-        assert_that(self.over(), equal_to(False))
+        assert_that(self.is_complete(), equal_to(False))
 
     def test_down_leaving_and_unreachable_peers_are_not_asked(self) -> None:
         self.peers.accuse("flip1", "me", "flip2")
@@ -139,9 +139,9 @@ class ConsultationTests(ConflictCheckTestCase):
     def test_large_system_asks_only_recently_assigned_owners(self) -> None:
         self.patch(claim_conflicts, "MANY", 1)
         self.placement.owners = {"a": "flip2", "b": "me"}
-        self.look()
+        self.observe()
         self.placement.owners = {"a": "me", "b": "me"}
-        self.look()
+        self.observe()
         self.open("a", "b")
         assert_that((list(self.asked), self.cleared), equal_to((["flip2"], ["b"])))
 

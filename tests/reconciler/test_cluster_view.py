@@ -183,9 +183,7 @@ class EligibilityTests(ClusterViewTestCase):
         ready = []
         for phase in (Phase.TAKING, Phase.HELD):
             claims = {"ip": {"a": phase}}
-            self.peers.publish(
-                "flip1", claims, ineligible=("ip",), standing=EligibilityState.UNKNOWN
-            )
+            self.peers.publish("flip1", claims, ineligible=("ip",), state=EligibilityState.UNKNOWN)
             ready.append(self.cluster_view.ready("flip1", "ip", "a"))
         assert_that(ready, equal_to([False, True]))
 
@@ -199,18 +197,18 @@ class EligibilityTests(ClusterViewTestCase):
     def test_eligibility_states_follow_the_records_of_present_nodes(self) -> None:
         seen = []
         for state in (EligibilityState.UNFIT, EligibilityState.DRAINED):
-            self.peers.publish("flip1", ineligible=("ip",), standing=state)
-            seen.append(self.cluster_view.standings("ip")["flip1"])
+            self.peers.publish("flip1", ineligible=("ip",), state=state)
+            seen.append(self.cluster_view.eligibility_states("ip")["flip1"])
         self.peers.publish("flip1")
-        seen.append(self.cluster_view.standings("ip")["flip1"])
+        seen.append(self.cluster_view.eligibility_states("ip")["flip1"])
         assert_that(
             seen, equal_to([EligibilityState.UNFIT, EligibilityState.DRAINED, EligibilityState.FIT])
         )
         self.peers.publish("flip2")
         self.peers.publish("flip1", status=Status.LEAVING)
-        assert_that(sorted(self.cluster_view.standings("ip")), equal_to(["flip2", "me"]))
+        assert_that(sorted(self.cluster_view.eligibility_states("ip")), equal_to(["flip2", "me"]))
         self.peers.accuse("flip2", "me", "flip1", incarnation=1)
-        assert_that(sorted(self.cluster_view.standings("ip")), equal_to(["me"]))
+        assert_that(sorted(self.cluster_view.eligibility_states("ip")), equal_to(["me"]))
 
     def test_unreachable_next_owner_is_not_ready(self) -> None:
         """M6: a late datagram does not make it ready."""
@@ -297,13 +295,15 @@ class ObstacleTests(ClusterViewTestCase):
         self.build()
         for other in ("flip1", "flip2"):
             self.peers.publish(other)
-        self.cluster_view.hinder(lambda system, datum: None, lambda system: False, always=True)
-        self.cluster_view.hinder(
+        self.cluster_view.add_obstacle(
+            lambda system, datum: None, lambda system: False, always=True
+        )
+        self.cluster_view.add_obstacle(
             lambda system, datum: f"{system} {datum} is not free",
             lambda system: True,
             always=always,
         )
-        rivals = self.cluster_view.hindrance("ip", "a")
+        rivals = self.cluster_view.obstacle_rivals("ip", "a")
         return [self.cluster_view.obstacle("ip", "a"), rivals.contested, rivals.blocked]
 
     def system(self) -> System:

@@ -149,9 +149,9 @@ class CauseTests(SynchronousTestCase):
         for interface in ("eth0", "eth1"):
             self.eligibility.add(ExclusionCause.LINK, subject=interface, message="link down")
         self.eligibility.remove(ExclusionCause.LINK, "ip", "eth0")
-        assert_that(self.eligibility.standing("ip"), equal_to(EligibilityState.UNFIT))
+        assert_that(self.eligibility.state("ip"), equal_to(EligibilityState.UNFIT))
         self.eligibility.remove(ExclusionCause.LINK, "ip", "eth1")
-        assert_that(self.eligibility.standing("ip"), equal_to(EligibilityState.DRAINED))
+        assert_that(self.eligibility.state("ip"), equal_to(EligibilityState.DRAINED))
 
     def test_reasons_are_documented_and_counted(self):
         """Each reason is in the manual, and its counter is exported from zero."""

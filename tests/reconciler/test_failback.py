@@ -101,7 +101,7 @@ class ManualTests(FailbackCase):
         self.hold_own()
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         for other in ("flip1", "flip2"):
-            self.peers.publish(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
+            self.peers.publish(other, ineligible=("ip",), state=EligibilityState.UNFIT)
         self.recover()
         assert_that(self.state(), equal_to(EligibilityState.FIT))
 
@@ -314,7 +314,7 @@ class StallTests(FailbackCase):
     def test_node_waits_if_a_different_peer_serves_after_the_stall(self) -> None:
         self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.stall()
-        self.peers.publish("flip1", ineligible=("ip",), standing=EligibilityState.RETURNED)
+        self.peers.publish("flip1", ineligible=("ip",), state=EligibilityState.RETURNED)
         self.clock.advance(0)
         self.peers.publish("flip2", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         self.finish_sync()
@@ -389,7 +389,7 @@ class DrainTests(FailbackCase):
         self.hold_own()
         self.reconciler.failback.drain(("ip",))
         for other in ("flip1", "flip2"):
-            self.peers.publish(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
+            self.peers.publish(other, ineligible=("ip",), state=EligibilityState.UNFIT)
         self.clock.advance(1)
         assert_that(self.reconciler.systems["ip"].wanted, equal_to(frozenset("abc")))
         assert_that(self.state(), equal_to(EligibilityState.DRAINED))
@@ -426,9 +426,9 @@ class AllUnhealthyTests(FailbackCase):
         self.hold_own()
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.peers.publish(
-            "flip1", {"ip": {"b": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
+            "flip1", {"ip": {"b": Phase.HELD}}, ineligible=("ip",), state=EligibilityState.UNFIT
         )
-        self.peers.publish("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.peers.publish("flip2", ineligible=("ip",), state=EligibilityState.UNFIT)
         self.clock.advance(0)
 
     def test_resources_stay_and_alarm_lasts_until_a_node_recovers(self) -> None:
@@ -450,9 +450,9 @@ class AllUnhealthyTests(FailbackCase):
 
     def test_resource_stays_with_its_current_not_its_default_owner(self) -> None:
         self.peers.publish(
-            "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
+            "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), state=EligibilityState.UNFIT
         )
-        self.peers.publish("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.peers.publish("flip2", ineligible=("ip",), state=EligibilityState.UNFIT)
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.act()
         assert_that(self.reconciler.systems["ip"].owners["a"], equal_to("flip1"))
@@ -495,7 +495,7 @@ class ReplicateTests(FailbackCase):
     def test_node_keeps_its_resources_if_all_are_unhealthy(self) -> None:
         self.hold_own()
         for other in ("flip1", "flip2"):
-            self.peers.publish(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
+            self.peers.publish(other, ineligible=("ip",), state=EligibilityState.UNFIT)
         self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         assert_that(self.wait(5), empty())
 

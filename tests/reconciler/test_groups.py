@@ -140,7 +140,7 @@ class OverlapTests(GroupTestCase):
         self.act()
         self.hooks.fail("x")
         assert_that(self.wait(), equal_to(["down x"]))
-        self.reconciler.forsake("ip", "x")
+        self.reconciler.force_release("ip", "x")
         assert_that(self.wait(), equal_to(["alive a"]))
 
     def test_group_without_a_shared_member_does_not_wait(self) -> None:

@@ -23,12 +23,12 @@ class HandoverTests(SynchronousTestCase):
     def test_handover_is_pending_until_the_next_owner_acquires(self) -> None:
         self.handover.begin("a")
         self.handover.begin("b")
-        self.handover.heed(["a", "b"])
+        self.handover.claims_changed(["a", "b"])
         assert_that(self.handover, has_length(2))
         self.taken.add("a")
-        self.handover.heed(["b"])
+        self.handover.claims_changed(["b"])
         assert_that(self.handover, has_length(2))
-        self.handover.heed(["a", "b"])
+        self.handover.claims_changed(["a", "b"])
         assert_that(self.handover, has_length(1))
 
     def test_each_handover_times_out_and_schedules_a_pass(self) -> None:
@@ -48,7 +48,7 @@ class HandoverTests(SynchronousTestCase):
         self.clock.advance(PATIENCE)
         self.handover.begin("b")
         self.taken.add("a")
-        self.handover.heed(["a"])
+        self.handover.claims_changed(["a"])
         self.clock.advance(SLOW - PATIENCE)
         assert_that(self.handover, has_length(1))
         self.clock.advance(2 * PATIENCE)

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.hook_queue import TURN, HookPriority, HookQueue, PassScheduler
+from flip.reconciler.hook_queue import TIME_SLICE, HookPriority, HookQueue, PassScheduler
 
 
 class HookQueueTests(SynchronousTestCase):
@@ -120,7 +120,7 @@ class HookQueueTests(SynchronousTestCase):
         assert_that([len(self.begun), hook_queue.outstanding], equal_to([10_000, 0]))
 
     def test_slow_starts_yield_to_the_reactor(self) -> None:
-        self.slowness = TURN / 2
+        self.slowness = TIME_SLICE / 2
         hook_queue = self.queue(9)
         for number in range(7):
             hook_queue.add(str(number), HookPriority.ALIVE)

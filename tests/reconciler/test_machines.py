@@ -46,7 +46,7 @@ class LifecycleTests(MachineCase):
             lifecycle.SyncProgress,
             lifecycle.Departure,
             BOTH,
-            (1, lifecycle.INDULGENCE),
+            (1, lifecycle.GRACE_PERIODS),
         )
         if not (suspended and stage is lifecycle.NodeStage.ACTIVE)
     )
@@ -131,21 +131,23 @@ class FailbackTests(MachineCase):
             failback.OwnHealth(*one) for one in product(EligibilityState, (0, 5), failback.Insight)
         ]
         for state, health, after in self.transitions(inputs):
-            able = health.standing < EligibilityState.FAILING
+            able = health.eligibility < EligibilityState.FAILING
             self.holds(failback.step(after, health) == after, "repetition changes nothing")
             if after.stage is not state.stage:
-                self.holds(health.standing is not EligibilityState.UNKNOWN, "no result, no event")
+                self.holds(
+                    health.eligibility is not EligibilityState.UNKNOWN, "no result, no event"
+                )
                 self.holds(
                     after.stage is (Stage.RETURNING if able else Stage.ABSENT), "no shortcut"
                 )
             if state.stage is Stage.STARTING:
                 early = health.view is failback.Insight.STALE
-                if early or health.standing is EligibilityState.FAILING:
+                if early or health.eligibility is EligibilityState.FAILING:
                     self.holds(after.stage is Stage.STARTING, "a slow start is no absence")
             elif able:
                 recovered = state.stage is Stage.ABSENT or health.penalty < state.penalty
                 self.holds(after.stage is (Stage.RETURNING if recovered else state.stage), "return")
-            elif health.standing is not EligibilityState.UNKNOWN:
+            elif health.eligibility is not EligibilityState.UNKNOWN:
                 self.holds(after.stage is Stage.ABSENT, "a failure is an absence")
 
     def test_wait_follows_current_peers_and_settings(self):
@@ -158,8 +160,8 @@ class FailbackTests(MachineCase):
             if peers.view in (View.STALE, View.UNHEARD) or state.stage not in failback.PENDING:
                 self.holds(after == state, "nothing is decided on a stale view")
             elif state.stage is Stage.WAITING:
-                over = peers.failback <= 2 and peers.view is View.CURRENT
-                expected = state.at(Stage.ELIGIBLE) if over or not peers.fit else state
+                is_complete = peers.failback <= 2 and peers.view is View.CURRENT
+                expected = state.at(Stage.ELIGIBLE) if is_complete or not peers.fit else state
                 self.holds(after == expected, "the prevailing setting counts from the return")
             elif peers.able:
                 served = peers.fit and peers.serving

@@ -9,7 +9,7 @@ from hamcrest import assert_that, empty, equal_to, has_entries, has_item
 from flip.errors import HookFailed
 from flip.journal.journal import Held
 from flip.programs.hooks import Hook, find_hook
-from flip.reconciler.attempts import VAIN
+from flip.reconciler.attempts import NEVER_LIVE_FAILURES
 from flip.wire.claims import Phase
 from tests.reconciler.fakes import HOOKS, phases
 from tests.reconciler.test_system import SystemTestCase
@@ -56,7 +56,7 @@ class NeverLiveTests(FailingCase):
         self.want("a")
         self.fail()
         self.want()
-        self.fail_often(VAIN - 1)
+        self.fail_often(NEVER_LIVE_FAILURES - 1)
         assert_that(self.claims(), equal_to({"a": "RELEASING"}))
         self.fail()
         assert_that([self.claims(), phases(self.journal)], equal_to([{}, {}]))
@@ -67,7 +67,7 @@ class NeverLiveTests(FailingCase):
         """A new server with broken hooks must not block its peers for long."""
         self.reconciler.remember([], complete=False)
         assert_that(self.want(), has_item("down a"))
-        self.fail_often(VAIN - 1)
+        self.fail_often(NEVER_LIVE_FAILURES - 1)
         assert_that(self.claims(), has_entries(a="RELEASING"))
         self.fail()
         assert_that("a" in self.claims(), equal_to(False))
@@ -80,13 +80,13 @@ class NeverLiveTests(FailingCase):
         self.want("a")
         self.fail()
         self.want()
-        self.fail_often(3 * VAIN)
+        self.fail_often(3 * NEVER_LIVE_FAILURES)
         assert_that(self.claims(), equal_to({"a": "RELEASING"}))
 
     def test_once_active_resource_stays_claimed_while_down_fails(self) -> None:
         self.hold("a")
         self.want()
-        self.fail_often(3 * VAIN)
+        self.fail_often(3 * NEVER_LIVE_FAILURES)
         assert_that(self.claims(), equal_to({"a": "RELEASING"}))
 
     def test_killed_hook_keeps_the_claim(self) -> None:
@@ -96,7 +96,7 @@ class NeverLiveTests(FailingCase):
             self.want("a")
             self.fail(killed=event == "alive")
             self.want()
-            self.fail_often(3 * VAIN, killed=event == "down")
+            self.fail_often(3 * NEVER_LIVE_FAILURES, killed=event == "down")
             assert_that((event, self.claims()), equal_to((event, {"a": "RELEASING"})))
             self.hooks.succeed("a")
 
@@ -122,7 +122,7 @@ class VerifiedTests(FailingCase):
         self.hooks.succeed("a")
         self.settle()
         self.wait(30)
-        self.fail_often(3 * VAIN)
+        self.fail_often(3 * NEVER_LIVE_FAILURES)
         assert_that(self.claims(), equal_to({"a": "RELEASING"}))
 
     def test_killed_verify_hook_is_inconclusive_and_repeated(self) -> None:

@@ -114,7 +114,7 @@ class OrphanedResourcesTests(SynchronousTestCase):
         self.orphaned.act()
         running = self.hooks.calls[0].datum
         for datum in "ab":
-            self.orphaned.forsake(("old", datum))
+            self.orphaned.drop(("old", datum))
         assert_that([self.orphaned.claims(), phases(self.journal)], equal_to([{}, {}]))
         self.end(running, success=False)
         assert_that([self.wait(60), self.orphaned.errors], equal_to([[f"down {running}"], {}]))

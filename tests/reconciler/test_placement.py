@@ -84,11 +84,11 @@ class TimingTests(PlacementTestCase):
         assert_that(self.placement.wanted, equal_to(frozenset("ab")))
 
     def test_unhealthy_peer_loses_its_data_points_at_once(self) -> None:
-        self.peers.publish("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
+        self.peers.publish("flip1", ineligible=("ip",), state=EligibilityState.UNFIT)
         assert_that(self.latest(), has_entries(b="me"))
 
     def test_drained_peer_loses_its_data_points_after_the_delay(self) -> None:
-        self.peers.publish("flip1", ineligible=("ip",), standing=EligibilityState.DRAINED)
+        self.peers.publish("flip1", ineligible=("ip",), state=EligibilityState.DRAINED)
         assert_that(self.placements, empty())
         self.clock.advance(DELAY)
         assert_that(self.latest(), has_entries(b="me"))
@@ -146,7 +146,7 @@ class StayTests(PlacementTestCase):
     def all_unfit(self) -> None:
         self.placement.update()
         for id, claims in (("flip1", {"a": Phase.HELD}), ("flip2", {}), ("me", {})):
-            unfit = {"ineligible": ("ip",), "standing": EligibilityState.UNFIT}
+            unfit = {"ineligible": ("ip",), "state": EligibilityState.UNFIT}
             self.peers.publish(id, {"ip": claims}, **unfit)  # type: ignore[arg-type]
 
     def test_held_resources_stay_and_the_rest_get_default_owners(self) -> None:

@@ -89,7 +89,7 @@ class QuarantineTests(ReconcilerTestCase):
 
     def test_unhealthy_holder_does_not_count_as_serving(self) -> None:
         self.give_up()
-        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=4)
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), state=4)
         self.pass_time(RETRY + 1)
         assert_that(self.eligible(), equal_to(True))
 
@@ -155,7 +155,7 @@ class QuarantineTests(ReconcilerTestCase):
             tried.append(datum)
             return outcomes.pop() if outcomes else succeed(None)
 
-        self.reconciler.systems["ip"].quarantine.try_with(dry_run)
+        self.reconciler.systems["ip"].quarantine.set_dry_run(dry_run)
         self.give_up()
         self.pass_time(2.5 * RETRY)
         assert_that([self.eligible(), tried], equal_to([False, ["a"] * 3]))
@@ -169,7 +169,7 @@ class QuarantineTests(ReconcilerTestCase):
         self.reconciler.systems["ip"].quarantine.start(())
         self.serve()
         outcomes: list[Deferred[None]] = [fail(HookFailed("(no IPv6)"))]
-        self.reconciler.systems["ip"].quarantine.try_with(
+        self.reconciler.systems["ip"].quarantine.set_dry_run(
             lambda datum: outcomes.pop() if outcomes else succeed(None)
         )
         self.act()
@@ -178,7 +178,7 @@ class QuarantineTests(ReconcilerTestCase):
         assert_that(self.eligible(), equal_to(True))
 
     def test_dry_run_that_never_failed_does_not_end_the_quarantine(self) -> None:
-        self.reconciler.systems["ip"].quarantine.try_with(lambda datum: succeed(None))
+        self.reconciler.systems["ip"].quarantine.set_dry_run(lambda datum: succeed(None))
         self.give_up()
         self.pass_time(10 * RETRY)
         assert_that(self.eligible(), equal_to(False))

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
-from flip.reconciler.lifecycle import INDULGENCE
+from flip.reconciler.lifecycle import GRACE_PERIODS
 from flip.reconciler.readiness import CANNOT_SETTLE, Readiness
 from flip.wire.messages import Status
 from tests.configuration import config
@@ -117,13 +117,13 @@ class ReadinessTests(SynchronousTestCase):
     def test_overdue_node_stays_eligible_if_no_peer_could_take_over(self) -> None:
         self.readiness = self.build(large=True)
         self.become(has_quorum=True, ready=False)
-        self.clock.pump([PATIENCE] * 2 * INDULGENCE)
+        self.clock.pump([PATIENCE] * 2 * GRACE_PERIODS)
         assert_that(self.unsettled, empty())
 
     def assert_extended(self) -> None:
         FakePeers(config(), self.membership.roster).publish("flip1")
         self.become(has_quorum=True, ready=False)
-        for _ in range(INDULGENCE - 1):
+        for _ in range(GRACE_PERIODS - 1):
             self.clock.advance(PATIENCE)
         assert_that(self.unsettled, empty())
         self.clock.advance(PATIENCE)

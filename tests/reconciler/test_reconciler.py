@@ -246,12 +246,12 @@ class ConfigurationTests(ReconcilerTestCase):
             " match, only nodes with the"
         )
         assert_that(line, contains_string(alarm))
-        assert_that(self.reconciler.difference.alarm, equal_to(line))
+        assert_that(self.reconciler.config_mismatch.alarm, equal_to(line))
         with capturedLogs() as logs:
             self.peers.publish("flip1")
             self.wait()
         assert_that(formatEvent(logs[0]), contains_string("same configuration again"))
-        assert_that(self.reconciler.difference.alarm, equal_to(""))
+        assert_that(self.reconciler.config_mismatch.alarm, equal_to(""))
 
     def test_outranked_node_keeps_its_resources_and_acquires_none(self) -> None:
         self.hold_own()
@@ -385,7 +385,7 @@ class ForcedReleaseTests(ReconcilerTestCase):
         self.wait()
         self.hooks.fail("a")
         with capturedLogs() as logs:
-            self.reconciler.forsake("ip", "a")
+            self.reconciler.force_release("ip", "a")
         self.clock.advance(0)
         assert_that(self.claims(), empty())
         assert_that(formatEvent(logs[0]), contains_string("dropped by force"))
@@ -393,7 +393,7 @@ class ForcedReleaseTests(ReconcilerTestCase):
 
     def test_forced_release_drops_an_orphan(self) -> None:
         self.build(left=(Held("gone", "x", Phase.HELD, ("/old/down",), "{}", ("x",)),))
-        self.reconciler.forsake("gone", "x")
+        self.reconciler.force_release("gone", "x")
         self.clock.advance(0)
         assert_that([self.claims("gone"), self.journal.held()], equal_to([{}, []]))
 

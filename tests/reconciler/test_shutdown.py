@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
 from flip.journal.journal import Held
-from flip.reconciler.shutdown import GOOD_BYES, leave
+from flip.reconciler.shutdown import LEAVE_MESSAGES, leave
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
 from tests.reconciler.case import ReconcilerTestCase
@@ -41,7 +41,9 @@ class DepartureTests(ReconcilerTestCase):
         assert_that(self.status(), equal_to(Status.LEAVING))
         assert_that(self.seconds_until(left), less_than(0.2))
         assert_that(self.successResultOf(left), equal_to(True))
-        assert_that([self.status(), self.membership.pushes], equal_to([Status.LEFT, GOOD_BYES]))
+        assert_that(
+            [self.status(), self.membership.pushes], equal_to([Status.LEFT, LEAVE_MESSAGES])
+        )
 
     def test_node_leaves_when_peers_have_taken_over(self) -> None:
         self.hold_own()

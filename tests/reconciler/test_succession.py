@@ -22,7 +22,7 @@ class View:
         self.version = 0
         self.unreadable = set()
 
-    def hinder(self, obstacle, concerns, *, always=False):
+    def add_obstacle(self, obstacle, concerns, *, always=False):
         if not always:
             self.blocks = lambda name, datum: concerns(name) and obstacle(name, datum) is not None
 

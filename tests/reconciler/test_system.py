@@ -50,7 +50,7 @@ class FakePlacement:
     def __init__(self) -> None:
         self.owners: dict[str, str] = {}
         self.wanted: frozenset[str] = frozenset()
-        self.deputed: frozenset[str] = frozenset()
+        self.provisional: frozenset[str] = frozenset()
 
     def stop(self) -> None:
         """Do nothing, because there are no timers."""
@@ -76,7 +76,7 @@ class FakeQuarantine:
     def lost(self, datum: str) -> None:
         """Ignore the loss of a resource."""
 
-    def forgive(self) -> None:
+    def reset(self) -> None:
         self.given_up.clear()
 
     def stop(self) -> None:
@@ -128,13 +128,13 @@ class SystemTestCase(SynchronousTestCase):
             self.peers.publish(other)
 
     def learn(self, change: Any) -> None:
-        self.reconciler.heed([datum for _, datum in self.cluster_view.learn(change)])
+        self.reconciler.claims_changed([datum for _, datum in self.cluster_view.learn(change)])
 
     def run_pass(self) -> None:
         """Run a pass as `Reconciler` does, and check that claims precede `alive`."""
         self.passes += 1
         assert self.passes < 50, "the reconciler never converges"
-        self.reconciler.acting = self.reconciler.in_touch = self.acting
+        self.reconciler.acting = self.reconciler.has_quorum = self.acting
         self.reconciler.consider()
         before, claims = len(self.hooks.started), self.reconciler.claims()
         self.conflict_check.questions()
@@ -310,7 +310,7 @@ class SimultaneousClaimTests(SystemTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.checked = False
-        self.patch(self.conflict_check, "over", lambda system, datum: self.checked)
+        self.patch(self.conflict_check, "is_complete", lambda system, datum: self.checked)
 
     def complete_check(self) -> list[str]:
         """Complete the conflict check and return the hooks that were started."""
@@ -333,7 +333,7 @@ class SimultaneousClaimTests(SystemTestCase):
     def test_later_server_withdraws_until_the_rival_does(self) -> None:
         servers = dict.fromkeys(("flip1", "flip2", "me"), ("ip",))
         self.build(config(system(), servers=servers))
-        self.patch(self.conflict_check, "over", lambda system, datum: self.checked)
+        self.patch(self.conflict_check, "is_complete", lambda system, datum: self.checked)
         self.want("a")
         self.peers.publish("flip1", {"ip": {"a": Phase.TAKING}})
         assert_that((self.complete_check(), self.claims()), equal_to(([], {})))
@@ -737,20 +737,20 @@ class ForcedReleaseTests(SystemTestCase):
 
     def test_forced_release_drops_the_claim_and_cancels_the_retry(self) -> None:
         self.hooks.fail("a")
-        self.reconciler.forsake("a")
+        self.reconciler.force_release("a")
         assert_that([self.claims(), phases(self.journal)], equal_to([{}, {}]))
         assert_that(self.reconciler.dropped, equal_to(["a"]))
         assert_that([self.wait(60), self.clock.getDelayedCalls()], equal_to([[], []]))
 
     def test_claim_is_dropped_at_once_but_alive_waits_for_the_running_down(self) -> None:
-        self.reconciler.forsake("a")
+        self.reconciler.force_release("a")
         assert_that([self.claims(), self.reconciler.dropped], equal_to([{}, ["a"]]))
         assert_that(self.want("a"), empty())
         self.hooks.fail("a")
         assert_that(self.settle(), equal_to(["alive a"]))
 
     def test_late_success_of_down_changes_nothing(self) -> None:
-        self.reconciler.forsake("a")
+        self.reconciler.force_release("a")
         self.hooks.succeed("a")
         assert_that([self.settle(), self.claims()], equal_to([[], {}]))
 

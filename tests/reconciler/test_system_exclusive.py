@@ -202,7 +202,7 @@ class LapseTests(PermitTestCase):
         self.revoke("a")
         self.hooks.fail("a")
         self.settle()
-        self.reconciler.forsake("a")
+        self.reconciler.force_release("a")
         assert_that(self.leases.take_calls(), equal_to(["relinquish a"]))
 
 

@@ -235,7 +235,7 @@ class ReplacedProgramTests(ReconfigurationCase):
         self.restart("n2")
         self.world["n2"].lacks.add("new")
         self.apply(changed, force=True)
-        self.node("n2").parts.reconciler.forsake("ip", "d2")
+        self.node("n2").parts.reconciler.force_release("ip", "d2")
         self.world.run(1)
         assert_that(self.node("n2").journal.held(), empty())
 

@@ -147,12 +147,12 @@ def _dead_nodes_keep_claims(self: ClusterView, system: str, datum: str) -> dict[
 def _hooks_before_claims(self: Reconciler) -> None:
     postponed: list[dict[str, Any]] = []
     with patch.object(self._membership, "amend", lambda **kw: postponed.append(kw)):
-        _take_turn(self)
+        _run_pass(self)
     for changes in postponed:
         self._membership.amend(**changes)
 
 
-_take_turn = Reconciler._take_turn
+_run_pass = Reconciler._run_pass
 
 
 _after_down = Attempts._after_down
@@ -396,7 +396,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "R3-first": Rule(
         "The claim is journaled and published before the hook runs.",
-        [(Reconciler, "_take_turn", _hooks_before_claims)],
+        [(Reconciler, "_run_pass", _hooks_before_claims)],
     ),
     "R3-journal": Rule(
         "An acquisition is journaled before its hook runs.",
@@ -508,7 +508,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "K8": Rule(
         "An operator can force the release of a data point whose `down` never succeeds.",
-        [(Reconciler, "forsake", nothing)],
+        [(Reconciler, "force_release", nothing)],
     ),
     "nonce": Rule("An ack is dated by its ping.", [(QuorumTracker, "acked", _ack_of_any_age)]),
     "S1": Rule("A sweep's own failures only widen it.", [(Sweep, "start", _sweep_again)]),

@@ -210,7 +210,7 @@ class ServedTests(PlantedFaultCase):
         self.patch(FormerHolders, "awaited", lambda *_: former)
         self.stop_deciding()
         world["flip2"].reboot()
-        world["flip"].running_node.parts.reconciler.systems["ip"].forsake(ONE)
+        world["flip"].running_node.parts.reconciler.systems["ip"].force_release(ONE)
         world["flip"].cease(("ip", ONE))
         self.assert_violated(violation_of("Served", f"{ONE} .* unserved"), world.run, 30)
 
@@ -231,7 +231,7 @@ class OwnerTests(PlantedFaultCase):
         self.await_holdings(world, ALL_ACTIVE)
         world.run(5)
         self.patch(flip.reconciler.situations, "decide", lambda now: Step.TAKE)
-        world["flip"].running_node.parts.reconciler.systems["ip"].division.deputed = frozenset(
+        world["flip"].running_node.parts.reconciler.systems["ip"].placement.provisional = frozenset(
             {TWO}
         )
         world["flip"].running_node.parts.reconciler.systems["ip"].mark([TWO])

@@ -150,7 +150,7 @@ def _suspicions(machine: Machine) -> Iterator[str]:
 def _pending(machine: Machine) -> Iterator[str]:
     parts = machine.running_node.parts
     eligibility = parts.reconciler.eligibility
-    out = {name for name, one in parts.reconciler.systems.items() if one.quarantine.lasts}
+    out = {name for name, one in parts.reconciler.systems.items() if one.quarantine.indefinite}
     for system in eligibility.ineligible:
         known = machine.config.systems.get(system)
         manual_failback = known is not None and known.failback == math.inf
@@ -160,7 +160,7 @@ def _pending(machine: Machine) -> Iterator[str]:
             continue
         yield f"{machine.id} is ineligible for {system}: {eligibility.reasons(system)}"
     for system in machine.config.me.systems:
-        if machine.standing(system) is not eligibility.standing(system):
+        if machine.standing(system) is not eligibility.state(system):
             yield f"{machine.id} has not yet advertised its eligibility state for {system}"
         if (problem := misjudged_penalty(machine, system)) is not None:
             yield problem

@@ -180,11 +180,11 @@ class NoNeedlessMove(Invariant):
         ):
             return
         reconciler = node.parts.reconciler.systems.get(name)
-        if reconciler is None or reconciler.division.waiting:
+        if reconciler is None or reconciler.placement.waiting:
             return  # a newer placement is waiting for `delay`
         if not begins(machine, call):
             return
-        states = set(node.parts.reconciler.cluster_view.standings(name).values())
+        states = set(node.parts.reconciler.cluster_view.eligibility_states(name).values())
         if call.event == "down" and settings.all_unfit == "stay":
             if states == {EligibilityState.UNFIT} and releases_alone(machine, point):
                 raise self.violated(f"{machine.id} releases {call.datum} while no node is healthy")
