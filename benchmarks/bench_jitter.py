@@ -81,7 +81,7 @@ def main() -> int:
     if args.measure:
         measure(*args.measure)
         return 0
-    missing = realtime.complaint(USUAL)
+    missing = realtime.problem(USUAL)
     if missing is not None:
         print(f"not measured: {missing}")
         return 0

@@ -45,7 +45,7 @@ from flip.process import realtime, reexec
 from flip.process.host_shutdown import HostShutdownWatch, host_is_stopping
 from flip.process.memory import release_free_memory
 from flip.process.output import Output
-from flip.process.reaper import adopt
+from flip.process.reaper import start_reaping
 from flip.process.signals import Signals
 from flip.process.systemd import SystemdLink
 from flip.programs.hooks import Hook
@@ -182,7 +182,7 @@ class Daemon(MultiService):
         if not self._prepared:  # twist does not call privilegedStartService
             self.privilegedStartService()
         self._signals.listen()
-        adopt(self._reactor)
+        start_reaping(self._reactor)
         _log.info("starting flip {version}", version=flip.__version__)
         for doubt in self.node.config.warnings:  # Twisted reserves the event key "warning"
             _log.warn("configuration warning: {doubt}", doubt=doubt)
@@ -201,7 +201,7 @@ class Daemon(MultiService):
             raise
         self.node.parts.notifiers.append(self.notifier)
         self.notifier.resume(self.node.journal, ResourceListing.of(self.node.config))
-        self.node.parts.hooked.append(self._hooked)
+        self.node.parts.hooked_addresses.append(self._hooked)
         self._hooked.start(self.node.parts.reconciler)
         self._reporter.start(self.node.parts)
         self._started()

@@ -203,15 +203,15 @@ class Node(OrderedService):
             Component("guard", start=start_guard, stop=self._supervisor.stop, switch=start_guard),
             Component(
                 "voter hold-down",
-                start=parts.silence.begin,
-                stop=parts.silence.stop,
-                switch=lambda: parts.silence.switch(self.config),
-                remembers={"voter hold-down": parts.silence}.copy,
+                start=parts.hold_down.begin,
+                stop=parts.hold_down.stop,
+                switch=lambda: parts.hold_down.switch(self.config),
+                remembers={"voter hold-down": parts.hold_down}.copy,
             ),
             Component("lease server", stop=parts.lease_server.stop, switch=self._switch_voter),
             Component("lease voter", start=self._switch_voter),  # the hold-down may have resumed
             Component("hook processes", stop=self._kill_hooks),
-            Component("lease client", stop=parts.grants.stop),
+            Component("lease client", stop=parts.lease_client.stop),
             Component(
                 "reconciler",
                 start=lambda: parts.reconciler.start(self._ticket),
@@ -356,9 +356,9 @@ class Node(OrderedService):
             moves=MoveTracker(
                 config, reactor, membership, journal, view.claimants, eligibility.reasons
             ),
-            grants=leases,
+            lease_client=leases,
             lease_server=LeaseServer(reactor, transport, voter, journal.grant),
-            silence=hold_down,
+            hold_down=hold_down,
             guard=self._guard,
             addresses=addresses,
             health=HealthChecks(config, reactor, self._prober, eligibility, journal.note_event),
@@ -375,7 +375,7 @@ class Node(OrderedService):
 
     def _switch_voter(self) -> None:
         config, parts = self.config, self.parts
-        parts.lease_server.voter.switch(config, config.ping_timeout, parts.silence.until)
+        parts.lease_server.voter.switch(config, config.ping_timeout, parts.hold_down.until)
         self._transport.switch(config.max_packet - self._seal.overhead)
 
     def _switch_systems(self) -> None:
@@ -392,7 +392,7 @@ class Node(OrderedService):
         else:
             addresses = self._addresses(config, hooks)
             self._dispatcher.provider = addresses.provider if addresses else None
-        parts.grants.switch(
+        parts.lease_client.switch(
             config, guards_of(config, self._guard, addresses.guard if addresses else None)
         )
         parts.reconciler.switch(config, hooks, self._switch_systems)

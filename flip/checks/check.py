@@ -26,7 +26,7 @@ from flip.process.memories import deadline_of
 from flip.reconciler.eligibility import Eligibility, Exclusion
 from flip.wire.eligibility import ExclusionCause
 
-PATIENCE = 3.0  # seconds past its timeout after which a running check is considered stuck
+STUCK_AFTER = 3.0  # seconds past its timeout after which a running check is considered stuck
 
 _log = Logger()
 
@@ -88,7 +88,7 @@ class HealthCheck:
         self._apply()
         self._begin()
 
-    def start_beside(self, *, passing: bool = True) -> None:
+    def start_assuming(self, *, passing: bool = True) -> None:
         """Start checking a system that is already running, assuming the given state."""
         self.condition = self.condition._replace(fit=passing)
         self.start()
@@ -150,7 +150,7 @@ class HealthCheck:
         if self.check.kind == "link":
             return
         self._began = self._watched = self._clock.seconds()
-        self._wait(self.check.timeout + PATIENCE, self._overdue)
+        self._wait(self.check.timeout + STUCK_AFTER, self._overdue)
         name = (self.check.name,) if self.check.name else ()  # an older `Prober` takes none
         # The probe may complete synchronously.
         probe = self._probe = maybeDeferred(self._prober.probe, self._system, *name)

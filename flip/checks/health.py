@@ -77,7 +77,7 @@ class HealthChecks:
         previous, self._checks = self._checks, {}
         for name in config.me.systems:
             checks, running = config.systems[name].checks, previous.pop(name, [])
-            kept = _successions(running, checks)
+            kept = _match_running(running, checks)
             self._checks[name] = [kept.get(one) or self._create_check(name, one) for one in checks]
             for check, one in kept.items():
                 one.switch(check, prober)
@@ -88,7 +88,7 @@ class HealthChecks:
                 if (former := next(filter(None, alike), None)) is not None:
                     one.resume(former.memory())
                 else:
-                    (one.start_beside if name in before else one.start)()
+                    (one.start_assuming if name in before else one.start)()
             previous[name] = [one for one in running if one not in self._checks[name]]
         for one in chain.from_iterable(previous.values()):
             one.retire()
@@ -133,7 +133,7 @@ class HealthChecks:
                 if (known := self._resumed.pop((name, one.check.name), None)) is not None:
                     one.resume(known)
                 elif name in healthy:
-                    one.start_beside(passing=one.check.name not in penalized.get(name, ()))
+                    one.start_assuming(passing=one.check.name not in penalized.get(name, ()))
                 else:
                     one.start()
         self._watch_links()
@@ -168,11 +168,13 @@ class HealthChecks:
         self._lag_monitor.check()
         return self._last_stall >= since
 
-    def _late(self, silence: float) -> None:
+    def _late(self, lag: float) -> None:
         self._last_stall = self._clock.seconds()
 
 
-def _successions(running: list[HealthCheck], checks: tuple[Check, ...]) -> dict[Check, HealthCheck]:
+def _match_running(
+    running: list[HealthCheck], checks: tuple[Check, ...]
+) -> dict[Check, HealthCheck]:
     """Pair new settings with running checks: by name, or by target if only the name is new."""
     left = {one.check.name: one for one in running}
     kept = {check: left.pop(check.name) for check in checks if check.name in left}

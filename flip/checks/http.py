@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from flip.checks.tls import TlsClient
 
 LONGEST_BODY = 65536  # bytes of the body that are read so that the connection closes cleanly
-FAREWELL = 2  # maximum connection lifetime, in multiples of the check's timeout
+LIFETIME = 2  # maximum connection lifetime, in multiples of the check's timeout
 
 
 class HttpProbe:
@@ -72,7 +72,7 @@ class HttpProbe:
         return TlsClient(check.server_name or named or "", self._ca_file, verify=check.verify)
 
     def _request(self, tls: TlsClient | None) -> Deferred[None]:
-        endpoints = _Endpoints(self._reactor, FAREWELL * self._check.timeout, tls)
+        endpoints = _Endpoints(self._reactor, LIFETIME * self._check.timeout, tls)
         agent = Agent.usingEndpointFactory(self._reactor, endpoints)
         uri = URI.fromBytes(self._check.target.encode("ascii"))
         uri.path = uri.path or b"/"  # Twisted adds it only if there is no query

@@ -22,11 +22,11 @@ def find(id: str | None) -> Path:
 
     :raises SystemExit: no node or several nodes match. The options to use have been printed.
     """
-    from flip.control.socket_discovery import directories, look
+    from flip.control.socket_discovery import directories, discover
 
     user = os.geteuid()
     places = directories(os.environ, user)
-    answering, silent = look(places, user)
+    answering, silent = discover(places, user)
     if len(answering) == 1 and not id:
         return answering[0]
     nodes = {control: _identify(control) for control in answering}
@@ -90,10 +90,10 @@ def ids_here() -> set[str]:
 
 def files_here() -> dict[str, str]:
     """Return the configuration file of each node that answers on this host."""
-    from flip.control.socket_discovery import directories, look
+    from flip.control.socket_discovery import directories, discover
 
     user = os.geteuid()
-    found: Iterable[Path] = look(directories(os.environ, user), user).answering
+    found: Iterable[Path] = discover(directories(os.environ, user), user).answering
     return {id: file for id, file in map(_identify, found) if id}
 
 

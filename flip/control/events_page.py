@@ -50,13 +50,13 @@ def _next(log: EventLog, clock: IReactorTime, after: int, wait: float) -> Deferr
     answer: Deferred[Answer] = Deferred()
 
     def finish(event: Event | None = None) -> None:
-        follower.stop()
+        subscriber.stop()
         if late.active():
             late.cancel()
         answer.callback(_page(log.after(after), after))
 
     late: IDelayedCall = clock.callLater(wait, finish)
-    follower = log.follow(finish, after)
+    subscriber = log.follow(finish, after)
     return answer
 
 

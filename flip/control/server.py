@@ -25,14 +25,14 @@ from twisted.protocols.basic import LineOnlyReceiver
 from twisted.protocols.policies import TimeoutMixin
 from twisted.python.failure import Failure
 
-from flip.control.socket_discovery import leave_link, remove_link
+from flip.control.socket_discovery import create_link, remove_link
 from flip.errors import BadRequest, CannotListen, FlipError
 from flip.log import Logger
-from flip.process.preflight import answers
+from flip.process.preflight import is_listening
 
 Command = Callable[[Mapping[str, Any]], Any]
 
-PATIENCE = 10.0  # seconds for a client to send its request, and again to read the response
+CLIENT_TIMEOUT = 10.0  # seconds for a client to send its request, and again to read the response
 MAX_CONNECTIONS = 64
 
 _log = Logger()
@@ -56,7 +56,7 @@ class ControlProtocol(LineOnlyReceiver, TimeoutMixin):
 
     def connectionMade(self) -> None:
         self.factory.connections.add(self)
-        self.setTimeout(PATIENCE)
+        self.setTimeout(CLIENT_TIMEOUT)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self.factory.connections.discard(self)
@@ -87,7 +87,7 @@ class ControlProtocol(LineOnlyReceiver, TimeoutMixin):
 
     def _send(self, line: bytes) -> None:
         if self in self.factory.connections:
-            self.setTimeout(PATIENCE)
+            self.setTimeout(CLIENT_TIMEOUT)
             self.sendLine(line)
             self.transport.loseConnection()
 
@@ -178,7 +178,7 @@ class ControlService(Service):
         if self._directory is None:
             return
         try:
-            leave_link(self._directory, path)
+            create_link(self._directory, path)
         except OSError as error:
             _log.info("flip status needs -c or --socket to find this node: {error}", error=error)
 
@@ -246,6 +246,6 @@ def _remove_stale(path: Path) -> None:
         return
     if not stat.S_ISSOCK(mode):
         raise CannotListen(f'{path} exists and is not a socket. Move it, or set "control".')
-    if answers(path):
+    if is_listening(path):
         raise CannotListen(f"{path} is in use: this node is already running.")
     path.unlink()

@@ -16,7 +16,7 @@ from tempfile import gettempdir
 from typing import NamedTuple
 
 from flip.config.paths import run_directory
-from flip.process.preflight import answers
+from flip.process.preflight import is_listening
 
 VARIABLE = "FLIP_RUNTIME_DIR"  # overrides the runtime directory; empty disables discovery
 SOCKET, LINK = ".sock", ".link"
@@ -42,7 +42,7 @@ def directories(environ: Mapping[str, str], user: int) -> list[Path]:
     return [own] if common in (own, None) else [own, common]
 
 
-def leave_link(directory: Path, control: Path) -> None:
+def create_link(directory: Path, control: Path) -> None:
     """Make a control socket discoverable through a symlink, and remove dangling symlinks.
 
     :raises OSError: the directory or the symlink cannot be created.
@@ -61,7 +61,7 @@ def leave_link(directory: Path, control: Path) -> None:
 
 
 def remove_link(directory: Path, control: Path) -> None:
-    """Remove the symlink that `leave_link` created."""
+    """Remove the symlink that `create_link` created."""
     with suppress(OSError):  # a stale link is harmless: discovery tries to connect
         _link(directory, control).unlink()
 
@@ -70,7 +70,7 @@ def _link(directory: Path, control: Path) -> Path:
     return directory / f"{sha256(os.fsencode(control)).hexdigest()[:16]}{LINK}"
 
 
-def look(places: Iterable[Path], user: int) -> DiscoveredSockets:
+def discover(places: Iterable[Path], user: int) -> DiscoveredSockets:
     """Find the control sockets in the given directories, skipping untrusted directories."""
     found = DiscoveredSockets([], [])
     for directory in places:
@@ -95,7 +95,7 @@ def _try(control: Path, found: DiscoveredSockets) -> None:
     if control in found.answering or control in found.silent:
         return
     try:
-        answering = answers(control)
+        answering = is_listening(control)
     except FileNotFoundError:
         return
     except OSError:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from flip.addresses.gate import AnnouncementGate
 
 
-def kept(node: NodeParts, system: str) -> dict[str, KeptStatus] | None:
+def address_states(node: NodeParts, system: str) -> dict[str, KeptStatus] | None:
     """Return the state of a system's addresses by data point, or None if it uses hooks."""
     configured = node.reconciler.systems[system].system  # `node.config` lacks a removed one
     if configured.provider != "address" or node.addresses is None:
@@ -40,8 +40,8 @@ def muted(node: NodeParts) -> list[str]:
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield the alarms for VIPs that answer although they should not, and the reverse."""
-    if trouble := next(filter(None, (gate.trouble for gate in _gates(node))), None):
-        yield Alarm(AlarmCode.ADDRESS_NOT_MUTED, trouble)
+    if message := next(filter(None, (gate.trouble for gate in _gates(node))), None):
+        yield Alarm(AlarmCode.ADDRESS_NOT_MUTED, message)
     for name, ips in node.addresses.unanswered().items() if node.addresses else ():
         text = (
             f"{name}: {node.config.id} holds {few(ips)}, but peers get no ARP or neighbour reply"
@@ -51,5 +51,5 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
 
 
 def _gates(node: NodeParts) -> list[AnnouncementGate]:
-    gates = [one.gate for one in node.hooked if one.gate is not None]
+    gates = [one.gate for one in node.hooked_addresses if one.gate is not None]
     return gates if node.addresses is None else [node.addresses.gate, *gates]

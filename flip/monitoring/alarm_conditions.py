@@ -71,7 +71,7 @@ def _releases(node: NodeParts) -> Iterator[Alarm]:
         cause = f"left over from an earlier configuration; {error}"
         yield _release_failed(name, datum, cause, "it may still be active here")
     for name, reconciler in node.reconciler.systems.items():
-        permit = node.grants.rights.get(name)
+        permit = node.lease_client.rights.get(name)
         threshold = RELEASE_FAILURES if permit is None else 1
         for datum, holding in reconciler.holdings.items():
             if holding.failures < threshold:

@@ -105,11 +105,11 @@ class AlarmRegistry:
         for key, alarm in self._published.items():
             if key not in before:
                 self._note("alarm", f"ALARM: {alarm} [{alarm.code}]", alarm)
-        patient = self._clock.seconds() < self._inherited_until
+        rediscovering = self._clock.seconds() < self._inherited_until
         self._inherited = {
             key: one
             for key, one in self._inherited.items()
-            if patient and key not in self._published
+            if rediscovering and key not in self._published
         }
         for key, alarm in before.items():
             if key not in self._published and key not in self._inherited:

@@ -70,27 +70,27 @@ class EventLog:
         :param after: start after the event with this ID; None delivers only new events.
         :returns: the subscription; call its `stop` to unsubscribe.
         """
-        follower = EventSubscriber(
+        subscriber = EventSubscriber(
             self, observer, self._clock, self.newest if after is None else after
         )
-        self._subscribers.append(follower)
-        follower.wake()
-        return follower
+        self._subscribers.append(subscriber)
+        subscriber.wake()
+        return subscriber
 
     def stop(self) -> None:
         """Deliver the pending events, then stop all subscriptions."""
-        for follower in list(self._subscribers):
-            follower.catch_up()
-            follower.stop()
+        for subscriber in list(self._subscribers):
+            subscriber.catch_up()
+            subscriber.stop()
 
-    def forget(self, follower: EventSubscriber) -> None:
+    def forget(self, subscriber: EventSubscriber) -> None:
         """Remove a subscription that has stopped."""
-        if follower in self._subscribers:
-            self._subscribers.remove(follower)
+        if subscriber in self._subscribers:
+            self._subscribers.remove(subscriber)
 
     def _on_event(self) -> None:
-        for follower in self._subscribers:
-            follower.wake()
+        for subscriber in self._subscribers:
+            subscriber.wake()
 
 
 class EventSubscriber:

@@ -71,7 +71,7 @@ class Handovers:
         self._reconfigured: dict[str, float] = {}  # by system
         self._narrowed: dict[str, float] = {}  # by system: when it ceased to be replicated
         self._activated = -math.inf  # when a running member last changed its configuration
-        self._turned: dict[str, float] = {}  # by member: when its `_role` changed
+        self._role_changed: dict[str, float] = {}  # by member: when its `_role` changed
         # By member: when its run began or joined, or its configuration changed.
         self._started = {config.id: clock.seconds()}
         self._earlier: dict[tuple[str, str, str], float] = {}  # releases that the last run saw
@@ -85,12 +85,12 @@ class Handovers:
             for datum, loss in losses.items()
             if loss.since == math.inf and loss.began > -math.inf
         )
-        return HandoversMemory(tuple(releases), tuple(self._turned.items()))
+        return HandoversMemory(tuple(releases), tuple(self._role_changed.items()))
 
     def resume(self, memory: HandoversMemory) -> None:
         """Give no release or peer more time because this node has restarted."""
         self._earlier = {(name, datum, owner): at for name, datum, owner, at in memory.releases}
-        self._turned, self._resumed = dict(memory.turned), self._clock.seconds()
+        self._role_changed, self._resumed = dict(memory.turned), self._clock.seconds()
 
     def remembers(self, system: str, owner: str) -> bool:
         """Return whether the previous run saw a member begin a release in a system."""
@@ -107,7 +107,7 @@ class Handovers:
         resuming = self._clock.seconds() < self._resumed + RESTART_GRACE
         familiar = resuming and change.record_before is None  # the previous run knew this peer
         if returned or (_role(change.record) != _role(change.record_before) and not familiar):
-            self._turned[change.member] = self._clock.seconds()
+            self._role_changed[change.member] = self._clock.seconds()
         before, after = change.record_before, change.record
         if after is not None and _starts(before, after):
             self._started[change.member] = self._clock.seconds()
@@ -165,7 +165,7 @@ class Handovers:
             moving,
             releasing,
             frozenset(overtaken),
-            frozenset(id for id, at in self._turned.items() if at > began),
+            frozenset(id for id, at in self._role_changed.items() if at > began),
             self._reconfigured.get(system.name, -math.inf) > began,
             frozenset(overdue),
             frozenset(id for id, at in self._started.items() if at > began),

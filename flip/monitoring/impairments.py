@@ -20,19 +20,19 @@ def impairments(node: NodeParts) -> Impairments:
     """Return this node's current impairments."""
     config, membership = node.config, node.membership
     witness, tracker, voter = membership.witness, membership.quorum_tracker, node.lease_server.voter
-    silent = bool(node.silence.alarm or node.journal.trouble or node.journal.error)
+    withholding = bool(node.hold_down.alarm or node.journal.trouble or node.journal.error)
     defects = _defects(node)
     failed = bool(defects.failing or node.reconciler.orphaned.errors)
-    patience = ROTATIONS * rotation(config) + config.ping_timeout
+    limit = ROTATIONS * rotation(config) + config.ping_timeout
     return Impairments(
         no_witness=witness is not None and witness.missing,
-        no_grants=bool(voter.systems) and (silent or voter.barred()),
+        no_grants=bool(voter.systems) and (withholding or voter.barred()),
         failed_program=failed or node.alarms.has(*PROGRAM_ALARMS),
         defects=defects,
         indirect=frozenset(
             id
-            for id, vouched in tracker.last_any_ack.items()
-            if vouched - tracker.last_direct_ack.get(id, tracker.epoch) > patience
+            for id, heard in tracker.last_any_ack.items()
+            if heard - tracker.last_direct_ack.get(id, tracker.epoch) > limit
             and tracker.reachable.get(id)
         ),
     )
@@ -78,8 +78,8 @@ class ImpairmentReporter:
         encoded = impairments(node).encode(node.config.servers)
         node.membership.own.amend(impairments=encoded)
         phases = (one for some in node.membership.own.claims.values() for one in some.values())
-        calm = not encoded and all(phase is Phase.HELD for phase in phases)
-        self._timers.start(PERIOD if calm else RECHECK, self.run)
+        steady = not encoded and all(phase is Phase.HELD for phase in phases)
+        self._timers.start(PERIOD if steady else RECHECK, self.run)
 
     def stop(self) -> None:
         """Cancel the timer."""

@@ -14,7 +14,7 @@ from flip.wire.claims import Phase
 
 def claimed(node: NodeParts, system: str) -> GrantsStatus | None:
     """Return this node's leases in a system, or None if the system needs no leases."""
-    permit = node.grants.rights.get(system)
+    permit = node.lease_client.rights.get(system)
     if permit is None:
         return None
     terms = permit.claimant.terms
@@ -48,7 +48,7 @@ def _point(permit: LeasePermit, datum: str, now: float) -> PointStatus | None:
 
 def why_waiting(node: NodeParts, system: str, datum: str) -> str:
     """Return why this node does not yet serve a data point that only it claims."""
-    permit = node.grants.rights.get(system)
+    permit = node.lease_client.rights.get(system)
     if permit is None or permit.permitted(datum):
         return "queued for processing"
     terms, granted = permit.claimant.terms, permit.claimant.grants(datum)
@@ -79,15 +79,15 @@ def voting(node: NodeParts) -> Voting:
             "answered": round(now - answered, 3),
             "kept": max(0.0, round(answered + kept(grant.lease / 1000) - now, 3)),
         }
-    return {"silent": max(0.0, round(node.silence.until - now, 3)), "granted": granted}
+    return {"silent": max(0.0, round(node.hold_down.until - now, 3)), "granted": granted}
 
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield the alarms about lease voters."""
-    if node.silence.alarm:
-        yield Alarm(AlarmCode.VOTER_HOLD_DOWN, node.silence.alarm)
-    for name, permit in node.grants.rights.items():
-        silent, terms = node.grants.unreachable(name), permit.claimant.terms
+    if node.hold_down.alarm:
+        yield Alarm(AlarmCode.VOTER_HOLD_DOWN, node.hold_down.alarm)
+    for name, permit in node.lease_client.rights.items():
+        silent, terms = node.lease_client.unreachable(name), permit.claimant.terms
         if silent:
             left = len(terms.voters) - len(silent)
             message = (

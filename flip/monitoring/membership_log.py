@@ -12,7 +12,7 @@ from flip.membership.service import Membership
 from flip.wire.eligibility import EligibilityState, displayed_state, penalty_changes
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
-VOTES_TOLD = 8  # the largest quorum for which every vote and every new peer is logged
+SMALL_QUORUM = 8  # the largest quorum for which every vote and every new peer is logged
 LABELS = {EligibilityState.FIT: "healthy", EligibilityState.UNFIT: "unhealthy"}
 
 _log = Logger()
@@ -25,7 +25,7 @@ class MembershipLogger:
         self._config = config
         self._membership = membership
         self._journal = journal
-        self._in_touch = self._settled = False
+        self._had_quorum = self._was_ready = False
         membership.roster.subscribe(self._changed)
         membership.on_quorum_change(self._quorum_changed)
         incarnation, total = membership.own.record.incarnation, len(config.servers)
@@ -76,11 +76,11 @@ class MembershipLogger:
         before = len(change.votes - change.new_votes)
         suspected = change.state is State.PROBABLY_DOWN
         # In a large cluster every node votes, and an event costs more than ten votes.
-        if suspected and before and self._config.quorum > VOTES_TOLD:
+        if suspected and before and self._config.quorum > SMALL_QUORUM:
             return
         voters = voter_names(change.votes)
-        if len(voters) > 2 * VOTES_TOLD:
-            voters[VOTES_TOLD:] = [f"{len(voters) - VOTES_TOLD} others"]
+        if len(voters) > 2 * SMALL_QUORUM:
+            voters[SMALL_QUORUM:] = [f"{len(voters) - SMALL_QUORUM} others"]
         tally = f"failure votes: {votes}, quorum: {self._config.quorum}"
         text = f"unreachable from {', '.join(voters)} ({tally})"
         if suspected:
@@ -101,7 +101,7 @@ class MembershipLogger:
             return
         if before is None:
             text = f"discovered peer {member} (incarnation {after.incarnation})"
-            self._note_member(member, "seen", text, routine=self._config.quorum > VOTES_TOLD)
+            self._note_member(member, "seen", text, routine=self._config.quorum > SMALL_QUORUM)
         elif after.boot != before.boot and after.status != Status.LEFT:
             self._note_member(
                 member, "restarted", f"{member} restarted (incarnation {after.incarnation})"
@@ -131,10 +131,10 @@ class MembershipLogger:
         membership, quorum_tracker = self._membership, self._membership.quorum_tracker
         needed = quorum_tracker.needed(witnessed=quorum_tracker.witnessed(quorum_tracker.epoch))
         total = len(self._config.servers)
-        if membership.has_quorum != self._in_touch:
-            self._in_touch = membership.has_quorum
+        if membership.has_quorum != self._had_quorum:
+            self._had_quorum = membership.has_quorum
             reached = total - len(quorum_tracker.unreachable())
-            if self._in_touch:
+            if self._had_quorum:
                 self.note("in-touch", f"quorum established ({needed} of {total} nodes required)")
             else:
                 why = f"{reached} of {total} nodes reachable including this one, {needed} required"
@@ -145,8 +145,8 @@ class MembershipLogger:
                     why += f" because {'a peer refuses it' if refused else 'no witness responds'}"
                 effect = "this node acquires no resources until quorum is restored"
                 self.warn("out-of-touch", f"quorum lost: {why}; {effect}")
-        if membership.ready != self._settled:
-            self._settled = membership.ready
-            if self._settled:
+        if membership.ready != self._was_ready:
+            self._was_ready = membership.ready
+            if self._was_ready:
                 synced = "all peers have responded, left or timed out"
                 self.note("settled", f"ready: {synced}; applying resource placement")

@@ -26,7 +26,7 @@ from flip.wire.eligibility import (
 from flip.wire.messages import Record, Status
 
 RECENT = 30.0  # seconds during which a placement change counts as the cause of a move
-VOTERS_TOLD = 4  # voters that a message lists
+VOTERS_NAMED = 4  # voters that a message lists
 
 
 class Cause(NamedTuple):
@@ -40,13 +40,13 @@ class Cause(NamedTuple):
     text: str
 
 
-NOBODY_HAD_IT = Cause("vacant", "no previous owner")
-DIVIDED = Cause("division", "the placement was recomputed")
+VACANT = Cause("vacant", "no previous owner")
+RECOMPUTED = Cause("division", "the placement was recomputed")
 ISOLATED = Cause("isolated", "this node lost quorum")
 REANNOUNCED = Cause("reannounced", "a different node may have been the owner in the meantime")
 CONFIGURATION = Cause("configuration", "the configuration changed")
 # For a member that advertises a state without its cause, as older versions do.
-WORDS = {
+STATE_CAUSES = {
     EligibilityState.RETURNED: Cause("returned", "{} rejoined and is waiting for failback"),
     EligibilityState.DRAINED: Cause("drained", "{} is drained"),
     EligibilityState.FAILING: Cause("failing", "{} failed to hold its resources"),
@@ -107,7 +107,7 @@ class MoveCauses:
                     state, was = displayed_state(after, system), displayed_state(before, system)
                 if state is EligibilityState.FIT is not was:
                     self.changed(self._recovery(change, system, was), system)
-                elif state is not was and state in WORDS:
+                elif state is not was and state in STATE_CAUSES:
                     self.changed(self._ineligibility(after, system, state), system)
                     if state is EligibilityState.RETURNED and self._waits is not None:
                         self._waits.began(change.member, system)
@@ -130,19 +130,19 @@ class MoveCauses:
         if not change.state.present:
             return _absence(change)
         if after is None:
-            return DIVIDED
+            return RECOMPUTED
         if after.status in (Status.LEAVING, Status.LEFT):
             return _stopped(member)
         if before is not None and before.boot != after.boot:
             return Cause("restarted", f"{member} restarted")
         state = state_without_setting(after, system)
-        if state in WORDS:
+        if state in STATE_CAUSES:
             return self._ineligibility(after, system, state)
         # A demotion also ends the deferred failback of peers, which is then the latest change.
-        cause = self.of_plan(system)
+        cause = self.of_placement(system)
         # A host setting that the member has had for a while is not what has changed.
         if is_excluded_by_setting(after, system) and (
-            cause is DIVIDED or not is_excluded_by_setting(before, system)
+            cause is RECOMPUTED or not is_excluded_by_setting(before, system)
         ):
             return self._ineligibility(after, system, displayed_state(after, system))
         at, demotion = self._demotions.get((member, system), (-math.inf, cause))
@@ -159,20 +159,20 @@ class MoveCauses:
 
     def of_failure(self, change: Change, system: str, before: Cause) -> Cause:
         """Return the cause `before`, extended if the intended next owner became ineligible."""
-        if displayed_state(change.record, system) not in WORDS:
+        if displayed_state(change.record, system) not in STATE_CAUSES:
             return before
         cause = self.of_loss(change, system)
         return cause._replace(text=f"{before.text}; then {cause.text}")
 
-    def of_plan(self, system: str) -> Cause:
+    def of_placement(self, system: str) -> Cause:
         """Return why the placement of a system changed."""
         known = [self._latest[name] for name in ("", system) if name in self._latest]
-        at, cause = max(known, default=(0.0, DIVIDED))
-        return cause if self._seconds() - at <= RECENT else DIVIDED
+        at, cause = max(known, default=(0.0, RECOMPUTED))
+        return cause if self._seconds() - at <= RECENT else RECOMPUTED
 
     def of_first(self) -> Cause:
         """Return why a node acquires a data point that had no previous owner."""
-        return CONFIGURATION if self.of_plan("") is CONFIGURATION else NOBODY_HAD_IT
+        return CONFIGURATION if self.of_placement("") is CONFIGURATION else VACANT
 
     def _ineligibility(self, record: Record, system: str, state: EligibilityState) -> Cause:
         member, cause = record.member, exclusion_cause(record, system)
@@ -181,7 +181,7 @@ class MoveCauses:
             cause = ExclusionCause.UNTOLD  # the setting hides the cause of this state
         if cause is not ExclusionCause.UNTOLD and cause.state is state:
             return Cause(cause.reason, f"{member}: {why or cause.message}")
-        reason, text = WORDS[state]
+        reason, text = STATE_CAUSES[state]
         return Cause(reason, f"{member}: {why}" if why else text.format(member))
 
     def _recovery(self, change: Change, system: str, was: EligibilityState) -> Cause:
@@ -198,8 +198,8 @@ def _absence(change: Change) -> Cause:
     if OPERATOR in change.votes:
         return Cause("confirmed-down", f"an operator confirmed that {member} is down")
     voters = voter_names(change.votes)
-    if len(voters) > VOTERS_TOLD:
-        voters[VOTERS_TOLD - 1 :] = [f"{len(voters) - VOTERS_TOLD + 1} others"]
+    if len(voters) > VOTERS_NAMED:
+        voters[VOTERS_NAMED - 1 :] = [f"{len(voters) - VOTERS_NAMED + 1} others"]
     return Cause("down", f"{member} is down (unreachable from {', '.join(voters)})")
 
 

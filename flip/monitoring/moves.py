@@ -24,7 +24,7 @@ from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
 from flip.monitoring.failback_waits import FailbackWaits
 from flip.monitoring.handovers import REQUESTED, Handovers, OwnerLoss
-from flip.monitoring.move_causes import DIVIDED, REANNOUNCED, Cause, MoveCauses
+from flip.monitoring.move_causes import REANNOUNCED, RECOMPUTED, Cause, MoveCauses
 from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, message
 from flip.observers import call_each
 from flip.wire.claims import Phase, differing
@@ -136,10 +136,10 @@ class MoveTracker:
         """
         losses = map(self._losses[system].get, members.values())
         causes = [loss.cause if loss else None for loss in losses]
-        for cause, part in _parts(list(members), causes):
+        for cause, part in _grouped(list(members), causes):
             data = tuple(dict.fromkeys(members[one] for one in part))
             about = EventDetails(system, data, self._me, members=tuple(part))
-            self._record(RELEASED, about, cause or self._causes.of_plan(system))
+            self._record(RELEASED, about, cause or self._causes.of_placement(system))
 
     def report_kept(self, system: str, members: Mapping[str, str]) -> None:
         """Report that this node announced resources again."""
@@ -170,13 +170,15 @@ class MoveTracker:
             return
         has = after if after is not None and change.state.present else NO_CLAIMS
         had = before if before is not None and change.state_before.present else NO_CLAIMS
-        for system, old, new, turned in _transitions(had, has, self._losses):
+        for system, old, new, changed in _transitions(had, has, self._losses):
             known = self._losses[system]
-            for loss, data in _parts(turned, list(map(known.get, turned))):
-                if new is Phase.HELD and not (old is Phase.RELEASING and _leaves(member, loss)):
+            for loss, data in _grouped(changed, list(map(known.get, changed))):
+                if new is Phase.HELD and not (
+                    old is Phase.RELEASING and _is_releasing(member, loss)
+                ):
                     self._arrived(change, system, data, loss, known=before is not None)
                 else:
-                    self._turned(change, system, data, loss, old, new)
+                    self._phase_changed(change, system, data, loss, old, new)
         if self._moves and self._flush_call is None:
             self._flush_soon()
 
@@ -193,7 +195,7 @@ class MoveTracker:
                 data = [one for one, owner in owners if owner is None]
                 self._lose(system, data, OwnerLoss(member, cause, began=now))
 
-    def _turned(
+    def _phase_changed(
         self,
         change: Change,
         system: str,
@@ -208,13 +210,13 @@ class MoveTracker:
             self._forget(system, data)  # the release was abandoned
         elif loss is not None and loss.taken is not None and loss.taken[0] == member:
             self._forget(system, data)
-            both = _both(member, loss.owner)
-            self._note(RELEASED, system, data, member, loss.owner, both, None)
+            cause = _split_brain(member, loss.owner)
+            self._note(RELEASED, system, data, member, loss.owner, cause, None)
         elif old is Phase.HELD and new is Phase.RELEASING:
             if loss is None:
                 why = self._causes.of_loss(change, system)
                 self._lose(system, data, OwnerLoss(member, why, began=self._clock.seconds()))
-        elif old is Phase.HELD or (old is Phase.RELEASING and _leaves(member, loss)):
+        elif old is Phase.HELD or (old is Phase.RELEASING and _is_releasing(member, loss)):
             self._lost(change, system, data, loss)
         elif old is Phase.TAKING and loss is not None and loss.cause is not None:
             cause = self._causes.of_failure(change, system, loss.cause)
@@ -243,12 +245,12 @@ class MoveTracker:
             unserved = None if loss.since is None else now - loss.since
             self._note(TAKEN, system, data, loss.owner, member, loss.cause, unserved)
         else:
-            for owner, part in _parts(data, self._owners(system, data, member)):
+            for owner, part in _grouped(data, self._owners(system, data, member)):
                 if owner is not None:
                     # The owner's failure or release is probably about to be reported. However, a
                     # member that returns from a partition may have held them all along.
                     moves = change.state_before.present and known
-                    cause = None if moves else _both(owner, member)
+                    cause = None if moves else _split_brain(owner, member)
                     self._lose(system, part, OwnerLoss(owner, cause, taken=(member, now)))
                 elif known:
                     first = self._causes.of_first()
@@ -310,17 +312,19 @@ class MoveTracker:
             return None
         return now
 
-    def _owners(self, system: str, data: Sequence[str], taker: str) -> list[str | None]:
-        """Return each data point's current owner other than `taker`, or None if it has none."""
+    def _owners(self, system: str, data: Sequence[str], acquirer: str) -> list[str | None]:
+        """Return each data point's current owner other than `acquirer`, or None if it has none."""
         if not self._has_one_owner(system):
             return [None] * len(data)
         roster = self._membership.roster
-        mine = (roster[self._me].claims or NO_CLAIMS).get(system, {}) if taker != self._me else {}
+        mine = (
+            (roster[self._me].claims or NO_CLAIMS).get(system, {}) if acquirer != self._me else {}
+        )
         found: list[str | None] = []
         for datum in data:
             owner = self._me if mine.get(datum) is Phase.HELD else None
             for id, phase in self._holders(system, datum).items():
-                if id != taker and phase is Phase.HELD and roster.present(id):
+                if id != acquirer and phase is Phase.HELD and roster.present(id):
                     owner = id
             found.append(owner)
         return found
@@ -338,7 +342,7 @@ class MoveTracker:
         self._unserved_call = None
         now, again = self._clock.seconds(), False
         for system, losses in self._losses.items():
-            for loss, data in _parts(list(losses), list(losses.values())):
+            for loss, data in _grouped(list(losses), list(losses.values())):
                 if loss.reported or loss.since is None or loss.since == math.inf:
                     continue
                 if loss.since > now - LATE or not self._membership.has_quorum:
@@ -361,7 +365,7 @@ class MoveTracker:
         cause: Cause | None,
         unserved: float | None,
     ) -> None:
-        key = kind, system, source, target, cause or DIVIDED
+        key = kind, system, source, target, cause or RECOMPUTED
         move = self._moves.setdefault(key, _Move())
         move.data += data
         if unserved is not None:
@@ -379,10 +383,10 @@ class MoveTracker:
         """Return whether more acquisitions, releases or losses may join a pending event."""
         roster = self._membership.roster
         for _, system, source, target, _ in self._moves:
-            who, coming = target, {Phase.TAKING, Phase.UNSURE}
+            member, coming = target, {Phase.TAKING, Phase.UNSURE}
             if target is None:
-                who, coming = source, {Phase.RELEASING}
-            claims = roster[who].claims if who is not None and who in roster else None
+                member, coming = source, {Phase.RELEASING}
+            claims = roster[member].claims if member is not None and member in roster else None
             if not coming.isdisjoint((claims or NO_CLAIMS).get(system, {}).values()):
                 return True
         causes = {cause for *_, cause in self._moves}
@@ -425,13 +429,13 @@ def _transitions(had: Claims, has: Claims, lost: Mapping[str, Sized]) -> Iterato
     for system in {**had, **has}:
         old, new = had.get(system, {}), has.get(system, {})
         # A move begins with a change to or from the held phase.
-        turned = differing(old, new) if lost.get(system) else differing(old, new, (Phase.HELD,))
-        ways = list(zip(map(old.get, turned), map(new.get, turned), strict=True))
-        for (before, after), data in _parts(turned, ways):
+        changed = differing(old, new) if lost.get(system) else differing(old, new, (Phase.HELD,))
+        steps = list(zip(map(old.get, changed), map(new.get, changed), strict=True))
+        for (before, after), data in _grouped(changed, steps):
             yield system, before, after, data
 
 
-def _parts(data: Sequence[str], marks: Sequence[T]) -> Iterator[tuple[T, Sequence[str]]]:
+def _grouped(data: Sequence[str], marks: Sequence[T]) -> Iterator[tuple[T, Sequence[str]]]:
     """Group data points by their marks, preserving order; fast if all marks are equal."""
     distinct = dict.fromkeys(marks)
     if len(distinct) == 1:
@@ -441,10 +445,10 @@ def _parts(data: Sequence[str], marks: Sequence[T]) -> Iterator[tuple[T, Sequenc
         yield one, [datum for datum, mark in zip(data, marks, strict=True) if mark == one]
 
 
-def _leaves(member: str, loss: OwnerLoss | None) -> bool:
+def _is_releasing(member: str, loss: OwnerLoss | None) -> bool:
     """Return whether `loss` is a release that `member` has started but not finished."""
     return loss is not None and loss.since == math.inf and loss.owner == member
 
 
-def _both(one: str, other: str) -> Cause:
+def _split_brain(one: str, other: str) -> Cause:
     return Cause("double", f"split brain between {one} and {other}")

@@ -24,14 +24,12 @@ from flip.monitoring.events import EventLog, EventSubscriber, plain
 from flip.monitoring.move_messages import RELEASED, TAKEN
 from flip.programs.call import EventCall, Hook, HookResult
 from flip.programs.listing import NO_SYSTEMS, ResourceListing, identity
-from flip.programs.queue import DELAY, Job, ProgramQueue, QueueRules
-from flip.programs.queue import TIMEOUT as TIMEOUT
+from flip.programs.queue import TIMEOUT, Job, ProgramQueue, QueueRules
 from flip.programs.resources import as_variables, describe
 
-PAUSE = DELAY  # seconds to delay a notification, so that the hooks that follow an event start first
 MOST_WAITING = 100  # queued events per program
 MOST_RUNNING = 4  # concurrent programs
-LAST_WORDS = 3.0  # seconds for `stopService` to deliver the remaining events
+STOP_TIMEOUT = 3.0  # seconds for `stopService` to deliver the remaining events
 RULES = QueueRules(AlarmCode.NOTIFY_FAILED, backlog=MOST_WAITING, most_running=MOST_RUNNING)
 
 _log = Logger()
@@ -68,7 +66,7 @@ class Notifier(Service):
     def __init__(
         self,
         clock: IReactorTime,
-        teller: EventRunner,
+        runner: EventRunner,
         node: str,
         programs: Mapping[str, Hook],
         events: Callable[[], EventLog],
@@ -80,14 +78,14 @@ class Notifier(Service):
         :param programs: the program for each system; the one under "" receives all events.
         :param events: returns the event log of the running node.
         """
-        self._runner = teller
+        self._runner = runner
         self._node = node
         self._programs = programs
         self._former: dict[str, Hook] = {}  # of the systems that were taken from this node
         self._listing: ResourceListing | None = None  # until the first reconfiguration
         self._events = events
-        self._follower: EventSubscriber | None = None
-        self._queue = ProgramQueue[_Delivery](clock, teller, alarm, self, RULES)
+        self._subscriber: EventSubscriber | None = None
+        self._queue = ProgramQueue[_Delivery](clock, runner, alarm, self, RULES)
 
     @property
     def pending(self) -> list[str]:
@@ -99,7 +97,7 @@ class Notifier(Service):
         super().startService()
         if self._programs:
             events = self._events()
-            self._follower = events.follow(self._enqueue, events.inherited)
+            self._subscriber = events.follow(self._enqueue, events.inherited)
 
     def resume(self, journal: Journal, listing: ResourceListing) -> None:
         """Raise the previous run's alarms again, unless their program has been replaced since.
@@ -119,8 +117,8 @@ class Notifier(Service):
         :param listing: this node's systems. The program of any other system is still told when this
             node releases that system's resources.
         """
-        if self._follower is not None:
-            self._follower.catch_up()
+        if self._subscriber is not None:
+            self._subscriber.catch_up()
         self._former = {
             system: program
             for system, program in {**self._former, **self._programs}.items()
@@ -131,11 +129,11 @@ class Notifier(Service):
         for job in self._queue.running + self._queue.waiting:
             job.silent = job.silent or job.topic not in used  # nothing would end its alarm
         self._queue.clear(topic for topic in self._queue.failed if topic not in used)
-        if used and self._follower is None:
-            self._follower = self._events().follow(self._enqueue)
-        elif not used and self._follower is not None:
-            self._follower.stop()
-            self._follower = None
+        if used and self._subscriber is None:
+            self._subscriber = self._events().follow(self._enqueue)
+        elif not used and self._subscriber is not None:
+            self._subscriber.stop()
+            self._subscriber = None
 
     def retry(self, system: str | None = None) -> bool:
         """End the alarms about failed events without repeating them; return if there were any."""
@@ -154,18 +152,18 @@ class Notifier(Service):
         return False
 
     def stopService(self) -> Deferred[None]:
-        """Deliver the queued events within `LAST_WORDS` seconds; call this after the node stops."""
+        """Deliver the queued events within `STOP_TIMEOUT`; call this after the node stops."""
         super().stopService()
-        return Deferred.fromCoroutine(self.stop(LAST_WORDS))
+        return Deferred.fromCoroutine(self.stop(STOP_TIMEOUT))
 
     async def stop(self, limit: float | None = None) -> None:
         """Deliver the queued events; see `ProgramQueue.drain`.
 
         The last event about each of this node's own resources is final.
         """
-        if self._follower is not None:
-            self._follower.catch_up()
-            self._follower.stop()
+        if self._subscriber is not None:
+            self._subscriber.catch_up()
+            self._subscriber.stop()
         jobs = self._queue.running + self._queue.waiting
         last = {
             (job.topic, identity(one)): job for job in jobs for one in self._own(job.item.event)

@@ -36,7 +36,7 @@ class NodeParts:
 
     :ivar started: the start time, on `clock`.
     :ivar moves: records move events in `events`.
-    :ivar silence: this node's hold-down period as a lease voter.
+    :ivar hold_down: this node's hold-down period as a lease voter.
     :ivar guard: the lease watchdog; None if no system needs one.
     :ivar addresses: manages addresses without hooks; None if no system uses that provider.
     :ivar health: the health checks of this node's systems.
@@ -44,7 +44,7 @@ class NodeParts:
     :ivar adopted: whether this run adopted the resources of the previous one (R9).
     :ivar shutdown: knows what a stopping node waits for.
     :ivar notifiers: the notify scripts and, in a daemon, the notify programs.
-    :ivar hooked: in a daemon, what applies R10 to the VIPs of `ip_up`.
+    :ivar hooked_addresses: in a daemon, what applies R10 to the VIPs of `ip_up`.
     """
 
     config: Config
@@ -58,9 +58,9 @@ class NodeParts:
     alarms: AlarmRegistry
     events: EventLog
     moves: MoveTracker
-    grants: LeaseClient
+    lease_client: LeaseClient
     lease_server: LeaseServer
-    silence: VoterHoldDown
+    hold_down: VoterHoldDown
     guard: Guard | None
     addresses: AddressService | None
     health: HealthChecks
@@ -68,7 +68,7 @@ class NodeParts:
     adopted: bool = False
     shutdown: Shutdown | None = None
     notifiers: list[ProgramControl] = field(default_factory=list)
-    hooked: list[HookedAddresses] = field(default_factory=list)
+    hooked_addresses: list[HookedAddresses] = field(default_factory=list)
 
 
 class RunningNode(Protocol):

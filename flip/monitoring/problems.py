@@ -17,7 +17,6 @@ from flip.monitoring.status_types import NodeStatus, TroubleFields, legacy_alarm
 
 NAMED = 5  # data points or nodes that a message lists
 STARTING = 10.0  # seconds that a starting node is given to discover its peers
-Answer = NodeStatus  # alias for the released name
 
 # The `kind` field predates the codes; it is "alarm" for every code not listed here.
 KINDS: Mapping[str, str] = {
@@ -36,7 +35,7 @@ KINDS: Mapping[str, str] = {
     AlarmCode.NOT_ELIGIBLE: "not-eligible",
     AlarmCode.HOOK_FAILED: "failed",
 }
-OUTCAST = (AlarmCode.NODE_REMOVED, AlarmCode.NODE_REJECTED)
+IGNORED_BY_PEERS = (AlarmCode.NODE_REMOVED, AlarmCode.NODE_REJECTED)
 # These already explain why a system's hooks fail or the node is not eligible for it.
 ROOT_CAUSES = (
     AlarmCode.QUARANTINED,
@@ -47,8 +46,8 @@ ROOT_CAUSES = (
 )
 
 
-class Trouble(NamedTuple):
-    """An entry of the `troubles` field: an alarm with the field names used there.
+class NodeProblem(NamedTuple):
+    """An entry of the `find_problems` field: an alarm with the field names used there.
 
     :ivar text: the message.
     :ivar cure: the remedy; None if the condition clears without one.
@@ -81,13 +80,13 @@ class Trouble(NamedTuple):
         }
 
 
-def troubles(status: NodeStatus) -> list[Trouble]:
+def find_problems(status: NodeStatus) -> list[NodeProblem]:
     """Return the problems that a status document shows, most severe first."""
     observed = (
-        *_contact_troubles(status),
-        *_data_troubles(status),
-        *_member_troubles(status),
-        *_own_troubles(status),
+        *_readiness_problems(status),
+        *_data_problems(status),
+        *_peer_problems(status),
+        *_local_problems(status),
     )
     alarms = (
         *map(Alarm.plain, observed),
@@ -96,7 +95,7 @@ def troubles(status: NodeStatus) -> list[Trouble]:
         *map(Alarm.plain, _slowness(status)),
     )
     found = [
-        Trouble(
+        NodeProblem(
             KINDS.get(alarm["code"], "alarm"),
             Severity[alarm["severity"].upper()],
             alarm["message"],
@@ -106,15 +105,15 @@ def troubles(status: NodeStatus) -> list[Trouble]:
         )
         for alarm in alarms
     ]
-    return sorted(found, key=lambda trouble: -trouble.severity)
+    return sorted(found, key=lambda problem: -problem.severity)
 
 
-def severity(found: Sequence[Trouble]) -> Severity:
+def severity(found: Sequence[NodeProblem]) -> Severity:
     """Return the highest severity among the problems, or OK if there are none."""
-    return max((trouble.severity for trouble in found), default=Severity.OK)
+    return max((problem.severity for problem in found), default=Severity.OK)
 
 
-def headline(status: NodeStatus, found: Sequence[Trouble]) -> str:
+def headline(status: NodeStatus, found: Sequence[NodeProblem]) -> str:
     """Return a one-line summary: the most severe problem and its remedy, or "healthy"."""
     if found:
         return found[0].line
@@ -123,10 +122,10 @@ def headline(status: NodeStatus, found: Sequence[Trouble]) -> str:
     served = f", all {points} data points served" if points else ""
     if moving := sum(len(system.get("moving", ())) for system in data):
         served = f", {moving} of {points} data points being handed over, the others served"
-    return f"healthy: {there(status)} of {len(status['members'])} nodes online{served}"
+    return f"healthy: {online_count(status)} of {len(status['members'])} nodes online{served}"
 
 
-def there(status: NodeStatus) -> int:
+def online_count(status: NodeStatus) -> int:
     """Return the number of nodes that are online, as far as this node knows."""
     return len(status["members"]) - len(_absent(status))
 
@@ -152,19 +151,19 @@ def _absent(status: NodeStatus) -> list[str]:
     ]
 
 
-def _away(status: NodeStatus) -> list[str]:
+def _missing(status: NodeStatus) -> list[str]:
     """Return the absent members, except those confirmed down, which count towards quorum."""
     return [id for id in _absent(status) if OPERATOR not in status["members"][id]["votes"]]
 
 
-def _contact_troubles(status: NodeStatus) -> Iterator[Alarm]:
+def _readiness_problems(status: NodeStatus) -> Iterator[Alarm]:
     """Yield the problem that prevents this node from acquiring resources, if any."""
-    if _is_outcast(status):
+    if _is_ignored(status):
         return
     if status["status"] in ("leaving", "left"):
         awaited = "".join(f"; it waits for {one}" for one in status.get("awaited", ()))
         yield Alarm(AlarmCode.STOPPING, f"this node is shutting down{awaited}")
-    elif _starts(status):
+    elif _is_starting(status):
         text = "this node is starting and is waiting for its peers to respond"
         yield Alarm(AlarmCode.STARTING, text)
     elif not status["in_touch"]:
@@ -174,9 +173,9 @@ def _contact_troubles(status: NodeStatus) -> Iterator[Alarm]:
         yield Alarm(AlarmCode.NOT_READY, text)
 
 
-def _is_outcast(status: NodeStatus) -> bool:
+def _is_ignored(status: NodeStatus) -> bool:
     """Return whether the peers ignore this node; a separate alarm already reports that."""
-    return any(alarm["code"] in OUTCAST for alarm in _active(status))
+    return any(alarm["code"] in IGNORED_BY_PEERS for alarm in _active(status))
 
 
 def _escalated(status: NodeStatus, alarm: AlarmFields) -> AlarmFields:
@@ -187,7 +186,7 @@ def _escalated(status: NodeStatus, alarm: AlarmFields) -> AlarmFields:
     return alarm
 
 
-def _starts(status: NodeStatus) -> bool:
+def _is_starting(status: NodeStatus) -> bool:
     """Return whether the node is still discovering its peers, rather than having lost them."""
     lost = any(
         member["reachable"] is False and member["last_ack"] is not None
@@ -197,25 +196,25 @@ def _starts(status: NodeStatus) -> bool:
 
 
 def _no_quorum(status: NodeStatus) -> Alarm:
-    away, total = _away(status), len(status["members"])
-    reached, needed = total - len(away), status.get("needed", status["quorum"])
-    if not away or reached >= needed:
+    missing, total = _missing(status), len(status["members"])
+    reached, needed = total - len(missing), status.get("needed", status["quorum"])
+    if not missing or reached >= needed:
         text = "no quorum: this node acquires no resources until it has fresh responses from peers"
         return Alarm(AlarmCode.NO_QUORUM, text)
     text = (
         f"no quorum: {reached} of {total} nodes reachable including this one, {needed}"
         " required. This node acquires no resources"
     )
-    cure = (
-        f"Start flip on {few(away, NAMED)}, or restore the network. Only if they are permanently"
-        f" lost, run 'flip confirm-down {' '.join(away)}'"
+    remedy = (
+        f"Start flip on {few(missing, NAMED)}, or restore the network. Only if they are permanently"
+        f" lost, run 'flip confirm-down {' '.join(missing)}'"
     )
-    return Alarm(AlarmCode.NO_QUORUM, text, action=cure)
+    return Alarm(AlarmCode.NO_QUORUM, text, action=remedy)
 
 
-def _data_troubles(status: NodeStatus) -> Iterator[Alarm]:
+def _data_problems(status: NodeStatus) -> Iterator[Alarm]:
     """Yield the problems about data points that have too few or too many owners."""
-    if _starts(status) or _is_outcast(status):
+    if _is_starting(status) or _is_ignored(status):
         return  # this node's view of the cluster is incomplete
     for name, system in status.get("data", {}).items():
         if system["unserved"] and status["in_touch"]:
@@ -234,8 +233,8 @@ def _data_troubles(status: NodeStatus) -> Iterator[Alarm]:
 def _unserved(name: str, unserved: list[str], hindered: dict[str, list[str]]) -> Alarm:
     """Return the alarm for unserved data points; a host setting may spare some that are held."""
     held = {id: some for id, data in hindered.items() if (some := sorted({*data} & {*unserved}))}
-    doubtful = {datum for data in held.values() for datum in data}
-    vacant = [datum for datum in unserved if datum not in doubtful]
+    spared = {datum for data in held.values() for datum in data}
+    vacant = [datum for datum in unserved if datum not in spared]
     parts = [f"no node serves {few(vacant, NAMED)}"] if vacant else []
     parts += (
         f"{id} holds {few(data, NAMED)}, but a host setting there may keep them from answering"
@@ -263,39 +262,40 @@ def _split_brain(name: str, twice: list[str], unreleased: dict[str, list[str]]) 
 def _risks(status: NodeStatus) -> list[AlarmFields]:
     """Return what the loss of a host would endanger, unless this node cannot judge that."""
     judges = status["settled"] and status["status"] in ("joining", "active")
-    return status.get("risks", []) if judges and not _is_outcast(status) else []
+    return status.get("risks", []) if judges and not _is_ignored(status) else []
 
 
-def _member_troubles(status: NodeStatus) -> Iterator[Alarm]:
+def _peer_problems(status: NodeStatus) -> Iterator[Alarm]:
     """Yield the problems about peers; without quorum, the no-quorum alarm covers them."""
     if not status["in_touch"]:
         return
-    members, away = status["members"], _away(status)
-    down = [id for id in away if members[id]["state"] == "down"]
-    left = [id for id in away if members[id]["state"] == "left" and id != status["id"]]
-    after = _after(len(members) - len(away), status.get("needed", status["quorum"]))
+    members, missing = status["members"], _missing(status)
+    down = [id for id in missing if members[id]["state"] == "down"]
+    left = [id for id in missing if members[id]["state"] == "left" and id != status["id"]]
+    warning = _quorum_warning(len(members) - len(missing), status.get("needed", status["quorum"]))
     if down:
-        text = f"{few(down, NAMED)} {'is' if len(down) == 1 else 'are'} down{after}"
-        cure = f"Start flip on {few(down, NAMED)}"
-        yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(down), action=cure)
-    elif left and (after or status.get("risks", there(status) == 1)):  # older nodes report no risks
-        text = f"{few(left, NAMED)} {'was' if len(left) == 1 else 'were'} stopped{after}"
-        cure = f"Start flip on {few(left, NAMED)}"
-        yield Alarm(AlarmCode.NODE_STOPPED, text, ",".join(left), action=cure)
+        text = f"{few(down, NAMED)} {'is' if len(down) == 1 else 'are'} down{warning}"
+        remedy = f"Start flip on {few(down, NAMED)}"
+        yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(down), action=remedy)
+    # Older nodes report no risks.
+    elif left and (warning or status.get("risks", online_count(status) == 1)):
+        text = f"{few(left, NAMED)} {'was' if len(left) == 1 else 'were'} stopped{warning}"
+        remedy = f"Start flip on {few(left, NAMED)}"
+        yield Alarm(AlarmCode.NODE_STOPPED, text, ",".join(left), action=remedy)
     if absent := status.get("absent"):
         text = f"configured but absent: {few(absent, NAMED)}"
-        cure = f"Start flip on {few(absent, NAMED)}, or update 'servers'"
-        yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(absent), action=cure)
+        remedy = f"Start flip on {few(absent, NAMED)}, or update 'servers'"
+        yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(absent), action=remedy)
     for id, seconds in unreached(status).items():
         text = f"{id} has not responded to this node {_since(seconds)}"
         yield Alarm(AlarmCode.NODE_UNREACHABLE, text, id)
     for id, member in members.items():
-        if member["sync"]["error"] and id not in away:
+        if member["sync"]["error"] and id not in missing:
             text = f"{id}: state sync over TCP failed: {member['sync']['error']}"
             yield Alarm(AlarmCode.SYNC_FAILED, text, id)
 
 
-def _own_troubles(status: NodeStatus) -> Iterator[Alarm]:
+def _local_problems(status: NodeStatus) -> Iterator[Alarm]:
     """Yield the problems that prevent this node from serving its data points."""
     explained = {alarm["system"] for alarm in _active(status) if alarm["code"] in ROOT_CAUSES}
     for name, system in status["systems"].items():
@@ -334,7 +334,7 @@ def _slowness(status: NodeStatus) -> Iterator[Alarm]:
         yield Alarm(AlarmCode.NODE_SLOW, text)
 
 
-def _after(reached: int, needed: int) -> str:
+def _quorum_warning(reached: int, needed: int) -> str:
     """Return a warning if one more failure would lose quorum, unless this is the last node."""
     if 1 < reached <= needed:
         return ". If one more node fails, its resources cannot fail over"

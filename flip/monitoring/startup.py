@@ -38,7 +38,7 @@ class StartupProgress:
             return "a quorum"
         if not reconciler.readiness.open:
             return "the initial sync"
-        if parts.silence.alarm:
+        if parts.hold_down.alarm:
             return "the end of the lease voter hold-down"
         for name, system in reconciler.systems.items():
             if not system.acting:

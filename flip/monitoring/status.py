@@ -11,7 +11,7 @@ from flip.membership.service import Membership
 from flip.monitoring import address_status, lease_status
 from flip.monitoring.availability import availability
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.problems import troubles
+from flip.monitoring.problems import find_problems
 from flip.monitoring.status_types import (
     Check,
     Claimed,
@@ -77,7 +77,7 @@ def status(node: NodeParts) -> NodeStatus:
             for event in node.journal.events(EVENTS)
         ],
     }
-    answer["troubles"] = [problem.plain() for problem in troubles(answer)]
+    answer["troubles"] = [problem.plain() for problem in find_problems(answer)]
     return answer
 
 
@@ -210,7 +210,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
             for one, results in node.health.results(name)
         ],
         "grants": lease_status.claimed(node, name),
-        "addresses": address_status.kept(node, name),
+        "addresses": address_status.address_states(node, name),
     }
 
 

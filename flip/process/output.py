@@ -44,7 +44,7 @@ from flip.process.sinks import STANDARD_ERROR, LogFile, SharedStream
 from flip.process.spool import Spool
 from flip.process.systemd import is_journal
 
-PATIENCE = 3.0  # seconds to wait at exit for the log to be flushed
+FLUSH_TIMEOUT = 3.0  # seconds to wait at exit for the log to be flushed
 
 # Twisted's routine startup and shutdown messages. They are listed one by one because Twisted also
 # logs useful events at info level, such as the signal that stopped it or a lack of descriptors.
@@ -107,11 +107,11 @@ class Output:
         for spool in self._spools:
             spool.start()
 
-    def finish(self, patience: float = PATIENCE) -> None:
-        """Flush the log before exit, and after each later line, for up to `patience` seconds."""
+    def finish(self, timeout: float = FLUSH_TIMEOUT) -> None:
+        """Flush the log before exit, and after each later line, for up to `timeout` seconds."""
         self._leaving.set()
         for spool in self._spools:
-            spool.finish(patience)
+            spool.finish(timeout)
 
     def renew(self) -> None:
         """Reopen renamed log files before the next line; safe in a signal handler or thread."""

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 
-def complaints(state_dir: Path, control: Path) -> dict[str, str]:
+def problems(state_dir: Path, control: Path) -> dict[str, str]:
     """Return the problems with both paths, keyed by setting name.
 
     Root can write anywhere, so it checks as the owner of `state_dir`, who is assumed to run the
@@ -76,7 +76,7 @@ def _unusable(control: Path) -> str | None:
     if not stat.S_ISSOCK(found.st_mode):
         return f"{control} exists and is not a socket"
     try:
-        if answers(control):
+        if is_listening(control):
             return None
     except OSError as error:
         return f"{control} belongs to a different user: {error.strerror} for {_user()}"
@@ -87,7 +87,7 @@ def _unusable(control: Path) -> str | None:
     return _inaccessible(control.parent) or _no_socket(control)
 
 
-def answers(control: Path) -> bool:
+def is_listening(control: Path) -> bool:
     """Return whether a process listens on a socket, as opposed to the socket being stale.
 
     :raises OSError: this user may not connect to it.

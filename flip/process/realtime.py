@@ -63,7 +63,7 @@ def leave() -> None:
         os.sched_setscheduler(0, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
 
 
-def complaint(priority: int) -> str | None:
+def problem(priority: int) -> str | None:
     """Return the reason why this process cannot use real-time scheduling, or None if it can.
 
     The attempt runs in a temporary thread, because SCHED_RESET_ON_FORK cannot be cleared again

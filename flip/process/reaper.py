@@ -12,16 +12,16 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.process import reapAllProcesses, reapProcessHandlers
 from twisted.internet.task import LoopingCall
 
-FIRST = 1  # the PID of a container's init process
+INIT_PID = 1  # the PID of a container's init process
 PAUSE = 1.0  # seconds between checks
 
 
-def adopt(clock: IReactorTime) -> None:
+def start_reaping(clock: IReactorTime) -> None:
     """Start reaping orphans periodically if this process is PID 1."""
-    if os.getpid() == FIRST:
-        looking = LoopingCall(reap)
-        looking.clock = clock
-        looking.start(PAUSE, now=False)
+    if os.getpid() == INIT_PID:
+        loop = LoopingCall(reap)
+        loop.clock = clock
+        loop.start(PAUSE, now=False)
 
 
 def reap() -> None:

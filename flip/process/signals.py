@@ -21,8 +21,8 @@ from flip.log import Logger
 from flip.process.output import Output
 from flip.process.reexec import accept_signals
 
-SAME_WISH = 1.0  # seconds; `timeout` and other wrappers deliver one Ctrl-C twice
-LAST_WORDS = 0.3  # seconds to flush the log before a forced exit
+REPEAT_WINDOW = 1.0  # seconds; `timeout` and other wrappers deliver one Ctrl-C twice
+FLUSH_TIMEOUT = 0.3  # seconds to flush the log before a forced exit
 
 STOPPED_BY_TERMINAL = {signal.SIGTTIN, signal.SIGTTOU}
 CRASHES = {
@@ -106,8 +106,10 @@ class Signals:
             if self._stop_requested is None:
                 self.leaving()
                 stop(number, frame)
-            elif number == signal.SIGINT and time.monotonic() - self._stop_requested >= SAME_WISH:
-                self._output.finish(LAST_WORDS)
+            elif (
+                number == signal.SIGINT and time.monotonic() - self._stop_requested >= REPEAT_WINDOW
+            ):
+                self._output.finish(FLUSH_TIMEOUT)
                 os._exit(128 + number)
             else:
                 self._warn("received {name}, already shutting down", number)

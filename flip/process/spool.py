@@ -55,15 +55,15 @@ class Spool(Generic[T]):
         if self._deadline is not None:
             self._flush()
 
-    def finish(self, patience: float) -> None:
+    def finish(self, timeout: float) -> None:
         """Wait until all items are delivered, and make each later `put` wait as well.
 
-        :param patience: the seconds from now after which all waiting stops.
+        :param timeout: the seconds from now after which all waiting stops.
         """
         if self._deadline is None:
-            self._deadline = time.monotonic() + patience
+            self._deadline = time.monotonic() + timeout
         if self._thread is None:
-            self._deliver_here(patience)
+            self._deliver_here(timeout)
         self._flush()
 
     def _flush(self) -> None:
@@ -75,10 +75,10 @@ class Spool(Generic[T]):
                 max(0.0, self._deadline - time.monotonic()),
             )
 
-    def _deliver_here(self, patience: float) -> None:
+    def _deliver_here(self, timeout: float) -> None:
         """Deliver in the calling thread, because an exiting process cannot start a new one."""
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
-        signal.setitimer(signal.ITIMER_REAL, patience)  # kills the process if the delivery hangs
+        signal.setitimer(signal.ITIMER_REAL, timeout)  # kills the process if the delivery hangs
         items, self._waiting = self._waiting, []
         self._deliver(items)
         signal.setitimer(signal.ITIMER_REAL, 0)

@@ -21,7 +21,7 @@ from flip.errors import BadRequest
 from flip.log import Logger
 from flip.web.response import Response, refusal
 
-PATIENCE = 10.0  # seconds in total to receive a request and send its response
+CLIENT_TIMEOUT = 10.0  # seconds in total to receive a request and send its response
 MOST_CONNECTIONS = 32
 MOST_STREAMS = 32  # concurrent event streams
 LONGEST_HEAD = 16384  # bytes of the request line and headers
@@ -169,7 +169,7 @@ class Connection(HTTPChannel):
         super().connectionMade()
         self.factory.connections.add(self)
         later = self.factory.clock.callLater
-        self._deadline = later(PATIENCE, self.abort)
+        self._deadline = later(CLIENT_TIMEOUT, self.abort)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         if self._deadline.active():
@@ -182,7 +182,7 @@ class Connection(HTTPChannel):
         """Close the connection immediately, discarding unsent data."""
         self.transport.abortConnection()
 
-    def stay(self) -> None:
+    def become_stream(self) -> None:
         """Turn the connection into a stream, which has no deadline and a separate limit."""
         self._deadline.cancel()
         self.factory.connections.discard(self)

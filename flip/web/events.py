@@ -20,10 +20,10 @@ from flip.errors import BadRequest
 from flip.journal.journal import Event
 from flip.monitoring.events import LARGEST, PAGE, EventLog, plain
 from flip.monitoring.parts import NodeParts
-from flip.web.connection import PATIENCE, Connection
+from flip.web.connection import CLIENT_TIMEOUT, Connection
 from flip.web.response import Response, in_json
 
-BEAT = 15.0  # seconds of silence before a heartbeat, because proxies close idle connections
+HEARTBEAT = 15.0  # seconds of silence before a heartbeat, because proxies close idle connections
 RETRY = 1000  # milliseconds before a browser reconnects
 FIELDS = ("after", "since", "last")
 STREAM = b"text/event-stream"
@@ -90,11 +90,11 @@ class EventStream:
     def begin(self, request: Request, connection: Connection) -> None:
         """Stream events until the client disconnects."""
         self._request, self._connection = request, connection
-        connection.stay()
+        connection.become_stream()
         request.setHeader(b"Content-Type", STREAM)
         request.setHeader(b"X-Accel-Buffering", b"no")  # nginx would otherwise buffer the events
         request.notifyFinish().addBoth(lambda _: self.stopProducing())
-        self._follower = self._events.follow(self._send_event, self._after)
+        self._subscriber = self._events.follow(self._send_event, self._after)
         request.registerProducer(self, True)
         self._write(f"retry: {RETRY}\n\n")
 
@@ -105,7 +105,7 @@ class EventStream:
     def _write(self, text: str) -> None:
         if self._beat is not None:
             self._beat.cancel()
-        self._beat = self._clock.callLater(BEAT, self._heartbeat)
+        self._beat = self._clock.callLater(HEARTBEAT, self._heartbeat)
         self._request.write(text.encode())
 
     def _heartbeat(self) -> None:
@@ -113,15 +113,15 @@ class EventStream:
         self._write(":\n\n")  # an SSE comment, which clients ignore
 
     def pauseProducing(self) -> None:
-        """Pause the stream, and disconnect the client unless it catches up within `PATIENCE`."""
-        self._follower.pause()
+        """Pause, and disconnect the client unless it catches up within `CLIENT_TIMEOUT`."""
+        self._subscriber.pause()
         if self._overdue is None:
-            self._overdue = self._clock.callLater(PATIENCE, self._connection.abort)
+            self._overdue = self._clock.callLater(CLIENT_TIMEOUT, self._connection.abort)
 
     def resumeProducing(self) -> None:
         """Resume the stream from the journal once the client has caught up."""
         self._cancel_deadline()
-        self._follower.resume()
+        self._subscriber.resume()
 
     def _cancel_deadline(self) -> None:
         if self._overdue is not None and self._overdue.active():
@@ -131,7 +131,7 @@ class EventStream:
     def stopProducing(self) -> None:
         """Unsubscribe and cancel the timers, because the client has disconnected."""
         self._cancel_deadline()
-        self._follower.stop()
+        self._subscriber.stop()
         if self._beat is not None:
             self._beat.cancel()
             self._beat = None

@@ -30,7 +30,6 @@ from flip.monitoring.parts import RunningNode
 from flip.monitoring.status_types import MemberStatus, NodeStatus
 from flip.web.response import Response
 
-Status = NodeStatus  # alias for the released name
 # prometheus_client has no constant with this value in all supported versions.
 TEXT_FORMAT = b"text/plain; version=0.0.4; charset=utf-8"
 DROPPED = "dropped_"  # prefix of the counters of rejected packets
@@ -53,7 +52,7 @@ class MoveCounter:
         self._moves: Counter[tuple[str, str]] = Counter()
         self._unserved: defaultdict[str, float] = defaultdict(float)
 
-    def heed(self, event: Event) -> None:
+    def count(self, event: Event) -> None:
         """Count an event if it reports an acquisition."""
         about = event.about
         if is_takeover(event) and about.system is not None:
@@ -94,7 +93,7 @@ class Metrics:
         self._node = running
         self._status = status
         self._moves = MoveCounter()
-        self._follower: EventSubscriber | None = None
+        self._subscriber: EventSubscriber | None = None
         self._registry = CollectorRegistry(auto_describe=False)
         self._registry.register(self)
         ProcessCollector(registry=self._registry)
@@ -106,12 +105,12 @@ class Metrics:
 
     def begin(self) -> None:
         """Start counting moves."""
-        self._follower = self._node.parts.events.follow(self._moves.heed)
+        self._subscriber = self._node.parts.events.follow(self._moves.count)
 
     def stop(self) -> None:
         """Stop counting moves."""
-        if self._follower is not None:
-            self._follower.stop()
+        if self._subscriber is not None:
+            self._subscriber.stop()
 
     def describe(self) -> Iterable[Any]:
         """Return no descriptions, so that registration does not trigger a collection."""
@@ -144,9 +143,9 @@ class Metrics:
             "flip_hook_duration_seconds",
             "Duration of completed hook runs.",
             {
-                (name, event, "ok" if well else "failed"): took
+                (name, event, "ok" if succeeded else "failed"): took
                 for name, reconciler in node.reconciler.systems.items()
-                for (event, well), took in {**no_runs, **reconciler.durations}.items()
+                for (event, succeeded), took in {**no_runs, **reconciler.durations}.items()
             },
             ("system", "event", "result"),
         )
@@ -168,7 +167,7 @@ def _node(status: NodeStatus) -> Iterator[Any]:
     )
     for name, help_text, value in gauges:
         yield GaugeMetricFamily(name, help_text, value=float(value))
-    found = Counter[str](trouble["severity"] for trouble in status["troubles"])
+    found = Counter[str](problem["severity"] for problem in status["troubles"])
     problems = GaugeMetricFamily(
         "flip_troubles", "Current problems by severity.", labels=["severity"]
     )
@@ -179,8 +178,8 @@ def _node(status: NodeStatus) -> Iterator[Any]:
     yield problems
     labels = ["code", "severity", "subject"]
     active = GaugeMetricFamily("flip_alarm", "1 while the alarm is active.", labels=labels)
-    for trouble in status["troubles"]:
-        active.add_metric([trouble["code"], trouble["severity"], trouble["subject"]], 1)
+    for problem in status["troubles"]:
+        active.add_metric([problem["code"], problem["severity"], problem["subject"]], 1)
     yield active
 
 

@@ -30,8 +30,8 @@ RETRY = 10.0  # seconds between attempts to listen, and between checks of the TL
 # client can reconnect indefinitely, so accepting is paused as well.
 MOST_NEW = 100  # new connections per client within `WINDOW`
 WINDOW = 1.0  # seconds
-REST = 0.02  # seconds to pause accepting after a client exceeds `MOST_NEW`
-MANY = 16  # open connections at which such a client is rejected rather than delayed
+ACCEPT_PAUSE = 0.02  # seconds to pause accepting after a client exceeds `MOST_NEW`
+MOST_OPEN = 16  # open connections at which such a client is rejected rather than delayed
 
 _log = Logger()
 
@@ -70,7 +70,7 @@ class WebService(Service):
             else:
                 self._listener.site.begin()
         if http is not None and http.tls is not None and self._listener is not None:
-            unusable = self._listener.entrance.credentials.problem()
+            unusable = self._listener.wrapped.credentials.problem()
         alarms = self._node.parts.alarms
         alarms.set(AlarmCode.HTTP_UNAVAILABLE, unavailable)
         alarms.set(AlarmCode.TLS_UNUSABLE, unusable)
@@ -138,7 +138,7 @@ class WebService(Service):
             successor = self._site(http)
             yield
             listener.site.close()
-            listener.site, listener.entrance = successor
+            listener.site, listener.wrapped = successor
             return
         with ExitStack() as rollback:
             # A wildcard address conflicts with every other address on the same port.
@@ -177,9 +177,9 @@ class RateLimitedFactory(ServerFactory):
     noisy = False
     port: Port
 
-    def __init__(self, clock: IReactorTime, site: Any, entrance: Any) -> None:
+    def __init__(self, clock: IReactorTime, site: Any, wrapped: Any) -> None:
         self.site = site
-        self.entrance = entrance
+        self.wrapped = wrapped
         self._clock = clock
         self._new: Counter[str] = Counter()
         self._window: IDelayedCall | None = None
@@ -194,10 +194,10 @@ class RateLimitedFactory(ServerFactory):
         if self._new[host] > MOST_NEW:
             if self._rest is None:
                 self.port.stopReading()
-                self._rest = self._clock.callLater(REST, self._resume_accepting)
-            if self.site.connections.count(host) >= MANY:
+                self._rest = self._clock.callLater(ACCEPT_PAUSE, self._resume_accepting)
+            if self.site.connections.count(host) >= MOST_OPEN:
                 return None  # Twisted closes the connection without reading from it
-        return self.entrance.buildProtocol(addr)
+        return self.wrapped.buildProtocol(addr)
 
     def _forget(self) -> None:
         self._window = None

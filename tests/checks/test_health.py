@@ -17,7 +17,7 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.checks.check import PATIENCE
+from flip.checks.check import STUCK_AFTER
 from flip.checks.health import FAILS, UNKNOWN, HealthChecks
 from flip.config import Check
 from flip.errors import CheckFailed
@@ -181,7 +181,7 @@ class TimingTests(HealthCase):
 
     def test_unkillable_check_fails_repeatedly_and_no_other_starts(self) -> None:
         self.end(True)
-        self.pass_time(TIMEOUT + PATIENCE + (FALL - 1) * INTERVAL + 0.2)
+        self.pass_time(TIMEOUT + STUCK_AFTER + (FALL - 1) * INTERVAL + 0.2)
         assert_that([self.state(), self.prober.begun], equal_to([EligibilityState.UNFIT, 2]))
         assert_that(self.health.conditions["ip"].reason, contains_string("killed"))
         self.prober.pending.pop().callback(None)

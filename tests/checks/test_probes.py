@@ -22,7 +22,7 @@ from twisted.web.resource import Resource
 from twisted.web.server import Site
 
 from flip.checks.deadline import within
-from flip.checks.http import FAREWELL, LONGEST_BODY, HttpProbe
+from flip.checks.http import LIFETIME, LONGEST_BODY, HttpProbe
 from flip.checks.probes import Probes
 from flip.checks.tcp import LONGEST_ANSWER, TcpProbe, quiet
 from flip.config import Check
@@ -324,7 +324,7 @@ class HttpTests(ProbeCase):
             transport = self.connect()
             self.protocol.dataReceived(b"HTTP/1.1 200 OK" + payload)
             self.successResultOf(result)
-            self.reactor.advance(FAREWELL * TIMEOUT - 0.01)
+            self.reactor.advance(LIFETIME * TIMEOUT - 0.01)
             assert_that(transport.disconnected, equal_to(False))
             self.reactor.advance(0.01)
             self.reactor.advance(0)

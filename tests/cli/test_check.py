@@ -58,9 +58,7 @@ class CheckTests(CommandCase):
 
     def test_missing_ping_and_realtime_privileges_warn(self) -> None:
         self.patch(ping_socket, "complaint", lambda families: f"no sockets of {[*families]}")
-        self.patch(
-            realtime, "complaint", lambda priority: f"no priority {priority}" * (priority > 0)
-        )
+        self.patch(realtime, "problem", lambda priority: f"no priority {priority}" * (priority > 0))
         self.description |= {"witness": {"ping": ["10.0.0.1", "fd00::1"]}, "realtime": 5}
         assert_that(self.check(), equal_to(0))
         lines = self.out.getvalue().splitlines()

@@ -103,7 +103,7 @@ class CauseTests(ClusterTestCase):
         world.run(3)
         assert_that(world["n0"].standing("ip"), equal_to(EligibilityState.FIT))
         for id in world.machines:
-            cause = world[id].running_node.parts.moves._causes.of_plan("ip")
+            cause = world[id].running_node.parts.moves._causes.of_placement("ip")
             assert_that(cause.reason, equal_to("fit"), id)
 
     def test_release_without_quorum_is_attributed_to_isolation_or_stop(self) -> None:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from flip.alarms import Severity
 from flip.errors import AddressError
 from flip.kernel.interface import Address
-from flip.monitoring.problems import troubles
+from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
 from flip.simulation.faults import read
 from flip.simulation.faults.schedule import schedule_faults
@@ -151,7 +151,7 @@ class MutingTests(ClusterTestCase):
         world = self.started()
 
         def alarms():
-            return {one.code: one.severity for one in troubles(status(world[OLD].node.parts))}
+            return {one.code: one.severity for one in find_problems(status(world[OLD].node.parts))}
 
         with patch.object(SimulatedKernel, "mute", side_effect=AddressError("no nf_tables")):
             self.block_gossip(world, OLD)

@@ -18,7 +18,7 @@ from twisted.internet.protocol import Factory, Protocol
 
 from flip.errors import UnknownProtocolVersion
 from flip.membership.member import WITNESS
-from flip.monitoring.problems import troubles
+from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
 from flip.simulation.faults import read
 from flip.simulation.faults.schedule import schedule_faults
@@ -73,7 +73,7 @@ class RefusalCase(ReconfigurationCase):
         assert_that(acquired(world["n1"]), empty())
         assert_that(holdings(world), equal_to({"n0": ALL, "n1": set()}))
         assert_that(self.node("n1").parts.membership.roster["n0"].votes, empty())
-        first, *_ = found = troubles(status(self.node("n1").parts))
+        first, *_ = found = find_problems(status(self.node("n1").parts))
         assert_that(first.line, contains_string(cause))
         assert_that([one.code for one in found], equal_to(["node-rejected"]))
 

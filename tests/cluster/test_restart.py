@@ -478,5 +478,5 @@ class CarriedStateTests(RestartTestCase):
         self.world = world = self.cluster(system(exclusive=True))
         world.start()
         world.run(1)
-        until = world["flip2"].running_node.parts.silence.until
+        until = world["flip2"].running_node.parts.hold_down.until
         assert_that(self.restart("flip2").silence.until, close_to(until, 0.001))

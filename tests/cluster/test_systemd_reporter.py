@@ -94,7 +94,7 @@ class ReporterTests(ClusterTestCase):
         world["flip2"].reboot()
         world["flip2"].lose_disk()
         self.await_ready(world, self.start(world, "flip2"), STARTUP_LIMIT / 2)
-        assert_that(world["flip2"].running_node.parts.silence.alarm, equal_to(""))
+        assert_that(world["flip2"].running_node.parts.hold_down.alarm, equal_to(""))
 
     def test_lone_node_reports_ready_without_quorum_after_a_wait(self):
         """The node must not block the boot."""

@@ -111,7 +111,7 @@ class LossTests(VerdictCase):
         world.run(5)
         older = status(world["n0"].running_node.parts)
         del older["risks"]
-        assert_that([one.code for one in problems.troubles(older)], equal_to(["node-stopped"]))
+        assert_that([one.code for one in problems.find_problems(older)], equal_to(["node-stopped"]))
 
     def test_five_nodes_are_at_risk_with_two_stopped_but_not_with_one(self):
         world = self.healthy(trio(5))

@@ -20,8 +20,8 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from flip.control.client import request
 from flip.control.server import (
+    CLIENT_TIMEOUT,
     MAX_CONNECTIONS,
-    PATIENCE,
     ControlFactory,
     ControlProtocol,
     ControlService,
@@ -90,7 +90,7 @@ class ControlProtocolTests(SynchronousTestCase):
 
     def test_deferred_result_has_no_time_limit(self) -> None:
         self.connection.dataReceived(b'{"command": "slow"}\n')
-        self.clock.advance(10 * PATIENCE)
+        self.clock.advance(10 * CLIENT_TIMEOUT)
         assert_that(self.transport.value(), equal_to(b""))
         self.slow.callback([1])
         assert_that(self.answer()["result"], equal_to([1]))
@@ -144,13 +144,13 @@ class ControlProtocolTests(SynchronousTestCase):
         assert_that(self.transport.disconnected, equal_to(True))
 
     def test_client_that_sends_nothing_is_disconnected(self) -> None:
-        self.clock.advance(PATIENCE)
+        self.clock.advance(CLIENT_TIMEOUT)
         assert_that(self.transport.disconnected, equal_to(True))
 
     def test_client_that_does_not_read_is_disconnected(self) -> None:
         self.connection.dataReceived(b'{"command": "echo"}\n')
         assert_that(self.transport.disconnected, equal_to(False))
-        self.clock.advance(PATIENCE)
+        self.clock.advance(CLIENT_TIMEOUT)
         assert_that(self.transport.disconnected, equal_to(True))
 
     def test_connection_limit_is_enforced_until_one_closes(self) -> None:

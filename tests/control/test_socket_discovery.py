@@ -14,7 +14,13 @@ from twisted.internet.defer import inlineCallbacks
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from flip.control.server import ControlService
-from flip.control.socket_discovery import VARIABLE, DiscoveredSockets, directories, leave_link, look
+from flip.control.socket_discovery import (
+    VARIABLE,
+    DiscoveredSockets,
+    create_link,
+    directories,
+    discover,
+)
 
 USER = os.geteuid()
 
@@ -54,16 +60,16 @@ class LookTests(SynchronousTestCase):
         return path
 
     def test_missing_directory_yields_no_sockets(self) -> None:
-        assert_that(look([self.directory], USER), equal_to(DiscoveredSockets([], [])))
+        assert_that(discover([self.directory], USER), equal_to(DiscoveredSockets([], [])))
 
     def test_sockets_and_links_are_found_once_and_stale_ones_set_apart(self) -> None:
         here = self.socket(self.directory / "web1.sock")
         there = self.socket(self.root / "control")
         killed = self.socket(self.root / "killed", listens=False)
         for control in (here, there, there, killed, self.root / "gone"):
-            leave_link(self.directory, control)
+            create_link(self.directory, control)
         (self.directory / "README").touch()
-        answering, silent = look([self.directory, self.directory], USER)
+        answering, silent = discover([self.directory, self.directory], USER)
         assert_that({*answering}, equal_to({here, there}))
         assert_that(silent, equal_to([killed]))
         assert_that(len(answering), equal_to(2))
@@ -71,17 +77,17 @@ class LookTests(SynchronousTestCase):
     def test_adding_a_link_removes_only_dangling_links(self) -> None:
         killed = self.socket(self.root / "killed", listens=False)
         for control in (self.root / "gone", killed, self.socket(self.root / "control")):
-            leave_link(self.directory, control)
+            create_link(self.directory, control)
         left = {link.readlink() for link in self.directory.iterdir()}
         assert_that(left, equal_to({killed, self.root / "control"}))
 
     def test_other_users_directory_in_a_shared_parent_is_ignored(self) -> None:
         self.socket(self.directory / "web1.sock")
         self.root.chmod(0o1777)
-        assert_that(len(look([self.directory], USER).answering), equal_to(1))
+        assert_that(len(discover([self.directory], USER).answering), equal_to(1))
         if USER == 0:  # only root can change a directory's owner
             os.chown(self.directory, 12345, -1)
-            assert_that(look([self.directory], 7), equal_to(DiscoveredSockets([], [])))
+            assert_that(discover([self.directory], 7), equal_to(DiscoveredSockets([], [])))
 
 
 class ServiceLinkTests(TestCase):
@@ -93,10 +99,10 @@ class ServiceLinkTests(TestCase):
         self.addCleanup(rmtree, root)
         service = ControlService(reactor, root / "one", {}, root / "run")
         service.startService()
-        assert_that(look([root / "run"], USER).answering, equal_to([root / "one"]))
+        assert_that(discover([root / "run"], USER).answering, equal_to([root / "one"]))
         with service.moving(root / "two"):
             pass
-        assert_that(look([root / "run"], USER).answering, equal_to([root / "two"]))
+        assert_that(discover([root / "run"], USER).answering, equal_to([root / "two"]))
         yield service.stopService()
         assert_that([*(root / "run").iterdir()], empty())
 

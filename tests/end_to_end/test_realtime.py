@@ -30,7 +30,7 @@ class RealtimeTests(DaemonTestCase):
     """Real-time scheduling is permitted."""
 
     def setUp(self) -> None:
-        missing = realtime.complaint(PRIORITY)
+        missing = realtime.problem(PRIORITY)
         if missing is not None:
             self.skipTest(missing)
 
@@ -114,5 +114,5 @@ class CapabilityTests(SynchronousTestCase):
     """The detection of CAP_SYS_NICE."""
 
     def test_permitted_root_process_detects_its_capability(self) -> None:
-        if os.geteuid() == 0 and realtime.complaint(PRIORITY) is None:
+        if os.geteuid() == 0 and realtime.problem(PRIORITY) is None:
             assert_that(realtime._capable(), equal_to(True))

@@ -8,7 +8,7 @@ from hamcrest import assert_that, contains_string, equal_to, starts_with
 
 from flip.control.socket_discovery import VARIABLE
 from flip.demo.scenario import ALL_ACTIVE
-from flip.monitoring.problems import Severity, severity, troubles
+from flip.monitoring.problems import Severity, find_problems, severity
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.cluster import Cluster
 
@@ -56,6 +56,6 @@ class LostQuorumTests(DaemonTestCase):
 
         def reached() -> bool:
             status = cluster.status(id)
-            return status is not None and severity(troubles(status)) is expected
+            return status is not None and severity(find_problems(status)) is expected
 
         cluster.wait(reached, 20, f"{id} reports {expected.name}")

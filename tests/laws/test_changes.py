@@ -243,7 +243,7 @@ def play(seed):
         world.run(states.STABLE)
         before, excluded = derived.snapshot(node), exclusions(world)
         old_terms = {id: terms(one) for id, one in running(world).items()}
-        in_hold_down = any(one.node.parts.silence.alarm for one in running(world).values())
+        in_hold_down = any(one.node.parts.hold_down.alarm for one in running(world).values())
         resources.forget()
         renamed = names(state.file, change.file)
         for machine in world.machines.values():

@@ -16,9 +16,10 @@ from flip.journal.journal import EventDetails
 from flip.journal.store import NOTHING
 from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
-from flip.monitoring.notify import LAST_WORDS, MOST_RUNNING, MOST_WAITING, PAUSE, Notifier
+from flip.monitoring.notify import MOST_RUNNING, MOST_WAITING, STOP_TIMEOUT, Notifier
 from flip.programs.call import EventCall, Hook, HookResult
 from flip.programs.listing import ResourceListing
+from flip.programs.queue import DELAY
 from tests.reconciler.fakes import open_journal
 
 MAIL, ROUTE = Hook("mail", ("/bin/mail",)), Hook("route", ("/bin/route",))
@@ -86,7 +87,7 @@ class NotifierTests(SynchronousTestCase):
 
     def delivered(self) -> list[tuple[str, str]]:
         """Advance time, and return the program and text of each call since the last time."""
-        self.clock.pump([0, PAUSE])
+        self.clock.pump([0, DELAY])
         delivered, self.programs.delivered = self.programs.delivered, []
         return delivered
 
@@ -262,7 +263,7 @@ class NotifierTests(SynchronousTestCase):
         self.events.stop()
         stopped = self.notifier.stopService()
         with capturedLogs() as logs:
-            self.clock.advance(LAST_WORDS)
+            self.clock.advance(STOP_TIMEOUT)
         self.successResultOf(stopped)
         assert_that(self.programs.ended)
         assert_that(logs[0]["count"], equal_to(2))

@@ -9,7 +9,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_entries
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.alarms import Alarm, AlarmCode
-from flip.monitoring.problems import Severity, headline, severity, troubles
+from flip.monitoring.problems import Severity, find_problems, headline, severity
 from tests.cli.test_status import MEMBER, STATUS
 from tests.cluster.case import ONE, TWO, ClusterTestCase
 from tests.matchers import all_of, contains_exactly, is_not
@@ -24,7 +24,7 @@ class ClusterProblemTests(ClusterTestCase):
         world.run(10)
         for id in ("flip", "flip2"):
             status = ask(world, id)
-            assert_that(troubles(status), empty())
+            assert_that(find_problems(status), empty())
             line = "healthy: 3 of 3 nodes online, all 2 data points served"
             assert_that(headline(status, []), equal_to(line))
 
@@ -34,7 +34,7 @@ class ClusterProblemTests(ClusterTestCase):
         world["flip2"].kill()
         world.run(31)
         status = ask(world, "flip")
-        found = troubles(status)
+        found = find_problems(status)
         assert_that([one.kind for one in found], equal_to(["no-quorum", "unserved"]))
         assert_that(severity(found), equal_to(Severity.CRITICAL))
         assert_that(
@@ -57,7 +57,7 @@ class ClusterProblemTests(ClusterTestCase):
         assert node is not None
         node.parts.membership.confirm_down(["flip1", "flip2"])
         world.run(10)
-        found = troubles(ask(world, "flip"))
+        found = find_problems(ask(world, "flip"))
         assert_that({one.kind for one in found}, equal_to({"alarm"}))
         assert_that(severity(found), equal_to(Severity.WARNING))
 
@@ -65,7 +65,7 @@ class ClusterProblemTests(ClusterTestCase):
         world = self.example_cluster()
         world["flip1"].kill()
         world.run(10)
-        found, *risks = troubles(ask(world, "flip"))
+        found, *risks = find_problems(ask(world, "flip"))
         assert_that([one.code for one in risks], equal_to(["no-standby", "quorum-at-risk"]))
         text = "flip1 is down. If one more node fails, its resources cannot fail over"
         remedy = "Start flip on flip1"
@@ -83,7 +83,7 @@ class ClusterProblemTests(ClusterTestCase):
         world["flip"].kill()
         world.run(10)
         status = ask(world, "flip1")
-        found = troubles(status)
+        found = find_problems(status)
         assert_that(found[0].text, equal_to(f"ip: no node serves {ONE}"))
         assert_that(found[0].severity, equal_to(Severity.CRITICAL))
 
@@ -93,20 +93,22 @@ class ClusterProblemTests(ClusterTestCase):
         world["flip1"].failing.add(("alive", TWO))
         world.start()
         world.run(15)
-        assert_that([one.code for one in troubles(ask(world, "flip2"))], equal_to(["no-standby"]))
+        assert_that(
+            [one.code for one in find_problems(ask(world, "flip2"))], equal_to(["no-standby"])
+        )
         world["flip1"].failing.add(("alive", ONE))
         world["flip"].kill()
         world.run(10)
         text = f"ip: no node serves {TWO}, {ONE}"
-        assert_that(troubles(ask(world, "flip2"))[0].text, equal_to(text))
+        assert_that(find_problems(ask(world, "flip2"))[0].text, equal_to(text))
 
     def test_lone_node_reports_starting_and_later_no_quorum(self) -> None:
         world = self.cluster()
         world.start("flip")
         world.run(1)
-        assert_that([one.kind for one in troubles(ask(world, "flip"))], equal_to(["starting"]))
+        assert_that([one.kind for one in find_problems(ask(world, "flip"))], equal_to(["starting"]))
         world.run(20)
-        assert_that(troubles(ask(world, "flip"))[0].kind, equal_to("no-quorum"))
+        assert_that(find_problems(ask(world, "flip"))[0].kind, equal_to("no-quorum"))
 
 
 class OlderStatusProblemTests(SynchronousTestCase):
@@ -120,11 +122,11 @@ class OlderStatusProblemTests(SynchronousTestCase):
         self.status["active_alarms"] = [Alarm(AlarmCode.NODE_REJECTED, "refused").plain()]
         for unserved, expected in (([], Severity.WARNING), ([ONE], Severity.CRITICAL)):
             self.status["data"] = {"ip": {"points": 1, "unserved": unserved, "twice": []}}
-            first = troubles(self.status)[0]
+            first = find_problems(self.status)[0]
             assert_that((first.code, first.severity), equal_to(("node-rejected", expected)))
 
     def lines(self) -> list[str]:
-        return [str(one) for one in troubles(self.status)]
+        return [str(one) for one in find_problems(self.status)]
 
     def test_healthy_headline_omits_data_points(self) -> None:
         assert_that(self.lines(), empty())
@@ -136,7 +138,7 @@ class OlderStatusProblemTests(SynchronousTestCase):
         self.status["health"] = 8
         for id in ("flip", "flip2"):
             self.status["members"][id] |= {"reachable": False, "last_ack": 31.0}
-        (problem,) = troubles(self.status)
+        (problem,) = find_problems(self.status)
         assert_that(problem.code, equal_to("no-quorum"))
         assert_that(problem.text, contains_string("1 of 3"))
 
@@ -146,7 +148,7 @@ class OlderStatusProblemTests(SynchronousTestCase):
 
     def test_stopped_peer_is_reported_only_if_no_spare_remains(self) -> None:
         self.status["members"]["flip2"] |= {"state": "left", "reachable": None}
-        (problem,) = troubles(self.status)
+        (problem,) = find_problems(self.status)
         assert_that((problem.code, problem.subject), equal_to(("node-stopped", "flip2")))
         assert_that(problem.text, contains_string("one more"))
         self.status["members"] |= {"a": dict(MEMBER), "b": dict(MEMBER)}
@@ -160,7 +162,7 @@ class OlderStatusProblemTests(SynchronousTestCase):
         self.status["alarms"] = ["ip: alive kept failing here, so others serve its data"]
         assert_that(self.lines(), equal_to(self.status["alarms"]))
         ip["check"] = {"fit": False, "for": 3.0, "reason": "refused"}
-        problem = troubles(self.status)[0]
+        problem = find_problems(self.status)[0]
         assert_that(problem.code, equal_to("check-failed"))
         assert_that(problem.text, contains_string("refused"))
 
@@ -171,7 +173,7 @@ class OlderStatusProblemTests(SynchronousTestCase):
             Alarm(AlarmCode.NODE_REMOVED, "y"),
         ]
         self.status |= {"in_touch": False, "active_alarms": [one.plain() for one in alarms]}
-        found = [(one.code, one.severity) for one in troubles(self.status)]
+        found = [(one.code, one.severity) for one in find_problems(self.status)]
         assert_that(
             found, equal_to([("lease-expired", 2), ("release-failed", 1), ("node-removed", 1)])
         )
@@ -180,7 +182,7 @@ class OlderStatusProblemTests(SynchronousTestCase):
         """The remedy for quorum loss would be to confirm all peers down."""
         alarm = "this server was taken out of the cluster: stop it"
         self.status |= {"in_touch": False, "settled": False, "alarms": [alarm]}
-        assert_that([one.text for one in troubles(self.status)], equal_to([alarm]))
+        assert_that([one.text for one in find_problems(self.status)], equal_to([alarm]))
 
     def test_possible_split_brain_is_listed_first(self) -> None:
         twice = "job: a may be served TWICE: its lease is over"

@@ -11,7 +11,7 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.process.preflight import complaints
+from flip.process.preflight import problems
 from tests.matchers import has_entries
 
 NOBODY = 65534
@@ -31,7 +31,7 @@ class PathTests(SynchronousTestCase):
 
     def problems(self) -> dict[str, str]:
         """Return the problems, by setting."""
-        return complaints(self.state, self.control)
+        return problems(self.state, self.control)
 
     def leave_socket(self) -> socket.socket:
         """Bind the control socket; unless it listens, it looks like that of a killed node."""
@@ -50,13 +50,13 @@ class PathTests(SynchronousTestCase):
         assert_that(self.problems(), empty())
         assert_that(os.listdir(self.run), equal_to(["node.sock"]))
         nowhere = self.root / "not" / "yet"
-        assert_that(complaints(nowhere / "state", nowhere / "control"), empty())
+        assert_that(problems(nowhere / "state", nowhere / "control"), empty())
         assert_that((self.root / "not").exists(), equal_to(False))
 
     def test_file_in_place_of_a_socket_or_directory_is_reported(self) -> None:
         self.control.touch()
         assert_that(self.problems(), has_entries(control=contains_string("not a socket")))
-        found = complaints(self.control / "state", self.control / "control")
+        found = problems(self.control / "state", self.control / "control")
         expected = contains_string(f"{self.control} is not a directory")
         assert_that(found, has_entries(state_dir=expected, control=expected))
 

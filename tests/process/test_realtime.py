@@ -67,14 +67,14 @@ class EnterTests(SynchronousTestCase):
         assert_that(self.requests, equal_to([(0, policy, 10)]))
 
     def test_priority_0_requests_nothing(self) -> None:
-        assert_that([realtime.enter(0), realtime.complaint(0)], equal_to([None, None]))
+        assert_that([realtime.enter(0), realtime.problem(0)], equal_to([None, None]))
         assert_that(self.requests, equal_to([]))
 
     def test_check_runs_in_another_thread(self) -> None:
         """With RLIMIT_RTPRIO alone, the main thread could not restore its policy."""
         threads: list[threading.Thread] = []
         self.patch(os, "sched_setscheduler", lambda *_: threads.append(threading.current_thread()))
-        assert_that(realtime.complaint(10), none())
+        assert_that(realtime.problem(10), none())
         assert_that([thread is threading.main_thread() for thread in threads], equal_to([False]))
 
     def test_missing_permission_is_reported_with_the_current_limit(self) -> None:
@@ -86,7 +86,7 @@ class EnterTests(SynchronousTestCase):
             " (systemd: LimitRTPRIO=10)"
         )
         assert_that(realtime.enter(10), equal_to(expected))
-        assert_that(realtime.complaint(10), equal_to(expected))
+        assert_that(realtime.problem(10), equal_to(expected))
 
     def test_refusal_despite_the_capability_points_to_the_cgroup(self) -> None:
         self.refusal = PermissionError(errno.EPERM, "Operation not permitted")

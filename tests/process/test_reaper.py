@@ -65,9 +65,9 @@ class OrphanTests(SynchronousTestCase):
         reaps: list[None] = []
         self.patch(reaper, "reap", lambda: reaps.append(None))
         clock = Clock()
-        reaper.adopt(clock)
+        reaper.start_reaping(clock)
         assert_that(clock.getDelayedCalls(), empty())
-        self.patch(os, "getpid", lambda: reaper.FIRST)
-        reaper.adopt(clock)
+        self.patch(os, "getpid", lambda: reaper.INIT_PID)
+        reaper.start_reaping(clock)
         clock.pump([reaper.PAUSE] * 3)
         assert_that(len(reaps), equal_to(3))

@@ -18,7 +18,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.process import signals
 from flip.process.output import Output
-from flip.process.signals import CRASHES, HARMLESS, SAME_WISH, Signals
+from flip.process.signals import CRASHES, HARMLESS, REPEAT_WINDOW, Signals
 
 IGNORED_BY_PYTHON = {Signal.SIGPIPE, Signal.SIGXFSZ}
 
@@ -123,10 +123,10 @@ class SignalTests(SynchronousTestCase):
 
     def test_second_sigint_exits_at_once_unless_it_follows_immediately(self) -> None:
         """Wrappers forward Ctrl-C, so one key press can arrive twice."""
-        for self.now in (0.0, SAME_WISH / 2):
+        for self.now in (0.0, REPEAT_WINDOW / 2):
             self.send(signal.SIGINT)
         assert_that(self.exits, empty())
-        self.now = SAME_WISH
+        self.now = REPEAT_WINDOW
         self.send(signal.SIGINT)
         assert_that(self.reactor.stopped_by, equal_to([signal.SIGINT]))
         assert_that(self.exits, equal_to([130]))

@@ -10,10 +10,10 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.web.connection import (
+    CLIENT_TIMEOUT,
     LONGEST_BODY,
     LONGEST_HEAD,
     MOST_CONNECTIONS,
-    PATIENCE,
     PIECE,
     Connection,
     Connections,
@@ -79,7 +79,7 @@ class ConnectionTests(SynchronousTestCase):
 
     def test_client_that_trickles_its_request_times_out(self) -> None:
         client = Client(self.site)
-        for byte in (GET % b"/")[: int(PATIENCE) - 1]:
+        for byte in (GET % b"/")[: int(CLIENT_TIMEOUT) - 1]:
             client.send(bytes([byte]))
             self.site.clock.advance(1)
         assert_that(client.ended, equal_to(False))
@@ -104,7 +104,7 @@ class ConnectionTests(SynchronousTestCase):
         client.connection.resumeProducing()
         assert_that(client.answer().body, has_length(10 * PIECE))
         # Some of it may still wait in the kernel of either side.
-        self.site.clock.advance(PATIENCE)
+        self.site.clock.advance(CLIENT_TIMEOUT)
         assert_that(client.disconnected, equal_to(True))
 
     def test_disconnect_during_a_response_leaves_nothing_behind(self) -> None:

@@ -13,8 +13,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.values import Http
 from flip.monitoring.events import LARGEST, PAGE, EventLog
-from flip.web.connection import MOST_STREAMS, PATIENCE
-from flip.web.events import BEAT
+from flip.web.connection import CLIENT_TIMEOUT, MOST_STREAMS
+from flip.web.events import HEARTBEAT
 from flip.web.site import Site
 from tests.reconciler.fakes import open_journal
 from tests.web.client import Client, ParsedResponse, get
@@ -97,7 +97,7 @@ class EventsTests(SynchronousTestCase):
         assert_that(client.answer().headers["Content-Type"], equal_to("text/event-stream"))
         self.note("a", "b\n<c>")
         assert_that(self.received(client), equal_to(["a", "b\n<c>"]))
-        self.clock.pump([PATIENCE] * 3)
+        self.clock.pump([CLIENT_TIMEOUT] * 3)
         assert_that(client.ended, equal_to(False))
 
     def test_resumed_stream_has_no_gaps_or_duplicates(self) -> None:
@@ -129,7 +129,7 @@ class EventsTests(SynchronousTestCase):
     def test_idle_stream_sends_a_heartbeat_comment(self) -> None:
         client = self.follow()
         before = len(client.value())
-        self.clock.advance(BEAT)
+        self.clock.advance(HEARTBEAT)
         assert_that(client.value()[before:], equal_to(b":\n\n"))
 
     def test_paused_stream_catches_up_or_times_out(self) -> None:
@@ -142,7 +142,7 @@ class EventsTests(SynchronousTestCase):
         self.clock.advance(0)
         assert_that(self.received(client), equal_to(["a", "b"]))
         client.connection.pauseProducing()
-        self.clock.advance(PATIENCE)
+        self.clock.advance(CLIENT_TIMEOUT)
         assert_that(client.disconnected, equal_to(True))
         assert_that(self.clock.calls, empty())
 

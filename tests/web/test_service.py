@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.values import Http, Tls
 from flip.errors import CannotListen
-from flip.web.service import MOST_NEW, REST, RETRY, WINDOW, WebService
+from flip.web.service import ACCEPT_PAUSE, MOST_NEW, RETRY, WINDOW, WebService
 from tests.alarms import Alarms
 from tests.web.certificates import write_pem
 from tests.web.client import Client, get
@@ -110,7 +110,7 @@ class WebServiceTests(SynchronousTestCase):
         assert_that(factory.buildProtocol(greedy), none())
         assert_that(self.reactor.paused, equal_to({HERE.place}))
         assert_that(factory.buildProtocol(patient), not_none())
-        self.reactor.advance(REST)
+        self.reactor.advance(ACCEPT_PAUSE)
         assert_that(self.reactor.paused, empty())
         self.reactor.advance(WINDOW)
         assert_that(factory.buildProtocol(greedy), not_none())
@@ -124,7 +124,7 @@ class WebServiceTests(SynchronousTestCase):
             Client(self.reactor.open[HERE.place]).abortConnection()
             if self.reactor.paused:
                 waited += 1
-                self.reactor.advance(REST)
+                self.reactor.advance(ACCEPT_PAUSE)
         assert_that(waited, equal_to(3))
 
     def test_new_host_names_apply_on_the_same_port(self) -> None:

@@ -46,7 +46,7 @@ def run(args: argparse.Namespace) -> int:
 def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
     """Return the exit status, the summary and the performance data."""
     from flip.control.client import request
-    from flip.monitoring.problems import headline, severity, troubles
+    from flip.monitoring.problems import find_problems, headline, severity
     from flip.monitoring.status_types import read
 
     errors = io.StringIO()
@@ -62,17 +62,17 @@ def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
         return CRITICAL if silent else UNKNOWN, explained(error), ""
     except FlipError as error:
         return UNKNOWN, str(error), ""
-    found = troubles(status)
+    found = find_problems(status)
     more = f" (and {len(found) - 1} more: flip status)" if len(found) > 1 else ""
     return severity(found), f"{headline(status, found)}{more}", _performance_data(status)
 
 
 def _performance_data(status: Any) -> str:
-    from flip.monitoring.problems import there
+    from flip.monitoring.problems import online_count
 
     data = status.get("data", {}).values()
     points = sum(system["points"] for system in data)
     unserved = sum(len(system["unserved"]) for system in data)
     configured = len(status["members"]) + len(status.get("absent", ()))
-    servers = f"servers={there(status)};;;0;{configured}"
+    servers = f"servers={online_count(status)};;;0;{configured}"
     return f"{servers} unserved={unserved};;;0;{points}" if points else servers

@@ -117,9 +117,9 @@ def show(status: Status, page: Page, *, verbose: bool = False) -> None:
 def _show_verdict(status: Status, page: Page) -> None:
     """Print that the cluster is healthy, or each problem with its remedy, worst first."""
     from flip.alarms import Severity
-    from flip.monitoring.problems import headline, troubles
+    from flip.monitoring.problems import find_problems, headline
 
-    found = troubles(status)
+    found = find_problems(status)
     if not found:
         page.line(Cell(headline(status, found), "green"))
     for problem in found:

@@ -230,7 +230,7 @@ def _not_permitted(config: Config) -> list[Problem]:
     """Return warnings for permissions that this user lacks; the node's user may have them."""
     from flip.membership import ping
 
-    unusable = preflight.complaints(config.state_dir, config.control)
+    unusable = preflight.problems(config.state_dir, config.control)
     found = [
         ValidationIssue((name,), f"cannot be used: {why}").problem for name, why in unusable.items()
     ]
@@ -248,7 +248,7 @@ def _not_permitted(config: Config) -> list[Problem]:
         missing = ping.complaint(families)
         if missing is not None:
             found.append(ValidationIssue(("witness",), f"cannot be pinged here: {missing}").problem)
-    missing = realtime.complaint(config.realtime)
+    missing = realtime.problem(config.realtime)
     if missing is not None:
         found.append(ValidationIssue(("realtime",), f"not permitted here: {missing}").problem)
     return found

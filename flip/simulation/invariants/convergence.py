@@ -175,5 +175,5 @@ def _pending(machine: Machine) -> Iterator[str]:
         yield f"{machine.id} is releasing resources of an earlier configuration"
     if not parts.state_hooks.idle:
         yield f"{machine.id} has state hooks to run"
-    if parts.silence.alarm:
-        yield f"{machine.id}: {parts.silence.alarm}"
+    if parts.hold_down.alarm:
+        yield f"{machine.id}: {parts.hold_down.alarm}"

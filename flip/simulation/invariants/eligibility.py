@@ -285,7 +285,7 @@ def releases_alone(machine: Machine, point: Point) -> bool:
     if reconciler is None:
         return False  # left by an earlier run; the system is no longer configured
     holding = reconciler.holdings.get(point[1])
-    permit = parts.grants.rights.get(point[0])
+    permit = parts.lease_client.rights.get(point[0])
     return (
         point in machine.served
         and not reconciler.ending

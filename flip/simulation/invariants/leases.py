@@ -42,7 +42,7 @@ class LeaseStability(Invariant):
             return
         if (machine.id, (call.system, call.datum)) in self._failed:
             return
-        permit = machine.node.parts.grants.rights.get(call.system)
+        permit = machine.node.parts.lease_client.rights.get(call.system)
         if permit is None or not permit.lapsed(call.datum):
             return
         if not machine.exclusive(call.system):

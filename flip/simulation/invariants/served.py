@@ -260,5 +260,7 @@ def _granting(system: System) -> object:
 def _cannot_vote(machine: Machine) -> bool:
     parts = machine.running_node.parts
     return (
-        bool(parts.silence.alarm) or parts.lease_server.voter.barred() or not machine.disk.writable
+        bool(parts.hold_down.alarm)
+        or parts.lease_server.voter.barred()
+        or not machine.disk.writable
     )
