@@ -725,6 +725,7 @@ RENAMED = {
     "flip.simulation.faults.clocks.Step": "ClockStep",
     "flip.simulation.faults.processes.Kill": "Sigkill",
     "flip.simulation.hooks.Hooks": "SimulatedHooks",
+    "flip.simulation.kernel.SimulatedRoutes.there": "installed",
     "flip.simulation.invariants.Diagnosed": "FailureDetected",
     "flip.simulation.invariants.Heirs": "LiveNextOwner",
     "flip.simulation.invariants.Lapsed": "LeaseExpiry",

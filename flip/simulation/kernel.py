@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from functools import partial
 
 from twisted.internet.defer import Deferred, succeed
+from twisted.internet.interfaces import IReactorTime
 
 from flip.errors import AddressError
 from flip.kernel.addressing.watch import ChangeNotifier
@@ -26,6 +27,7 @@ from flip.kernel.netlink.rtnetlink import pack
 from flip.kernel.readers import TimeSlicer
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
+from flip.simulation.stack import Stack
 
 AT_ONCE = 50  # changes per system call
 PROBE_LIMIT = 0.2  # seconds to wait for a reply to an address probe
@@ -34,29 +36,25 @@ OWN_MAC = "02:00:00:00:00:00"  # answers for the address of any machine
 _Results = list[AddressError | None]
 
 
-class SimulatedKernel:
-    """A client that sends changes to the machine's network stack and receives its notifications.
+class StackClient:
+    """The part of a `Kernel` that stays on the host: it changes a `Stack`, and mirrors it.
 
     As in a real process, the first `AT_ONCE` changes are applied synchronously, and the rest in
-    batches interleaved with other events. Notifications queue up while the process is frozen and
-    are dropped once it is dead. After a socket overrun (`Machine.overruns`), the full state is read
-    again. Observers are notified through `flip.kernel.addressing.watch`, as in production.
+    batches interleaved with other events. Observers are notified through
+    `flip.kernel.addressing.watch`, as in production. Subclasses add the neighbours.
     """
 
-    def __init__(self, machine: Machine, reactor: VirtualReactor) -> None:
-        self._machine = machine
-        self._stack = machine.stack
-        self._reactor = reactor
+    def __init__(self, stack: Stack, clock: IReactorTime) -> None:
+        self._stack = stack
         self._addresses: dict[Address, Assigned] = {}
         self._links: dict[str, Link] = {}
-        self._notifier = ChangeNotifier(reactor, TimeSlicer(reactor), self._addresses, self._links)
+        self._notifier = ChangeNotifier(clock, TimeSlicer(clock), self._addresses, self._links)
         self._pending: dict[Deferred[_Results], tuple[_Results, int]] = {}
         self._running = False
 
     def start(self) -> Deferred[None]:
         self._stack.remove_empty_macvlans()
         self._stack.watch(self)
-        self._reactor.at_end.append(self._disconnect)
         self._running = True
         self._addresses.update(self._stack.dump())
         self._links.update(self._stack.links)
@@ -116,25 +114,8 @@ class SimulatedKernel:
     def links(self) -> Mapping[str, Link]:
         return self._links
 
-    def announce(
-        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
-    ) -> Deferred[None]:
-        if notice not in (None, AnnouncementKind.REQUEST):
-            return succeed(None)  # simulated neighbours act only on the first kind
-        for address in addresses:
-            link = self._stack.links.get(address.interface)
-            if link is not None and link.up and link.announces:
-                self._machine.announce(address)
-        return succeed(None)
-
     def refresh(self, macvlan: Macvlan) -> Deferred[None]:
         return succeed(None)  # the simulated network has no switches
-
-    def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
-        return self._wait(address, answers(self._machine, address.ip))
-
-    def resolve(self, address: Address, source: str | None) -> Deferred[str | None]:
-        return self._wait(address, replies(self._machine, address))
 
     def hear_requests(self, heard: Callable[[str, bytes, bytes], None] | None) -> None:
         def queue(interface: str, mac: bytes, ip: bytes) -> None:
@@ -142,23 +123,6 @@ class SimulatedKernel:
                 self._enqueue(partial(heard, interface, mac, ip))
 
         self._stack.requested = heard and queue
-
-    def _wait(self, address: Address, coming: Iterator[tuple[float, str]]) -> Deferred[str | None]:
-        link = self._stack.links.get(address.interface)
-        if link is None or not link.up or not link.announces:
-            return succeed(None)
-        found: Deferred[str | None] = Deferred()
-        limit = self._reactor.callLater(PROBE_LIMIT, found.callback, None)
-
-        def on_reply(mac: str) -> None:
-            if limit.active():
-                limit.cancel()
-                found.callback(mac)
-
-        for after, mac in coming:
-            arrives = partial(self._reactor.deliver, partial(on_reply, mac))
-            self._machine.world.schedule(after, arrives)
-        return found
 
     def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
         self._stack.muted = frozenset(entirely)  # a simulated kernel sends no requests
@@ -227,9 +191,8 @@ class SimulatedKernel:
         self._notify(lambda: self._learn_link(name, link))
 
     def _notify(self, callback: Callable[[], None]) -> None:
-        overruns = self._machine.overruns
-        lost = overruns > 0 and self._machine.rng.random() < overruns
-        self._enqueue(self._resync if lost else callback)
+        """Queue the handling of a notification."""
+        self._enqueue(callback)
 
     def _enqueue(self, callback: Callable[[], None]) -> None:
         """Queue a callback for the process to run, preserving order."""
@@ -238,7 +201,11 @@ class SimulatedKernel:
             if self._running:
                 callback()
 
-        self._reactor.deliver(read)
+        self._deliver(read)
+
+    def _deliver(self, callback: Callable[[], None]) -> None:
+        """Run a callback as the process reads its socket."""
+        raise NotImplementedError
 
     def _learn(self, address: Address, assigned: Assigned | None) -> None:
         if assigned is None:
@@ -254,6 +221,65 @@ class SimulatedKernel:
             self._links[name] = link
         self._notifier.touched(name)
 
+
+class SimulatedKernel(StackClient):
+    """The `Kernel` of a process on a simulated machine, whose neighbours are the other machines.
+
+    Notifications queue up while the process is frozen and are dropped once it is dead. After a
+    socket overrun (`Machine.overruns`), the full state is read again.
+    """
+
+    def __init__(self, machine: Machine, reactor: VirtualReactor) -> None:
+        super().__init__(machine.stack, reactor)
+        self._machine = machine
+        self._reactor = reactor
+
+    def start(self) -> Deferred[None]:
+        self._reactor.at_end.append(self._disconnect)
+        return super().start()
+
+    def announce(
+        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
+    ) -> Deferred[None]:
+        if notice not in (None, AnnouncementKind.REQUEST):
+            return succeed(None)  # simulated neighbours act only on the first kind
+        for address in addresses:
+            link = self._stack.links.get(address.interface)
+            if link is not None and link.up and link.announces:
+                self._machine.announce(address)
+        return succeed(None)
+
+    def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
+        return self._wait(address, answers(self._machine, address.ip))
+
+    def resolve(self, address: Address, source: str | None) -> Deferred[str | None]:
+        return self._wait(address, replies(self._machine, address))
+
+    def _wait(self, address: Address, coming: Iterator[tuple[float, str]]) -> Deferred[str | None]:
+        link = self._stack.links.get(address.interface)
+        if link is None or not link.up or not link.announces:
+            return succeed(None)
+        found: Deferred[str | None] = Deferred()
+        limit = self._reactor.callLater(PROBE_LIMIT, found.callback, None)
+
+        def on_reply(mac: str) -> None:
+            if limit.active():
+                limit.cancel()
+                found.callback(mac)
+
+        for after, mac in coming:
+            arrives = partial(self._reactor.deliver, partial(on_reply, mac))
+            self._machine.world.schedule(after, arrives)
+        return found
+
+    def _deliver(self, callback: Callable[[], None]) -> None:
+        self._reactor.deliver(callback)
+
+    def _notify(self, callback: Callable[[], None]) -> None:
+        overruns = self._machine.overruns
+        lost = overruns > 0 and self._machine.rng.random() < overruns
+        self._enqueue(self._resync if lost else callback)
+
     def _resync(self) -> None:
         links, addresses = self._stack.links, self._stack.dump()
         for name in list(self._links) + list(links):
@@ -266,10 +292,10 @@ class SimulatedRoutes:
     """A routing table that stores routes but has no effect on the simulated network."""
 
     def __init__(self) -> None:
-        self.there: list[Entry] = []
+        self.installed: list[Entry] = []
 
     def read(self, routes: Sequence[Route]) -> Deferred[RoutingState]:
-        return succeed(RoutingState(tuple(self.there)))
+        return succeed(RoutingState(tuple(self.installed)))
 
     def change(self, changes: Sequence[Reroute]) -> Deferred[list[bool | AddressError]]:
         return succeed([self._change(change) for change in changes])
@@ -280,9 +306,9 @@ class SimulatedRoutes:
 
     def _change(self, change: Reroute) -> bool | AddressError:
         if change.there:
-            self.there.insert(len(self.there) if change.last else 0, change.what)
-        elif change.what in self.there:
-            self.there.remove(change.what)
+            self.installed.insert(len(self.installed) if change.last else 0, change.what)
+        elif change.what in self.installed:
+            self.installed.remove(change.what)
         else:
             return False
         return True

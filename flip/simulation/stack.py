@@ -47,6 +47,7 @@ class _Entry(NamedTuple):
     label: str | None
     marked: bool
     anchor: Address | None = None
+    serving: bool = True
 
 
 class Stack:
@@ -159,10 +160,11 @@ class Stack:
     def _create(self, macvlan: Macvlan) -> None:
         self._made += 1
         parent = self._links[macvlan.parent]
-        self._links[macvlan.name] = parent._replace(
-            number=self._made + 1, name=macvlan.name, mac=macvlan.mac, lower=parent.number
+        self.put_link(
+            parent._replace(
+                number=self._made + 1, name=macvlan.name, mac=macvlan.mac, lower=parent.number
+            )
         )
-        self._notify_link(macvlan.name)
 
     def remove_empty_macvlans(self) -> None:
         """Remove the macvlans that have no address."""
@@ -199,9 +201,15 @@ class Stack:
         self._own.update(addresses)
         for address in sorted(self._own - self._entries.keys()):
             if address.interface in self._links:
-                entry = self._entries[address] = _Entry(math.inf, None, marked=False)
-                for watcher in list(self._watchers):
-                    watcher.assigned(address, self._as_assigned(entry))
+                self.assign(address, Assigned())
+
+    def assign(self, address: Address, assigned: Assigned) -> None:
+        """Add an address as a different program would; it stays until it is removed."""
+        until, label, marked, serving = assigned
+        end = math.inf if until is None else until
+        self._entries[address] = _Entry(end, label, marked, serving=serving)
+        for watcher in list(self._watchers):
+            watcher.assigned(address, assigned)
 
     def remove(self, address: Address) -> None:
         """Remove an address, if it is assigned, and notify the watchers."""
@@ -218,12 +226,16 @@ class Stack:
             self.lapsing(one)
             self.remove(one)
 
+    def put_link(self, link: Link) -> None:
+        """Add an interface, or replace the attributes of the one with its name."""
+        self._links[link.name] = link
+        self._notify_link(link.name)
+
     def set_link(self, name: str, *, up: bool) -> None:
         """Set a link's carrier state, keeping its addresses."""
         link = self._links.get(name)
         if link is not None and link.up != up:
-            self._links[name] = link._replace(up=up)
-            self._notify_link(name)
+            self.put_link(link._replace(up=up))
             for macvlan in self._macvlans_on(link):
                 self.set_link(macvlan, up=up)
 
@@ -242,8 +254,7 @@ class Stack:
         if name not in self._links:
             self._made += 1
             mac = bytes((2, 0, 0, *self._number.to_bytes(2, "big"), self._made % 256))
-            self._links[name] = Link(self._made + 1, name, mac, up=True, announces=name != "lo")
-            self._notify_link(name)
+            self.put_link(Link(self._made + 1, name, mac, up=True, announces=name != "lo"))
             self.configure()
 
     def lose_power(self) -> None:
@@ -259,10 +270,9 @@ class Stack:
             lifetimes.replan()
 
     def _as_assigned(self, entry: _Entry) -> Assigned:
-        if entry.end == math.inf:
-            return Assigned(None, entry.label, entry.marked)
         now = self._clock.seconds()
-        return Assigned(now + math.floor(max(0.0, entry.end - now)), entry.label, entry.marked)
+        until = None if entry.end == math.inf else now + math.floor(max(0.0, entry.end - now))
+        return Assigned(until, entry.label, entry.marked, entry.serving)
 
     def _notify_link(self, name: str) -> None:
         for watcher in list(self._watchers):

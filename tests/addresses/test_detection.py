@@ -67,7 +67,7 @@ class DetectionTests(AddressesCase):
         """Neither the VIP itself nor an address that flip has added shows the subnet."""
         self.kernel.add(on("10.0.0.9", 24), Assigned(label="other", marked=True))
         self.start(on(ONE, 24, "eth1"))
-        self.kernel.take(on("10.0.0.9", 24))
+        self.kernel.remove(on("10.0.0.9", 24))
         self.assert_refused("no interface", ONE)
 
     def test_keepalived_macvlan_is_ignored(self):
@@ -78,23 +78,23 @@ class DetectionTests(AddressesCase):
 
     def test_vip_is_released_only_if_the_subnet_stays_absent(self):
         self.start(HOST)
-        self.kernel.take(HOST)
+        self.kernel.remove(HOST)
         self.settle(GRACE / 2)
         self.kernel.add(HOST)
         self.settle(GRACE)
         assert_that(any(message for _, message in self.alarms), equal_to(False))
-        self.kernel.take(HOST)
+        self.kernel.remove(HOST)
         self.settle(GRACE + 1)
         self.assert_refused("no interface", ONE)
 
     def test_vip_and_routes_follow_the_subnet(self):
         self.start(HOST, routes=["default via 10.0.0.254"])
-        assert_that([one.dev for one in self.kernel.routes.there], equal_to(["eth0"]))
-        self.kernel.take(HOST)
+        assert_that([one.dev for one in self.kernel.routes.installed], equal_to(["eth0"]))
+        self.kernel.remove(HOST)
         self.kernel.add(ELSEWHERE)
         self.settle(1)
         assert_that(self.vips(), equal_to({on(ONE, interface="eth1")}))
-        assert_that([one.dev for one in self.kernel.routes.there], equal_to(["eth1"]))
+        assert_that([one.dev for one in self.kernel.routes.installed], equal_to(["eth1"]))
 
     def test_detected_link_going_down_makes_the_node_ineligible(self):
         self.start(HOST)

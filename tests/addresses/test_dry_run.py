@@ -26,7 +26,9 @@ class DryRunTests(SynchronousTestCase):
 
     def test_dry_run_adds_and_removes_one_dummy_address_per_ip_version(self) -> None:
         self.successResultOf(self.dry_run.run("ip", "pair"))
-        additions = [change for change in self.kernel.news() if isinstance(change, AddAddress)]
+        additions = [
+            change for change in self.kernel.take_changes() if isinstance(change, AddAddress)
+        ]
         assert_that([added.valid for added in additions], equal_to([1, 1]))
         assert_that(
             [added.address.ip for added in additions], equal_to(["100::f11b", "127.241.102.108"])

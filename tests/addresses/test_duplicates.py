@@ -73,7 +73,7 @@ class DuplicateTests(RosterCase):
     def test_expected_peer_request_triggers_no_conflict_probe(self):
         self.hold(*IPS[:2])
         for ip in IPS[:2]:
-            self.kernel.heard("eth0", ip, False)
+            self.kernel.on_overheard("eth0", ip, False)
         self.alarm_after(4)
         assert_that(self.kernel.probed, equal_to([on(IPS[0])]))
 
@@ -82,7 +82,7 @@ class DuplicateTests(RosterCase):
         server = self.config.servers["flip1"].ip
         self.kernel.neighbours[LAST], self.kernel.cached[MAC] = MAC, [LAST, "10.9.9.9", server]
         for _ in range(4):
-            self.kernel.heard("eth0", LAST, True)
+            self.kernel.on_overheard("eth0", LAST, True)
             alarm = self.alarm_after(1)
         assert_that(alarm, string_contains_in_order("flip1", server, MAC, LAST))
         self.kernel.neighbours.clear()
@@ -97,8 +97,8 @@ class DuplicateTests(RosterCase):
     def test_vip_is_reclaimed_after_a_brief_foreign_announcement(self):
         """A host that is gone before the probe has still redirected the neighbours."""
         self.hold(*IPS)
-        self.kernel.heard("eth0", LAST, True)
-        self.kernel.heard("eth0", IPS[-2], False)
+        self.kernel.on_overheard("eth0", LAST, True)
+        self.kernel.on_overheard("eth0", IPS[-2], False)
         assert_that([self.alarm_after(10), self.reclaimed], equal_to(["", [LAST]]))
 
     def test_probe_rate_is_bounded_and_ends_with_the_last_address(self):

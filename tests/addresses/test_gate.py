@@ -239,7 +239,7 @@ class CheckTests(GateCase):
         host = Host(self.clock)
         host.gate.announce(host.vips)
         self.run_for(0.3)
-        host.take(on(FOUR))
+        host.remove(on(FOUR))
         self.run_for()
         assert_that(host.drawn(), equal_to({SIX}))
 

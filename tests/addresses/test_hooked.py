@@ -33,7 +33,7 @@ class HookedTests(SynchronousTestCase):
         self.reactor = MemoryReactorClock()
         self.kernel = FakeKernel(self.reactor)
         self.kernel.add(on(VIP))
-        self.kernel.lacks = lacks
+        self.kernel.start_error = lacks
         self.kernel.cached, self.kernel.neighbours = {MAC: [GATEWAY]}, {GATEWAY: MAC}
         observers, ip = [], system(data=[VIP])
         self.observers = observers

@@ -20,7 +20,7 @@ class EligibilityTests(AddressesCase):
     def test_blocking_setting_prevents_acquisition(self):
         self.kernel.obstacle = lambda vips: REASON if len(vips.of(4)) == 3 else None
         self.build()
-        assert_that((self.reasons(), self.kernel.news()), equal_to((REASON, [])))
+        assert_that((self.reasons(), self.kernel.take_changes()), equal_to((REASON, [])))
 
     def test_vip_is_released_until_a_blocking_setting_is_corrected(self):
         self.build()
@@ -42,7 +42,7 @@ class EligibilityTests(AddressesCase):
 
     def test_ineligibility_survives_a_restart(self):
         """The next run is ineligible even before it has looked at the settings."""
-        self.kernel.silent = True
+        self.kernel.start_hangs = True
         self.build()
         links, memory = (
             self.addresses.remembering()["links"],

@@ -61,10 +61,10 @@ class LinkTests(ProviderCase):
     def test_ipv6_vip_is_added_again_when_its_link_comes_up(self):
         """With keep_addr_on_down, an IPv6 VIP returns without the route to its subnet."""
         self.run_call("alive", "fd00::1/64")
-        self.kernel.news()
+        self.kernel.take_changes()
         self.repair.link_changed("eth0", ETH0)
         assert_that(
-            [one.address for one in self.kernel.news()], contains_exactly(on("fd00::1", 64))
+            [one.address for one in self.kernel.take_changes()], contains_exactly(on("fd00::1", 64))
         )
 
 
@@ -91,7 +91,7 @@ class ObserverTests(SynchronousTestCase):
 
     def test_unmanaged_address_is_attributed_by_link(self):
         assert_that(self.unmanaged(self.one, self.two), contains_inanyorder("ip", "two"))
-        self.kernel.take(HERE)
+        self.kernel.remove(HERE)
         assert_that(self.unmanaged(self.one), empty())
 
     def test_unmarked_address_of_a_cohost_is_not_reported(self):

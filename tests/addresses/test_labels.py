@@ -20,13 +20,15 @@ class UnlabelledTests(ProviderCase):
 
     def test_address_is_added_without_a_label(self):
         self.run_call("alive", VIP, label=False)
-        assert_that(self.kernel.news(), equal_to([AddAddress(on(VIP))]))
+        assert_that(self.kernel.take_changes(), equal_to([AddAddress(on(VIP))]))
 
     def test_labelled_address_is_replaced_to_drop_the_label(self):
         """Linux keeps the label of an address that is adopted, for example from `ip_up`."""
         self.kernel.add(on(VIP), Assigned(label="flip"))
         self.run_call("alive", VIP, label=False)
-        assert_that(self.kernel.news(), equal_to([RemoveAddress(on(VIP)), AddAddress(on(VIP))]))
+        assert_that(
+            self.kernel.take_changes(), equal_to([RemoveAddress(on(VIP)), AddAddress(on(VIP))])
+        )
 
     def test_unmanaged_address_is_not_removed(self):
         self.kernel.add(on(VIP))

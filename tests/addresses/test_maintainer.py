@@ -75,18 +75,18 @@ class KernelLeaseTests(ProviderCase):
     def test_released_address_is_not_renewed(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.run_call("down", "10.0.0.1")
-        self.kernel.news()
+        self.kernel.take_changes()
         self.pass_time(3)
-        assert_that(self.kernel.news(), empty())
+        assert_that(self.kernel.take_changes(), empty())
 
     def test_stall_longer_than_the_lease_reports_the_address_lost(self) -> None:
         self.run_call("alive", "10.0.0.1")
-        self.kernel.news()
+        self.kernel.take_changes()
         self.clock.advance(8)
-        assert_that(self.kernel.news(), empty())
+        assert_that(self.kernel.take_changes(), empty())
         assert_that(self.lost, equal_to([A]))
         self.pass_time(5)
-        assert_that(self.kernel.news(), empty())
+        assert_that(self.kernel.take_changes(), empty())
 
     def test_expired_address_is_not_announced_after_a_stall(self) -> None:
         """A peer may own it by now, and an announcement would draw its traffic here."""
@@ -99,19 +99,19 @@ class KernelLeaseTests(ProviderCase):
 
     def test_stall_shorter_than_the_lease_renews_at_once(self) -> None:
         self.run_call("alive", "10.0.0.1")
-        self.kernel.news()
+        self.kernel.take_changes()
         self.clock.advance(2.5)
-        assert_that(self.kernel.news(), has_length(1))
+        assert_that(self.kernel.take_changes(), has_length(1))
         assert_that(self.lost, empty())
 
     def test_expiry_notification_before_the_timer_reports_the_address_lost(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.renewals.stop()
         self.clock.advance(3.2)
-        self.kernel.news()
-        self.kernel.take(on("10.0.0.1"))
+        self.kernel.take_changes()
+        self.kernel.remove(on("10.0.0.1"))
         self.clock.advance(0)
-        assert_that(self.kernel.news(), empty())
+        assert_that(self.kernel.take_changes(), empty())
         assert_that(self.lost, equal_to([A]))
         assert_that(self.notes, empty())
 
@@ -119,19 +119,19 @@ class KernelLeaseTests(ProviderCase):
         self.run_call("alive", "10.0.0.1")
         self.clock.advance(8)
         self.run_call("alive", "10.0.0.1")
-        self.kernel.news()
+        self.kernel.take_changes()
         self.pass_time(2)
-        assert_that(len(self.kernel.news()) >= 2)
+        assert_that(len(self.kernel.take_changes()) >= 2)
 
     def test_refused_renewal_is_reported_and_retried_until_it_succeeds(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.kernel.refused[on("10.0.0.1")] = EPERM
         self.pass_time(2)
         assert_that(str(self.problems[-1]), contains_string("10.0.0.1/32 on eth0"))
-        self.kernel.news()
+        self.kernel.take_changes()
         self.kernel.refused.clear()
         self.pass_time(0.5)
-        assert_that(self.kernel.news(), has_length(1))
+        assert_that(self.kernel.take_changes(), has_length(1))
         assert_that(self.problems[-1], equal_to(None))
 
     def test_release_clears_the_report_of_a_refused_renewal(self) -> None:
@@ -178,12 +178,14 @@ class ExclusiveTests(ProviderCase):
 
     def test_address_is_not_added_without_grants(self) -> None:
         assert_that(self.alive(), contains_string("valid lease"))
-        assert_that(self.kernel.news(), empty())
+        assert_that(self.kernel.take_changes(), empty())
 
     def test_lifetime_is_the_remaining_lease_rounded_down(self) -> None:
         self.arm(3.9)
         self.alive()
-        assert_that(self.kernel.news(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip", 1003.9)]))
+        assert_that(
+            self.kernel.take_changes(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip", 1003.9)])
+        )
 
     def test_alive_fails_with_less_than_a_second_of_lease(self) -> None:
         self.arm(0.9)
@@ -198,7 +200,9 @@ class ExclusiveTests(ProviderCase):
             self.clock.advance(0.1)
             self.arm(3.9, A, B)
         assert_that(self.kernel.batches, has_length(4))
-        valid = [added.valid for added in self.kernel.news() if isinstance(added, AddAddress)]
+        valid = [
+            added.valid for added in self.kernel.take_changes() if isinstance(added, AddAddress)
+        ]
         assert_that(valid, equal_to([3] * 8))
 
     def test_each_address_is_renewed_by_its_own_deadline(self) -> None:
@@ -207,15 +211,17 @@ class ExclusiveTests(ProviderCase):
             self.run_call("alive", datum)
         self.clock.advance(0.5)
         self.arm(3.9, A)
-        self.kernel.news()
+        self.kernel.take_changes()
         self.clock.advance(0.5)
-        assert_that(self.kernel.news(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip", 1004.4)]))
+        assert_that(
+            self.kernel.take_changes(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip", 1004.4)])
+        )
 
     def test_lifetime_ends_with_the_lease_when_voters_are_silent(self) -> None:
         """Rounding to whole seconds does not cost the last fraction of the lease."""
         self.arm(3.9)
         self.alive()
-        self.kernel.news()
+        self.kernel.take_changes()
         self.pass_time(4, 0.05)
         recorded = self.kernel.addresses()[on("10.0.0.1")].until
         assert recorded is not None
@@ -223,20 +229,20 @@ class ExclusiveTests(ProviderCase):
 
     def test_address_is_removed_after_a_stall_while_adding_it(self) -> None:
         self.arm(3.9)
-        self.kernel.stalls = True
+        self.kernel.stack.stalls = True
         assert_that(self.alive(), contains_string("stalled"))
-        assert_that(self.kernel.news()[-1], equal_to(RemoveAddress(on("10.0.0.1"))))
+        assert_that(self.kernel.take_changes()[-1], equal_to(RemoveAddress(on("10.0.0.1"))))
         assert_that([self.kernel.ips(), len(self.managed)], equal_to([[], 0]))
 
     def test_stall_during_renewal_removes_the_address_until_the_next_grant(self) -> None:
         self.arm(3.9)
         self.alive()
         self.clock.advance(0.5)
-        self.kernel.stalls = True
+        self.kernel.stack.stalls = True
         self.arm(3.9)
         self.clock.advance(0.5)
         assert_that([self.kernel.ips(), self.notes], equal_to([[], []]))
-        self.kernel.stalls = False
+        self.kernel.stack.stalls = False
         self.arm(3.9)
         assert_that(self.kernel.ips(), equal_to(["10.0.0.1"]))
         assert_that([kept.point for kept in self.restored], equal_to([A]))
@@ -245,7 +251,7 @@ class ExclusiveTests(ProviderCase):
         """A request that reaches the kernel late can then be given a shorter lifetime."""
         self.arm(3.9)
         self.alive()
-        recorded = self.kernel.news()[-1]
+        recorded = self.kernel.take_changes()[-1]
         assert_that(isinstance(recorded, AddAddress) and recorded.by, equal_to(1003.9))
 
     def test_disarmed_address_is_not_renewed(self) -> None:
@@ -253,15 +259,15 @@ class ExclusiveTests(ProviderCase):
         self.alive()
         self.run_call("down", "10.0.0.1")
         self.guard.disarm([A])
-        self.kernel.news()
+        self.kernel.take_changes()
         self.pass_time(6)
-        assert_that([self.kernel.news(), self.guard.condition.armed], equal_to([[], 0]))
+        assert_that([self.kernel.take_changes(), self.guard.condition.armed], equal_to([[], 0]))
 
     def test_address_that_expired_early_is_restored_with_the_next_grant(self) -> None:
         self.arm(3.9)
         self.alive()
         self.clock.advance(3.5)
-        self.kernel.take(on("10.0.0.1"))
+        self.kernel.remove(on("10.0.0.1"))
         self.clock.advance(0)
         assert_that([self.kernel.ips(), self.lost], equal_to([[], []]))
         self.arm(3.9)
@@ -274,7 +280,7 @@ class ExclusiveTests(ProviderCase):
         self.guard.kill(A)
         assert_that(outcome_of(done), contains_string("cancelled"))
         self.clock.advance(0)
-        assert_that(self.kernel.news(), empty())
+        assert_that(self.kernel.take_changes(), empty())
 
     def test_shared_lifetime_follows_the_earliest_deadline(self) -> None:
         systems = {"ip": addresses(exclusive=True, lease=5.0, shared_lease=True)}
@@ -326,7 +332,8 @@ class SharedTests(ProviderCase):
     def added(self) -> list[tuple[str, float, bool]]:
         """Return the IP, the deadline and the use of an anchor for each added address."""
         return [
-            (added.address.ip, added.by, added.anchor is not None) for added in self.kernel.news()
+            (added.address.ip, added.by, added.anchor is not None)
+            for added in self.kernel.take_changes()
         ]
 
     def test_grant_that_is_too_short_does_not_block_other_addresses(self) -> None:
@@ -344,12 +351,12 @@ class SharedTests(ProviderCase):
             self.run_call("alive", point[1])
         self.arm(A, 3.5)
         self.arm(B, 1.5)
-        self.kernel.news()
+        self.kernel.take_changes()
         self.clock.advance(1)
         assert_that(self.added(), equal_to([(A[1], 1003.5, False)]))
         self.run_call("down", B[1])
         self.lifetimes.disarm(B)
-        self.kernel.news()
+        self.kernel.take_changes()
         self.arm(A, 3.5)
         self.clock.advance(1)
         assert_that(self.added(), equal_to([(A[1], 1004.5, True)]))

@@ -16,11 +16,15 @@ class AliveTests(ProviderCase):
 
     def test_address_is_added_permanently_with_the_flip_label(self) -> None:
         assert_that(self.run_call("alive", "10.0.0.1"), equal_to(SUCCESS))
-        assert_that(self.kernel.news(), equal_to([AddAddress(on("10.0.0.1"), None, "flip")]))
+        assert_that(
+            self.kernel.take_changes(), equal_to([AddAddress(on("10.0.0.1"), None, "flip")])
+        )
 
     def test_ipv6_address_has_no_label_and_prefix_128(self) -> None:
         self.run_call("alive", "fd00::1")
-        assert_that(self.kernel.news(), equal_to([AddAddress(on("fd00::1", 128), None, None)]))
+        assert_that(
+            self.kernel.take_changes(), equal_to([AddAddress(on("fd00::1", 128), None, None)])
+        )
 
     def test_address_is_announced_after_0_1_and_5_seconds(self) -> None:
         self.run_call("alive", "10.0.0.1")
@@ -62,10 +66,10 @@ class AliveTests(ProviderCase):
         """The address is restored when the interface returns."""
         self.run_call("alive", "10.0.0.1")
         self.kernel.link("eth0", None)
-        self.kernel.news()
+        self.kernel.take_changes()
         assert_that(self.run_call("alive", "10.0.0.1"), equal_to(SUCCESS))
-        assert_that(self.run_call("alive", "10.0.0.2"), contains_string("no such interface"))
-        assert_that(self.kernel.news(), has_length(1))
+        assert_that(self.run_call("alive", "10.0.0.2"), contains_string("no such device"))
+        assert_that(self.kernel.take_changes(), has_length(1))
 
     def test_invalid_address_fails_without_a_kernel_request(self) -> None:
         assert_that(self.run_call("alive", "billing"), contains_string("billing"))
@@ -75,7 +79,7 @@ class AliveTests(ProviderCase):
         self.run_call("alive", "10.0.0.1/24", prefix=16)
         self.run_call("alive", "10.0.0.2", prefix=16)
         additions = [on("10.0.0.1", 24), on("10.0.0.2", 16)]
-        assert_that([change.address for change in self.kernel.news()], equal_to(additions))
+        assert_that([change.address for change in self.kernel.take_changes()], equal_to(additions))
 
     def test_calls_wait_until_the_kernel_is_ready(self) -> None:
         self.provider.ready = False
@@ -104,7 +108,7 @@ class GroupTests(ProviderCase):
     def test_all_members_are_added_in_order(self) -> None:
         self.run_call("alive", "web", "10.0.0.1", "fd00::1", undo=True)
         additions = [on("10.0.0.1"), on("fd00::1")]
-        assert_that([change.address for change in self.kernel.news()], equal_to(additions))
+        assert_that([change.address for change in self.kernel.take_changes()], equal_to(additions))
 
     def test_failed_member_rolls_back_the_others(self) -> None:
         self.kernel.refused[on("10.0.0.2")] = EPERM
@@ -137,15 +141,17 @@ class DownTests(ProviderCase):
     def test_connections_are_reset_unless_disabled(self) -> None:
         for settings, resets in (({}, True), ({"reset_connections": False}, False)):
             self.run_call("alive", "10.0.0.1", **settings)
-            self.kernel.news()
+            self.kernel.take_changes()
             self.run_call("down", "10.0.0.1", **settings)
-            assert_that(self.kernel.news(), equal_to([RemoveAddress(on("10.0.0.1"), resets)]))
+            assert_that(
+                self.kernel.take_changes(), equal_to([RemoveAddress(on("10.0.0.1"), resets)])
+            )
 
     def test_connections_to_a_leftover_are_not_reset(self) -> None:
         """The clients of an address that was left by a crash have moved to the new owner."""
         self.kernel.add(on("10.0.0.9"))
         self.run_call("down", "10.0.0.9")
-        assert_that(self.kernel.news(), equal_to([RemoveAddress(on("10.0.0.9"), False)]))
+        assert_that(self.kernel.take_changes(), equal_to([RemoveAddress(on("10.0.0.9"), False)]))
 
     def test_recorded_address_is_removed_without_mark_or_label(self) -> None:
         self.kernel.add(on("10.0.0.9"))
@@ -168,15 +174,15 @@ class DownTests(ProviderCase):
     def test_address_held_by_another_data_point_is_kept(self) -> None:
         """This happens when a system is renamed."""
         self.run_call("alive", "10.0.0.9", system="new")
-        self.kernel.news()
+        self.kernel.take_changes()
         assert_that(self.run_call("down", "10.0.0.9"), equal_to(SUCCESS))
-        assert_that(self.kernel.news(), empty())
+        assert_that(self.kernel.take_changes(), empty())
 
     def test_later_data_point_keeps_maintaining_a_shared_address(self) -> None:
         self.run_call("alive", "10.0.0.9")
         self.run_call("alive", "10.0.0.9", system="new")
         self.run_call("down", "10.0.0.9")
-        self.kernel.take(on("10.0.0.9"))
+        self.kernel.remove(on("10.0.0.9"))
         self.pass_time(0.5)
         assert_that(self.kernel.ips(), equal_to(["10.0.0.9"]))
 
@@ -215,9 +221,9 @@ class DownTests(ProviderCase):
         self.kernel.refused[on("10.0.0.1")] = EPERM
         assert_that(self.run_call("down", "10.0.0.1"), contains_string("10.0.0.1"))
         self.kernel.refused.clear()
-        self.kernel.news()
+        self.kernel.take_changes()
         assert_that(self.run_call("down", "10.0.0.1"), equal_to(SUCCESS))
-        assert_that(self.kernel.news(), equal_to([RemoveAddress(on("10.0.0.1"))]))
+        assert_that(self.kernel.take_changes(), equal_to([RemoveAddress(on("10.0.0.1"))]))
 
     def test_down_succeeds_for_an_invalid_address_or_config(self) -> None:
         for datum, settings in (("billing", {}), ("10.0.0.1", {"interface": None})):
@@ -279,8 +285,8 @@ class LeaseTests(ProviderCase):
 
     def test_address_is_added_with_the_lease_as_its_lifetime(self) -> None:
         self.run_call("alive", "10.0.0.1")
-        assert_that(self.kernel.news(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip")]))
+        assert_that(self.kernel.take_changes(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip")]))
 
     def test_alive_fails_without_the_interface(self) -> None:
         self.kernel.link("eth0", None)
-        assert_that(self.run_call("alive", "10.0.0.1"), contains_string("no such interface"))
+        assert_that(self.run_call("alive", "10.0.0.1"), contains_string("no such device"))

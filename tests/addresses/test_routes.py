@@ -81,7 +81,7 @@ class RoutesCase(SynchronousTestCase):
     def take(self, *ips: str) -> None:
         """Remove addresses from the kernel."""
         for ip in ips:
-            self.kernel.take(on(ip))
+            self.kernel.remove(on(ip))
         self.clock.advance(0)
 
 
@@ -91,20 +91,20 @@ class MovingTests(RoutesCase):
     def test_system_without_routes_has_no_observer_request_or_timer(self) -> None:
         self.build()
         self.add(ONE)
-        assert_that([*self.kernel._observers, *self.host.requests], empty())
+        assert_that([*self.kernel.observers, *self.host.requests], empty())
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_entries_are_installed_while_one_of_their_addresses_is_present(self) -> None:
         self.build(*ALL)
-        assert_that(self.host.there, empty())
+        assert_that(self.host.installed, empty())
         self.add(TWO)
-        assert_that(self.host.there, equal_to([SHARED]))
+        assert_that(self.host.installed, equal_to([SHARED]))
         self.add(ONE, SIX)
-        assert_that(set(self.host.there), equal_to({OWN, OWN6, SHARED, RULE}))
+        assert_that(set(self.host.installed), equal_to({OWN, OWN6, SHARED, RULE}))
         self.take(ONE, TWO)
-        assert_that(set(self.host.there), equal_to({OWN6, SHARED}))
+        assert_that(set(self.host.installed), equal_to({OWN6, SHARED}))
         self.take(SIX)
-        assert_that(self.host.there, empty())
+        assert_that(self.host.installed, empty())
 
     def test_no_timer_runs_without_an_address(self) -> None:
         self.build(*ALL)
@@ -115,7 +115,7 @@ class MovingTests(RoutesCase):
         self.build(*ALL)
         self.kernel.add(on(ONE, interface="lo"))
         self.clock.advance(0)
-        assert_that(self.host.there, empty())
+        assert_that(self.host.installed, empty())
 
     def test_reconfiguration_sends_only_the_differences(self) -> None:
         self.build(*ALL)
@@ -125,16 +125,16 @@ class MovingTests(RoutesCase):
         assert_that(requests, contains_exactly(Reroute(OWN, False), Reroute(other, True)))
         assert_that(self.switch(companion(other, ONE), *ALL[1:]), empty())
         self.switch()
-        assert_that(self.host.there, empty())
+        assert_that(self.host.installed, empty())
 
     def test_stop_keeps_installed_entries_and_ends_monitoring(self) -> None:
         self.build(*ALL)
         self.add(ONE, SIX)
-        del self.kernel._there[on(SIX)]  # removed, but not yet notified
+        self.kernel.stack.remove(on(SIX))  # removed, but not yet notified
         self.routes.stop()
         self.take(ONE)
         assert_that(self.host.closed, equal_to(True))
-        assert_that(set(self.host.there), equal_to({OWN, SHARED, RULE}))
+        assert_that(set(self.host.installed), equal_to({OWN, SHARED, RULE}))
         assert_that(self.clock.getDelayedCalls(), empty())
 
 
@@ -142,18 +142,18 @@ class CrashTests(RoutesCase):
     """Entries left by an earlier run."""
 
     def test_leftovers_are_kept_only_if_their_address_is_present(self) -> None:
-        self.kernel._there[on(TWO)] = Assigned()
-        self.host.there += [OWN, SHARED, RULE]
+        self.kernel.stack.assign(on(TWO), Assigned())
+        self.host.installed += [OWN, SHARED, RULE]
         self.build(*ALL)
-        assert_that(self.host.there, equal_to([SHARED]))
+        assert_that(self.host.installed, equal_to([SHARED]))
         self.assertNotIn(Reroute(SHARED, False), self.host.requests)
 
     def test_leftover_of_an_earlier_configuration_is_removed(self) -> None:
-        self.kernel._there[on(ONE)] = Assigned()
-        self.host.there += [OWN, RULE]
+        self.kernel.stack.assign(on(ONE), Assigned())
+        self.host.installed += [OWN, RULE]
         text = f'{{"interface": "eth0", "routes": ["default via 10.0.0.254 src {ONE} metric 5"]}}'
         self.build(companion(RULE, ONE), configs=(text,))
-        assert_that(self.host.there, equal_to([RULE]))
+        assert_that(self.host.installed, equal_to([RULE]))
 
 
 class RouteRepairTests(RoutesCase):
@@ -166,38 +166,38 @@ class RouteRepairTests(RoutesCase):
         self.clock.advance(1)
 
     def test_removed_entries_are_restored_with_backoff_and_reported_once(self) -> None:
-        self.host.take(RULE)
+        self.host.remove(RULE)
         self.clock.advance(0.1)
-        self.assertIn(RULE, self.host.there)
+        self.assertIn(RULE, self.host.installed)
         assert_that(self.notes, contains_exactly(contains_string(str(RULE))))
-        self.host.take(OWN)
+        self.host.remove(OWN)
         self.clock.advance(0.1)
-        self.assertNotIn(OWN, self.host.there)
+        self.assertNotIn(OWN, self.host.installed)
         self.clock.advance(0.9)
-        self.assertIn(OWN, self.host.there)
+        self.assertIn(OWN, self.host.installed)
         assert_that(len(self.notes), equal_to(1))
 
     def test_unnotified_removal_is_found_by_polling(self) -> None:
-        self.host.there.remove(OWN)
+        self.host.installed.remove(OWN)
         self.clock.advance(AGAIN)
-        self.assertIn(OWN, self.host.there)
+        self.assertIn(OWN, self.host.installed)
 
     def test_ipv6_route_that_lost_its_source_is_replaced(self) -> None:
-        self.kernel.take(on(SIX))
-        bare = self.host.there[self.host.there.index(OWN6)] = OWN6._replace(src=None)
+        self.kernel.remove(on(SIX))
+        bare = self.host.installed[self.host.installed.index(OWN6)] = OWN6._replace(src=None)
         self.host.requests.clear()
         self.add(SIX)
         assert_that(self.host.requests, equal_to([Reroute(bare, False), Reroute(OWN6, True)]))
 
     def test_routes_are_silently_restored_when_the_link_comes_up(self) -> None:
-        self.host.there[:] = [RULE]
+        self.host.installed[:] = [RULE]
         self.host.refused = dict.fromkeys((OWN, OWN6, SHARED), "Network is down")
         self.kernel.link("eth0", eth0(False))
         self.clock.advance(0)
         self.host.refused.clear()
         self.kernel.link("eth0", eth0(True))
         self.clock.advance(0)
-        self.assertIn(OWN, self.host.there)
+        self.assertIn(OWN, self.host.installed)
         assert_that([*self.notes, *filter(None, self.problems)], empty())
 
     def test_refused_route_is_reported_until_it_is_installed(self) -> None:
@@ -210,7 +210,7 @@ class RouteRepairTests(RoutesCase):
         self.host.refused.clear()
         self.clock.advance(1)
         assert_that(self.problems[-1], none())
-        self.assertIn(other, self.host.there)
+        self.assertIn(other, self.host.installed)
 
     def test_route_waits_for_its_missing_interface(self) -> None:
         """Otherwise the kernel would choose a different interface."""
@@ -219,12 +219,12 @@ class RouteRepairTests(RoutesCase):
         assert_that(self.problems[-1], string_contains_in_order(str(other), "interface"))
         self.kernel.link("eth7", eth0(True)._replace(name="eth7"))
         self.clock.advance(0)
-        assert_that([self.problems[-1], *self.host.there], equal_to([None, other]))
+        assert_that([self.problems[-1], *self.host.installed], equal_to([None, other]))
 
     def test_rule_for_a_missing_interface_is_installed_and_reported(self) -> None:
         rule = companion(RULE, ONE)
         self.switch(rule._replace(words={**rule.words, "iif": "eth7"}))
-        assert_that(self.host.there, equal_to([RULE._replace(iif="eth7")]))
+        assert_that(self.host.installed, equal_to([RULE._replace(iif="eth7")]))
         assert_that(self.problems[-1], string_contains_in_order("iif eth7", "no interface"))
 
     def test_accepted_route_that_is_not_listed_is_reported(self) -> None:
@@ -249,9 +249,9 @@ class RouteRepairTests(RoutesCase):
 
     def test_marked_entry_of_another_cluster_is_kept(self) -> None:
         foreign = RULE._replace(table=7)
-        self.host.there.append(foreign)
+        self.host.installed.append(foreign)
         self.switch()
-        assert_that(self.host.there, equal_to([foreign]))
+        assert_that(self.host.installed, equal_to([foreign]))
 
 
 class TableNameTests(RoutesCase):
@@ -269,7 +269,7 @@ class TableNameTests(RoutesCase):
         self.build(self.named, companion(SHARED))
         assert_that(self.problems[-1], contains_string('"uplink"'))
         self.add(ONE)
-        assert_that(self.host.there, equal_to([SHARED]))
+        assert_that(self.host.installed, equal_to([SHARED]))
 
     def test_rule_follows_a_renumbered_table_and_outlasts_its_name(self) -> None:
         self.build(self.named)
@@ -278,15 +278,15 @@ class TableNameTests(RoutesCase):
         self.clock.advance(AGAIN)
         self.tables.clear()
         self.clock.advance(AGAIN)
-        assert_that(self.host.there, equal_to([RULE._replace(table=7)]))
+        assert_that(self.host.installed, equal_to([RULE._replace(table=7)]))
         assert_that(self.problems[-1], contains_string("uplink"))
         self.switch()
-        assert_that([self.problems[-1], *self.host.there], equal_to([None]))
+        assert_that([self.problems[-1], *self.host.installed], equal_to([None]))
 
     def test_leftover_rule_with_a_named_table_is_removed(self) -> None:
-        self.host.there.append(RULE)
+        self.host.installed.append(RULE)
         self.build(configs=(f'{{"rules": ["from {ONE} table uplink"]}}',))
-        assert_that([self.problems[-1], *self.host.there], equal_to([None]))
+        assert_that([self.problems[-1], *self.host.installed], equal_to([None]))
 
 
 def eth0(up: bool) -> Link:

@@ -168,10 +168,10 @@ class LifecycleTests(AddressesCase):
         route = Route("10.9.0.0/16", "eth0")
         spots = frozenset(("eth0", ip) for ip in (ONE, TWO, THREE))
         self.build(companions=(RouteOrRule("routes", route._asdict(), spots),))
-        assert_that(self.kernel.routes.there, equal_to([route._replace(metric=1)]))
+        assert_that(self.kernel.routes.installed, equal_to([route._replace(metric=1)]))
         self.reconciler.release_all()
         self.settle()
-        assert_that([*self.kernel.ips(), *self.kernel.routes.there], empty())
+        assert_that([*self.kernel.ips(), *self.kernel.routes.installed], empty())
 
     def test_failures_without_an_interface_are_forgotten_when_it_returns(self) -> None:
         self.kernel.link("eth0", None)
@@ -185,14 +185,14 @@ class LifecycleTests(AddressesCase):
         assert_that(self.kernel.ips(), equal_to([ONE, TWO, THREE]))
 
     def test_node_is_ineligible_until_it_has_the_capabilities(self) -> None:
-        self.kernel.lacks = "CAP_NET_RAW missing"
+        self.kernel.start_error = "CAP_NET_RAW missing"
         self.build()
         assert_that(
             self.raised(AlarmCode.KERNEL_UNAVAILABLE), has_item(contains_string("CAP_NET_RAW"))
         )
         assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
         assert_that(self.claims(), empty())
-        self.kernel.lacks = None
+        self.kernel.start_error = None
         self.settle(RETRY + 0.3)
         assert_that(self.alarms[-1], equal_to((AlarmCode.KERNEL_UNAVAILABLE, None)))
         assert_that(list(self.claims().values()), equal_to(["HELD"]))
@@ -246,8 +246,8 @@ class StallTests(AddressesCase):
         self.build(kernel_lease=3)
         (self.mine,) = self.claims()
         for address in list(self.kernel.addresses()):
-            self.kernel.take(address)
-        self.kernel.news()
+            self.kernel.remove(address)
+        self.kernel.take_changes()
 
     def test_address_now_held_by_a_peer_is_released(self) -> None:
         """Restoring it would violate R2."""
@@ -344,23 +344,25 @@ class OrderRepairTests(AddressesCase):
     def test_misplaced_address_is_added_again_until_it_is_in_place(self):
         self.build()
         self.kernel.out_of_order = held = list(self.kernel.addresses())
-        self.kernel.news()
+        self.kernel.take_changes()
         self.kernel.order_changed()
         for seconds in (0, RECHECK):
             self.clock.advance(seconds)
-            assert_that([added.address for added in self.kernel.news()], equal_to([held[0]]))
+            assert_that(
+                [added.address for added in self.kernel.take_changes()], equal_to([held[0]])
+            )
         self.kernel.out_of_order = []
         self.clock.advance(RECHECK)
-        assert_that(self.kernel.news(), empty())
+        assert_that(self.kernel.take_changes(), empty())
 
 
 class SharedLeaseTests(AddressesCase):
     def anchored(self) -> set[bool]:
         """Return whether the renewals of the next seconds use an anchor."""
         self.clock.pump([0.5] * 10)
-        self.kernel.news()
+        self.kernel.take_changes()
         self.clock.pump([0.5] * 4)
-        return {added.anchor is not None for added in self.kernel.news()}
+        return {added.anchor is not None for added in self.kernel.take_changes()}
 
     def test_sharing_is_suspended_while_it_would_silence_vips(self) -> None:
         self.build(kernel_lease=3.0, shared_lease=True)

@@ -51,7 +51,7 @@ class UnmanagedAddressTests(SynchronousTestCase):
         self.kernel.add(on("10.0.0.1", 24))
         remedy = contains_string("ip addr del 10.0.0.1/24 dev eth0")
         assert_that(self.alarm(), all_of(contains_string("10.0.0.1/24 on eth0"), remedy))
-        self.kernel.take(on("10.0.0.1", 24))
+        self.kernel.remove(on("10.0.0.1", 24))
         assert_that(self.alarm(), none())
 
     def test_kernel_learns_the_vips(self) -> None:
@@ -65,7 +65,7 @@ class UnmanagedAddressTests(SynchronousTestCase):
 
     def test_addresses_present_at_start_are_reported_in_one_alarm(self) -> None:
         for address in (on("10.0.0.1", 24), on("10.0.0.1", 16), on("10.0.0.2"), on("fd00::1", 64)):
-            self.kernel._there[address] = Assigned()
+            self.kernel.stack.assign(address, Assigned())
         self.check.look()
         assert_that(self.alarm(), contains_string("10.0.0.1/24 on eth0, fd00::1/64 on eth0:"))
 
@@ -134,7 +134,7 @@ class FormerPrefixTests(ProviderCase):
         self.kernel.add(on("10.0.0.1", 24), OURS)
         self.kernel.add(on("10.0.0.1", 16))
         assert_that(self.run_call("alive", "10.0.0.1"), equal_to(SUCCESS))
-        added, removed = self.kernel.news()
+        added, removed = self.kernel.take_changes()
         assert_that(
             [added.address, removed], equal_to([on("10.0.0.1"), RemoveAddress(on("10.0.0.1", 24))])
         )

@@ -35,18 +35,18 @@ class VirtualMacTests(AddressesCase):
         system = addresses((ONE, TWO), type="failover", config=CONFIG, companions=companions)
         self.build(replace(system, remove_on_start=False))
         assert_that(sorted(self.kernel.addresses()), equal_to(HELD))
-        self.kernel.news()
+        self.kernel.take_changes()
 
     def assert_restored(self) -> None:
         self.settle()
-        additions = [(added.address, added.macvlan) for added in self.kernel.news()]
+        additions = [(added.address, added.macvlan) for added in self.kernel.take_changes()]
         assert_that(sorted(additions), equal_to([(address, MACVLAN) for address in HELD]))
 
     def test_route_uses_the_macvlan_until_the_parent_has_a_source(self) -> None:
-        assert_that([route.dev for route in self.kernel.routes.there], equal_to([NAME]))
+        assert_that([route.dev for route in self.kernel.routes.installed], equal_to([NAME]))
         self.kernel.add(on("172.16.0.1", 24))
         self.settle()
-        assert_that([route.dev for route in self.kernel.routes.there], equal_to(["eth0"]))
+        assert_that([route.dev for route in self.kernel.routes.installed], equal_to(["eth0"]))
 
     def test_route_uses_the_interface_with_an_address_in_the_gateway_subnet(self) -> None:
         self.kernel.add(on("172.16.0.1", 24))
@@ -56,7 +56,7 @@ class VirtualMacTests(AddressesCase):
         ):
             self.kernel.add(address)
             self.settle()
-            assert_that([route.dev for route in self.kernel.routes.there], equal_to([device]))
+            assert_that([route.dev for route in self.kernel.routes.installed], equal_to([device]))
 
     def test_shared_mac_is_refreshed_once_per_interval(self) -> None:
         self.settle(3 * INTERVAL)
@@ -89,7 +89,7 @@ class VirtualMacTests(AddressesCase):
 
     def test_foreign_announcement_mutes_the_address_without_quorum(self) -> None:
         self.membership.become(has_quorum=False, ready=False)
-        self.kernel.heard("eth0", ONE, True)
+        self.kernel.on_overheard("eth0", ONE, True)
         self.settle(0.01)
         assert_that(self.kernel.muted, equal_to({HELD[0]}))
 
@@ -129,7 +129,9 @@ class VirtualMacTests(AddressesCase):
         dry_run = AddressDryRun(self.kernel, lambda system, datum: ((ONE,), json.dumps(CONFIG)))
         self.successResultOf(dry_run.run("ip", ONE))
         self.settle()
-        (added,) = (change for change in self.kernel.news() if isinstance(change, AddAddress))
+        (added,) = (
+            change for change in self.kernel.take_changes() if isinstance(change, AddAddress)
+        )
         assert_that(
             (added.macvlan.parent, added.macvlan.name), equal_to(("eth0", added.address.interface))
         )

@@ -49,7 +49,7 @@ class Connection:
 class ScriptedDiagnosis:
     """Lists and destroys connections.
 
-    :ivar there: the open connections.
+    :ivar connections: the open connections.
     :ivar ended: the address of each destroyed connection, and whether it could still receive.
     :ivar unrouted: the addresses whose local route was removed.
     :ivar lists, resets: the errno with which these requests fail; 0 for success.
@@ -57,7 +57,7 @@ class ScriptedDiagnosis:
     """
 
     def __init__(self) -> None:
-        self.there: list[Connection] = []
+        self.connections: list[Connection] = []
         self.ended: list[tuple[str, bool]] = []
         self.unrouted: set[str] = set()
         self.lists = self.resets = self.listings = 0
@@ -65,7 +65,7 @@ class ScriptedDiagnosis:
     def connect(self, *ips: str, **attributes: int) -> None:
         """Open a connection to each address."""
         for ip in ips:
-            self.there.append(Connection(ip, len(self.there) + 1, **attributes))
+            self.connections.append(Connection(ip, len(self.connections) + 1, **attributes))
 
     def remove_local_route(self, route: bytes) -> bool:
         """Remove the local route of an address, and return whether it existed."""
@@ -98,18 +98,18 @@ class ScriptedDiagnosis:
             return
         (states,) = struct.unpack_from("=I", payload, 52)
         program = payload[64:]
-        for one in self.there:
+        for one in self.connections:
             if states >> one.state & 1 and _passes(program, ip_address(one.ip).packed):
                 entry = struct.pack("=BBBx48s20x", one.family, one.state, one.timer, one.identity)
                 sock.queue.append((_message(LIST, entry, sequence), (0, 0)))
         sock.queue.append((_message(DONE, bytes(4), sequence), (0, 0)))
 
     def _end(self, identity: bytes) -> int:
-        for one in self.there:
+        for one in self.connections:
             if one.identity == identity:
                 if one.error:
                     return one.error
-                self.there.remove(one)
+                self.connections.remove(one)
                 self.ended.append((one.ip, one.ip not in self.unrouted))
                 return 0
         return errno.ENOENT

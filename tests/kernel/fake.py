@@ -1,17 +1,17 @@
-"""A fake `flip.kernel.interface.Kernel`, controlled by the test and its clock.
+"""The simulator's `flip.kernel.interface.Kernel`, controlled by a test and its clock.
 
 The code below that interface is tested with `tests.kernel.scripted`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from errno import ENODEV, EPERM, ETIME
-from math import floor
+from collections.abc import Callable, Collection, Iterable, Sequence
+from errno import EPERM, ETIME
+from random import Random
+from types import SimpleNamespace
 
 from twisted.internet.defer import Deferred, fail, succeed
-from twisted.internet.interfaces import IDelayedCall
-from twisted.internet.task import Clock
+from twisted.internet.task import Clock, deferLater
 
 from flip.errors import AddressError
 from flip.kernel.fib.routing import Reroute, Route, Rule
@@ -26,7 +26,10 @@ from flip.kernel.interface import (
     Macvlan,
     RemoveAddress,
 )
-from flip.simulation.kernel import SimulatedRoutes
+from flip.simulation.clock import Agenda
+from flip.simulation.kernel import PROBE_LIMIT, SimulatedRoutes, StackClient
+from flip.simulation.stack import Stack
+from flip.timers import Timers
 from tests.kernel.scripted import MACS
 
 ETH0 = Link(2, "eth0", MACS["eth0"], up=True, announces=True)
@@ -40,7 +43,6 @@ def on(ip: str, prefix: int | None = None, interface: str = "eth0") -> Address:
 class FakeRoutes(SimulatedRoutes):
     """Routes and rules.
 
-    :ivar there: the installed entries.
     :ivar requests: the requested changes.
     :ivar refused: the error message for each entry that cannot be added.
     :ivar removed: called when an entry is removed externally.
@@ -60,9 +62,9 @@ class FakeRoutes(SimulatedRoutes):
     def close(self) -> None:
         self.closed = True
 
-    def take(self, entry: Route | Rule) -> None:
+    def remove(self, entry: Route | Rule) -> None:
         """Remove an entry as another process would."""
-        self.there.remove(entry)
+        self.installed.remove(entry)
         self.removed()
 
     def _change(self, change: Reroute) -> bool | AddressError:
@@ -71,17 +73,45 @@ class FakeRoutes(SimulatedRoutes):
         return super()._change(change)
 
 
-class FakeKernel:
-    """Records requests, and applies them at once.
+class FaultyStack(Stack):
+    """The simulator's stack on a test's clock. An address expires only if the test removes it.
+
+    :ivar refused: the errno for each address that cannot be added or removed.
+    :ivar stalls: whether additions take effect, but fail because the process stalled.
+    """
+
+    def __init__(self, clock: Clock) -> None:
+        never_run = Agenda()
+        machine_clock = SimpleNamespace(seconds=clock.seconds, when=float)
+        super().__init__(never_run, machine_clock, Random(0), ["eth0"])
+        self.refused: dict[Address, int] = {}
+        self.stalls = False
+
+    def change(self, change: AddAddress | RemoveAddress) -> AddressError | None:
+        if change.address in self.refused:
+            return AddressError(f"{change.address}: refused.", self.refused[change.address])
+        error = super().change(change)
+        if error is None and self.stalls and isinstance(change, AddAddress):
+            return AddressError("stalled", ETIME)
+        return error
+
+
+class FakeKernel(StackClient):
+    """The simulator's kernel, with recorded requests, injected faults and scripted neighbours.
+
+    It works without `start`, and applies changes at once. Observers learn of requested changes when
+    the clock advances, and of those that the test makes at once.
 
     :ivar batches: the changes of each `apply` call.
     :ivar announced: the time and the addresses of each announcement's first kind of packet.
     :ivar notices: the kind of each announcement, per address.
     :ivar probed: the probed addresses.
-    :ivar refused: the errno for each address that cannot be added or removed.
+    :ivar refused: see `FaultyStack`.
     :ivar slow: seconds that a batch takes.
     :ivar neighbours: the MAC address that answers a probe, by IP.
-    :ivar lacks: the reason why `start` fails.
+    :ivar start_error: the reason why `start` fails.
+    :ivar start_hangs: whether `start` never completes.
+    :ivar on_overheard: the callback that `overhear` was given.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -89,88 +119,80 @@ class FakeKernel:
         self.announced: list[tuple[float, tuple[Address, ...]]] = []
         self.notices: list[AnnouncementKind | None] = []
         self.resolved: list[tuple[Address, str | None]] = []
-        self.requested: Callable[[str, bytes, bytes], None] | None = None
         self.probed: list[Address] = []
         self.refreshed: list[Macvlan] = []
         self.muted: set[Address] = set()
         self.muted_requests: set[Address] = set()
         self.prolonged: dict[int, tuple[set[Address], set[Address]]] = {}
-        self.refused: dict[Address, int] = {}
+        self.observers: list[AddressObserver] = []
+        self.started = self.stopped = False
+
+        self.stack = FaultyStack(clock)
+        self.refused = self.stack.refused
         self.slow = 0.0
+        self.start_error: str | None = None
+        self.start_hangs = False
         self.neighbours: dict[str, str] = {}
         self.cached: dict[str, list[str]] = {}  # the neighbour cache, by MAC address
-        self.lacks: str | None = None
-        self.started = self.stopped = False
-        self.silent = False  # `start` never completes
-        self.stalls = False  # the process stalls between reading the clock and the request
-        self._clock = clock
-        self._there: dict[Address, Assigned] = {}
-        self._links = {"eth0": ETH0}
-        self._observers: list[AddressObserver] = []
-        self._probes: list[IDelayedCall] = []
         self.routes = FakeRoutes()
         self.flaw: str | None = None
         self.obstacle: Callable[[InterfaceVips], str | None] = lambda vips: None
         self.out_of_order: list[Address] = []
 
+        self._clock = clock
+        self._probes = Timers(clock)
+        self._notifications = Clock()  # the notifier's, so that a test's change is seen at once
+        super().__init__(self.stack, self._notifications)
+        super().start()
+
     def start(self) -> Deferred[None]:
-        if self.lacks is not None:
-            return fail(AddressError(self.lacks, EPERM))
+        if self.start_error is not None:
+            return fail(AddressError(self.start_error, EPERM))
         self.started = True
-        return Deferred() if self.silent else succeed(None)
+        if not self._running:
+            super().start()
+        return Deferred() if self.start_hangs else succeed(None)
 
     def stop(self) -> None:
+        super().stop()
         self.stopped = True
-        for probe in self._probes:
-            if probe.active():
-                probe.cancel()
+        self._probes.clear()
 
     def apply(
         self, changes: Sequence[AddAddress | RemoveAddress]
     ) -> Deferred[list[AddressError | None]]:
         self.batches.append(list(changes))
-        errors = [self._change(change) for change in changes]
-        done: Deferred[list[AddressError | None]] = Deferred()
+        before = set(self._addresses)
+        done = super().apply(changes)
+        if before != self._addresses.keys():
+            self._clock.callLater(0, self._notifications.advance, 0)
         if self.slow:
-            self._clock.callLater(self.slow, done.callback, errors)
-        else:
-            done.callback(errors)
+            done.addCallback(lambda errors: deferLater(self._clock, self.slow, lambda: errors))
         return done
-
-    def addresses(self) -> Mapping[Address, Assigned]:
-        return self._there
-
-    def places(self, ip: str) -> Collection[Address]:
-        return [address for address in self._there if address.ip == ip]
-
-    def links(self) -> Mapping[str, Link]:
-        return self._links
 
     def announce(
         self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
     ) -> Deferred[None]:
+        addresses = tuple(addresses)
         if notice in (None, AnnouncementKind.REQUEST):
-            self.announced.append((self._clock.seconds(), tuple(addresses)))
-        self.notices += [notice] * len(tuple(addresses))
+            self.announced.append((self._clock.seconds(), addresses))
+        self.notices += [notice] * len(addresses)
         return succeed(None)
 
     def refresh(self, macvlan: Macvlan) -> Deferred[None]:
         self.refreshed.append(macvlan)
-        return succeed(None)
+        return super().refresh(macvlan)
 
     def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
         self.probed.append(address)
         answer: Deferred[str | None] = Deferred()
         mac = self.neighbours.get(address.ip)
-        self._probes.append(self._clock.callLater(0.01 if mac else 0.2, answer.callback, mac))
+        self._probes.start(0.01 if mac else PROBE_LIMIT, answer.callback, mac)
         return answer
 
     def resolve(self, address: Address, source: str | None) -> Deferred[str | None]:
         self.resolved.append((address, source))
         return self.probe(address, source)
-
-    def hear_requests(self, heard: Callable[[str, bytes, bytes], None] | None) -> None:
-        self.requested = heard
 
     def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
         self.muted, self.muted_requests = set(entirely), set(requests)
@@ -189,13 +211,14 @@ class FakeKernel:
         return succeed([ip for ips in self.cached.values() for ip in ips])
 
     def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
-        self.heard = heard
+        self.on_overheard = heard
 
     def neighbour_ips(self, mac: str) -> Deferred[list[str]]:
         return succeed(self.cached.get(mac, []))
 
     def observe(self, observer: AddressObserver) -> None:
-        self._observers.append(observer)
+        self.observers.append(observer)
+        super().observe(observer)
 
     def supervise_order(self, changed: Callable[[], None]) -> None:
         self.order_changed = changed
@@ -206,23 +229,11 @@ class FakeKernel:
     def misplaced(self) -> Collection[Address]:
         return self.out_of_order
 
-    def outgoing(self, ip: str) -> int | None:
-        return None
-
-    def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
-        return None
-
     def setting_obstacle(self, vips: InterfaceVips) -> str | None:
         return self.obstacle(vips)
 
-    def sharing_obstacle(self, vips: InterfaceVips) -> str | None:
-        return None
-
     def setting_flaw(self, vips: InterfaceVips) -> str | None:
         return self.flaw
-
-    def replacement(self, interface: str) -> str | None:
-        return None
 
     def watch_settings(self, changed: Callable[[], None]) -> None:
         self.settings_changed = changed
@@ -231,9 +242,12 @@ class FakeKernel:
         self.routes.removed = removed
         return self.routes
 
+    def _deliver(self, callback: Callable[[], None]) -> None:
+        callback()
+
     # Test controls.
 
-    def news(self) -> list[AddAddress | RemoveAddress]:
+    def take_changes(self) -> list[AddAddress | RemoveAddress]:
         """Return and clear the changes of all recorded batches."""
         requests = [change for batch in self.batches for change in batch]
         self.batches.clear()
@@ -241,64 +255,23 @@ class FakeKernel:
 
     def ips(self) -> list[str]:
         """Return the IPs that are present, sorted."""
-        return sorted(address.ip for address in self._there)
+        return sorted(address.ip for address in self.stack.dump())
 
     def add(self, address: Address, assigned: Assigned | None = None) -> None:
-        """Add an address as another process would."""
-        self._there[address] = assigned or Assigned()
-        for observer in self._observers:
-            observer.appeared(address, self._there[address])
+        """Add an address as another process would; `stack.assign` does so without a notice yet."""
+        self.stack.assign(address, assigned or Assigned())
+        self._notifications.advance(0)
 
-    def take(self, address: Address) -> None:
+    def remove(self, address: Address) -> None:
         """Remove an address as another process or an expiry would."""
-        del self._there[address]
-        for observer in self._observers:
-            observer.vanished(address)
+        assert address in self.stack, f"{address} is not present"
+        self.stack.remove(address)
+        self._notifications.advance(0)
 
     def link(self, name: str, link: Link | None) -> None:
-        """Change an interface; None removes it with its addresses."""
+        """Change an interface; None removes it with its addresses and macvlans."""
         if link is None:
-            self._links.pop(name, None)
-            for address in [one for one in self._there if one.interface == name]:
-                self.take(address)
+            self.stack.pull_out(name)
         else:
-            self._links[name] = link
-        for observer in self._observers:
-            observer.link_changed(name, link)
-
-    def _appear(self, address: Address) -> None:
-        if address in self._there and not self.stopped:
-            for observer in self._observers:
-                observer.appeared(address, self._there[address])
-
-    def _vanish(self, address: Address) -> None:
-        if address not in self._there and not self.stopped:
-            for observer in self._observers:
-                observer.vanished(address)
-
-    def _change(self, change: AddAddress | RemoveAddress) -> AddressError | None:
-        address = change.address
-        if address in self.refused:
-            return AddressError(f"{address}: refused.", self.refused[address])
-        macvlan = change.macvlan if isinstance(change, AddAddress) else None
-        if macvlan is not None and (parent := self._links.get(macvlan.parent)):
-            link = parent._replace(name=macvlan.name, mac=macvlan.mac, lower=parent.number)
-            self._links[macvlan.name] = link
-        if address.interface not in self._links:
-            return AddressError("no such interface", ENODEV)
-        if isinstance(change, RemoveAddress):
-            if self._there.pop(address, None) is not None:
-                self._clock.callLater(0, self._vanish, address)
-            return None
-        now, valid = self._clock.seconds(), change.valid
-        if change.by is not None:
-            valid = min(floor(change.by - now), valid or 0)
-            if valid < 1:
-                return AddressError("too late", ETIME)
-        until = None if valid is None else now + valid
-        if address not in self._there:
-            self._clock.callLater(0, self._appear, address)
-        self._there[address] = Assigned(until, change.label, marked=True)
-        if self.stalls:
-            return AddressError("stalled", ETIME)
-        return None
+            self.stack.put_link(link._replace(name=name))
+        self._notifications.advance(0)

@@ -97,7 +97,7 @@ class ScriptedKernel:
     :ivar working: called after each request is carried out.
     :ivar interruptions: the number of further dumps that are marked as interrupted.
     :ivar routed: the errnos of the next changes of routes and rules.
-    :ivar routes: the payloads that a dump of routes returns.
+    :ivar routes: the payloads that a dump of routes reiterations.
     :ivar requests: the (kind, flags, payload) of every request.
     :ivar diagnosed: the TCP connections, which are queried on separate sockets.
     """
@@ -164,7 +164,7 @@ class ScriptedKernel:
         queue.append(OSError(errno.ENOBUFS, "No buffer space available"))
         queue.extend(held)
 
-    def put(self, place: Place, entry: Entry = PERMANENT) -> None:
+    def add(self, place: Place, entry: Entry = PERMANENT) -> None:
         """Add an address, and send its notification."""
         self.addresses[place] = entry
         self.notify(NEW_ADDRESS, self.describe(place))
@@ -244,12 +244,12 @@ class ScriptedKernel:
             length, kind, flags, sequence, _ = HEADER.unpack_from(data)
             payload, data = data[16:length], data[length + -length % 4 :]
             self.requests.append((kind, flags, payload))
-            messages = [list(news.queue) for news in self.opened.get("notifications", [])]
+            messages = [list(one.queue) for one in self.opened.get("notifications", [])]
             answers = self._carry_out(kind, flags, payload, sequence)
             self.working()
             if sequence == REPEATED:  # the notification socket's filter drops these
-                for news, queue in zip(self.opened["notifications"], messages, strict=True):
-                    news.queue = deque(queue)
+                for one, queue in zip(self.opened["notifications"], messages, strict=True):
+                    one.queue = deque(queue)
             for datagram in answers:
                 for answer in self.answers(datagram):
                     sock.queue.append((answer, (0, 0)))
@@ -311,7 +311,7 @@ class ScriptedKernel:
         label = found.get(3, b"").rstrip(b"\0")
         if place in self.addresses:
             label, scope = self.addresses[place].label, self.addresses[place].scope
-        self.put(place, Entry(valid, preferred, flags, label, found.get(11, b"\0")[0], scope))
+        self.add(place, Entry(valid, preferred, flags, label, found.get(11, b"\0")[0], scope))
         return 0, ""
 
 
@@ -319,16 +319,16 @@ class Recorder:
     """An observer that records its notifications."""
 
     def __init__(self) -> None:
-        self.heard: list[tuple[object, ...]] = []
+        self.events: list[tuple[object, ...]] = []
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
-        self.heard.append(("appeared", str(address)))
+        self.events.append(("appeared", str(address)))
 
     def vanished(self, address: Address) -> None:
-        self.heard.append(("vanished", str(address)))
+        self.events.append(("vanished", str(address)))
 
     def link_changed(self, name: str, link: Link | None) -> None:
-        self.heard.append(("link", name, link.up if link else None))
+        self.events.append(("link", name, link.up if link else None))
 
 
 class Harness:
@@ -346,7 +346,7 @@ class Harness:
         self.observer = Recorder()
         self.kernel.observe(self.observer)
 
-    def turn(self, seconds: float = 0) -> None:
+    def advance(self, seconds: float = 0) -> None:
         """Advance the clock, and read all queued messages."""
         self.reactor.advance(seconds)
         for _ in range(20):
@@ -359,7 +359,7 @@ class Harness:
         """Advance the clock without running timers, as blocking work does."""
         self.reactor.rightNow += seconds
 
-    def one_turn(self) -> None:
+    def iterate(self) -> None:
         """Run one reactor iteration: the timers that are due, then one read of each socket.
 
         `Clock.advance` would also run the timers that become due meanwhile.
@@ -375,15 +375,15 @@ class Harness:
             if reader.sock.queue:
                 reader.doRead()
 
-    def turns(self, begin: Callable[[], Deferred[T]]) -> tuple[Deferred[T], int, float]:
-        """Run an operation; return its Deferred, the number of turns and the longest in seconds."""
+    def run_timed(self, begin: Callable[[], Deferred[T]]) -> tuple[Deferred[T], int, float]:
+        """Run an operation; return its Deferred, its iterations and the longest one in seconds."""
         begun: list[Deferred[T]] = []
         self.reactor.callLater(0, lambda: begun.append(begin()))
-        turns, longest = 0, 0.0
+        iterations, longest = 0, 0.0
         while not (begun and begun[0].called):
             began = self.reactor.seconds()
-            self.one_turn()
+            self.iterate()
             longest = max(longest, self.reactor.seconds() - began)
-            turns += 1
-            assert turns < 10_000, "the operation does not finish"
-        return begun[0], turns, longest
+            iterations += 1
+            assert iterations < 10_000, "the operation does not finish"
+        return begun[0], iterations, longest

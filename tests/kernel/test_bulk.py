@@ -27,8 +27,8 @@ class BulkTests(ChangesTestCase):
         self.addresses = [self.host.address(place) for place in PLACES]
 
     def test_bulk_requests_equal_single_ones_without_acknowledgements(self) -> None:
-        self.host.put((2, bytes((10, 1, 0, 99)), 24))
-        self.harness.turn()
+        self.host.add((2, bytes((10, 1, 0, 99)), 24))
+        self.harness.advance()
         own = [*self.kernel.addresses()]
         puts = [AddAddress(one, 5, "flip") for one in self.addresses]
         removals = [RemoveAddress(one) for one in self.addresses]
@@ -71,7 +71,7 @@ class BulkTests(ChangesTestCase):
         done = self.kernel.apply(
             [AddAddress(one, 3, by=3.0, anchor=ANCHOR) for one in self.addresses]
         )
-        self.harness.turn()
+        self.harness.advance()
         assert_that({error.errno for error in self.successResultOf(done)}, equal_to({errno.ETIME}))
         assert_that(ANCHORED in self.host.addresses, equal_to(False))
 

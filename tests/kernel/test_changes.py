@@ -54,7 +54,7 @@ class ChangesTestCase(SynchronousTestCase):
     def finish(self) -> None:
         """Stop the kernel layer, and check that no reader, timer or socket is left."""
         self.kernel.stop()
-        self.harness.turn()
+        self.harness.advance()
         assert_that(self.harness.reactor.readers, empty())
         assert_that(self.harness.reactor.getDelayedCalls(), empty())
         unclosed = [s for socks in self.host.opened.values() for s in socks if not s.closed]
@@ -99,13 +99,13 @@ class AddTests(ChangesTestCase):
         assert_that(known, empty())
 
     def test_concurrent_external_changes_are_known_when_apply_fires(self) -> None:
-        put = self.host.put
+        put = self.host.add
 
         def both(place: Place, entry: Entry) -> None:
             put((3, *place[1:]), entry)
             put(place, entry)
 
-        self.patch(self.host, "put", both)
+        self.patch(self.host, "add", both)
         self.apply(AddAddress(ADDRESS))
         assert_that(self.kernel.addresses(), has_length(2))
 
@@ -125,7 +125,7 @@ class AddTests(ChangesTestCase):
 
     def test_existing_32_gets_host_scope_without_a_gap(self) -> None:
         """Host scope keeps it from being selected as a source."""
-        self.host.put(PLACE, Entry(label=b"eth0", protocol=PROTOCOL))
+        self.host.add(PLACE, Entry(label=b"eth0", protocol=PROTOCOL))
         seen: list[int] = []
         notify = self.host.notify
 
@@ -159,7 +159,7 @@ class AddTests(ChangesTestCase):
         )
 
     def test_lifetime_is_cut_to_whole_seconds_before_the_deadline(self) -> None:
-        self.harness.turn(0.5)
+        self.harness.advance(0.5)
         late = Address("eth0", "10.0.0.3", 32)
         changes = [
             AddAddress(ADDRESS, 9, by=4.4),
@@ -178,11 +178,11 @@ class AddTests(ChangesTestCase):
         self.host.working = lambda: self.harness.pass_time(slow)
         slow = 0.05
         assert_that(self.apply(AddAddress(ADDRESS, by=3.0)), equal_to([None]))
-        self.harness.turn(0.95)
+        self.harness.advance(0.95)
         slow = 5.0
         assert_that(self.one_error(AddAddress(ADDRESS, by=3.0)).errno, equal_to(errno.ETIME))
         assert_that(self.kernel.addresses()[ADDRESS].until, equal_to(8.0))
-        self.harness.turn()
+        self.harness.advance()
         assert_that(
             self.apply(AddAddress(OTHER, 9)), equal_to([None])
         )  # no deadline, so it cannot be late
@@ -191,16 +191,16 @@ class AddTests(ChangesTestCase):
         places: list[Place] = [(2, struct.pack("!BBH", 10, 1, n), 32) for n in range(100)]
         self.host.working = lambda: self.harness.pass_time(0.01)
         ends: list[float] = []
-        put = self.host.put
+        put = self.host.add
 
         def timed(place: Place, entry: Entry) -> None:
             ends.append(self.harness.reactor.seconds() + entry.valid)
             put(place, entry)
 
-        self.patch(self.host, "put", timed)
+        self.patch(self.host, "add", timed)
         pending = self.kernel.apply([AddAddress(self.host.address(p), 9, by=2.0) for p in places])
         while not pending.called:
-            self.harness.one_turn()
+            self.harness.iterate()
             self.harness.pass_time(0.05)
         errors = [error for error in self.successResultOf(pending) if error]
         assert_that({error.errno for error in errors}, equal_to({errno.ETIME}))
@@ -241,7 +241,7 @@ class AddTests(ChangesTestCase):
         assert_that(str(error), contains_string("sysctl -w net.ipv6.conf.eth0.disable_ipv6=0"))
 
     def test_eexist_is_success_only_if_the_address_is_present(self) -> None:
-        self.host.put(PLACE)
+        self.host.add(PLACE)
         self.host.refuse[PLACE[1]] = errno.EEXIST, ""
         assert_that(self.apply(AddAddress(ADDRESS)), equal_to([None]))
         self.host.refuse[PLACE6[1]] = errno.EEXIST, ""
@@ -249,20 +249,20 @@ class AddTests(ChangesTestCase):
 
     def test_unmanaged_ipv6_address_with_another_prefix_is_a_conflict(self) -> None:
         """The kernel would acknowledge the request and change nothing."""
-        self.host.put((*PLACE6[:2], 64))
+        self.host.add((*PLACE6[:2], 64))
         error = self.one_error(AddAddress(ADDRESS6))
         assert_that(str(error), contains_string("fd00::1/64"))
         assert_that(self.host.requests, empty())
 
     def test_own_ipv6_address_with_a_former_prefix_is_replaced(self) -> None:
-        self.host.put((*PLACE6[:2], 64), Entry(protocol=PROTOCOL))
+        self.host.add((*PLACE6[:2], 64), Entry(protocol=PROTOCOL))
         assert_that(self.apply(AddAddress(ADDRESS6)), equal_to([None]))
         assert_that(list(self.host.addresses), equal_to([PLACE6]))
         assert_that(self.kernel.places("fd00::1"), equal_to((ADDRESS6,)))
 
     def test_address_that_failed_dad_is_removed_and_added_again(self) -> None:
-        self.host.put(PLACE6, Entry(flags=0x08 | 0x40))
-        self.harness.turn()
+        self.host.add(PLACE6, Entry(flags=0x08 | 0x40))
+        self.harness.advance()
         assert_that(self.kernel.addresses()[ADDRESS6].serving, equal_to(False))
         assert_that(self.apply(AddAddress(ADDRESS6, 3)), equal_to([None]))
         assert_that(self.kinds(), equal_to([DELETE_ADDRESS, NEW_ADDRESS]))
@@ -307,7 +307,7 @@ class RemoveTests(ChangesTestCase):
     """Removing addresses."""
 
     def test_address_is_removed_regardless_of_lifetime_and_label(self) -> None:
-        self.host.put(PLACE, Entry(30, 30, 0, b"eth0:x"))
+        self.host.add(PLACE, Entry(30, 30, 0, b"eth0:x"))
         assert_that(self.apply(RemoveAddress(ADDRESS)), equal_to([None]))
         assert_that(self.host.addresses, empty())
         assert_that(self.kernel.addresses(), empty())
@@ -327,15 +327,15 @@ class RemoveTests(ChangesTestCase):
             assert_that(self.apply(RemoveAddress(ADDRESS6)), equal_to([None]))
 
     def test_refused_removal_fails_while_the_table_is_out_of_date(self) -> None:
-        self.host.put(PLACE)
+        self.host.add(PLACE)
         self.host.refuse[PLACE[1]] = errno.EPERM, ""
         self.host.lose_notifications()
         assert_that(self.one_error(RemoveAddress(ADDRESS)).errno, equal_to(errno.EPERM))
-        self.harness.turn(2)
+        self.harness.advance(2)
         assert_that(self.one_error(RemoveAddress(ADDRESS)).errno, equal_to(errno.EPERM))
 
     def test_refused_removal_keeps_the_address_in_the_table(self) -> None:
-        self.host.put(PLACE)
+        self.host.add(PLACE)
         self.host.refuse[PLACE[1]] = errno.EPERM, ""
         assert_that(self.one_error(RemoveAddress(ADDRESS)).errno, equal_to(errno.EPERM))
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
@@ -401,22 +401,22 @@ class BatchTests(ChangesTestCase):
         requests = self.host.sock("requests")
         sends = len(requests.sent)
         pending = self.kernel.apply([AddAddress(self.host.address(place), 5) for place in places])
-        self.harness.turn()
+        self.harness.advance()
         results = self.successResultOf(pending)
         failed = {place for place, error in zip(places, results, strict=True) if error}
         assert_that(failed, equal_to(bad))
         assert_that(set(self.host.addresses), equal_to(set(places) - bad))
         assert_that(self.kernel.addresses(), has_length(900))
         assert_that(len(requests.sent) - sends < 60)
-        self.harness.turn()
-        assert_that(self.harness.observer.heard, has_length(900))
+        self.harness.advance()
+        assert_that(self.harness.observer.events, has_length(900))
 
     def test_slow_kernel_does_not_block_the_reactor(self) -> None:
         requests = self.host.sock("requests")
         slow = 0.001  # seconds per request
         self.host.working = lambda: self.harness.pass_time(slow)
         changes = [AddAddress(self.host.address(place)) for place in self.places(200)]
-        pending, turns, longest = self.harness.turns(lambda: self.kernel.apply(changes))
+        pending, turns, longest = self.harness.run_timed(lambda: self.kernel.apply(changes))
         assert_that(self.successResultOf(pending), equal_to([None] * 200))
         assert_that(longest < 0.015, f"{longest} s in one turn")
         assert_that(turns >= 20, f"{turns} turns")
@@ -432,7 +432,7 @@ class BatchTests(ChangesTestCase):
         again = self.kernel.apply([AddAddress(self.host.address(places[99]), 7)])
         self.assertNoResult(first)
         for _ in range(200):
-            self.harness.one_turn()
+            self.harness.iterate()
         for call, count in ((first, 100), (later, 59), (again, 1)):
             assert_that(self.successResultOf(call), equal_to([None] * count))
         assert_that(set(self.host.addresses), equal_to({*places[:41], places[99]}))
@@ -452,8 +452,8 @@ class BatchTests(ChangesTestCase):
             self.kernel.apply([AddAddress(self.host.address(place))]).addCallback(ended, n)
         self.harness.reactor.advance(ANSWER_LIMIT)
         for _ in range(2000):
-            self.harness.one_turn()
-        self.harness.turn()
+            self.harness.iterate()
+        self.harness.advance()
         assert_that(self.successResultOf(first), equal_to([None]))
         assert_that(done, equal_to([*range(1000)]))
         assert_that(self.flushLoggedErrors(), empty())
@@ -479,7 +479,7 @@ class UnreliableTests(ChangesTestCase):
         pending = self.kernel.apply(
             [AddAddress(ADDRESS, 5), AddAddress(OTHER, 5), AddAddress(ADDRESS6, 5)]
         )
-        self.harness.turn()
+        self.harness.advance()
         assert_that(self.successResultOf(pending), equal_to([None, None, None]))
         assert_that(set(self.kernel.addresses()), equal_to({ADDRESS, OTHER, ADDRESS6}))
         assert_that(self.host.opened["requests"], has_length(2))
@@ -489,17 +489,17 @@ class UnreliableTests(ChangesTestCase):
         self.host.answers = lambda datagram: []
         pending = self.kernel.apply([AddAddress(ADDRESS)])
         for _ in range(ATTEMPTS - 1):
-            self.harness.turn(ANSWER_LIMIT)
+            self.harness.advance(ANSWER_LIMIT)
             self.assertNoResult(pending)
         self.host.answers = lambda datagram: [datagram]
         self.host.refuse.clear()
         asked = len([kind for kind in self.kinds() if kind == NEW_ADDRESS])
-        self.harness.turn(ANSWER_LIMIT)
+        self.harness.advance(ANSWER_LIMIT)
         (error,) = self.successResultOf(pending)
         assert error is not None
         assert_that(error.errno, equal_to(errno.ETIMEDOUT))
         assert_that(asked, equal_to(ATTEMPTS))
-        self.harness.turn(1)
+        self.harness.advance(1)
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))  # it was added nevertheless
 
     def test_replies_with_a_wrong_sequence_or_sender_are_ignored(self) -> None:
@@ -539,7 +539,7 @@ class UnreliableTests(ChangesTestCase):
 
             self.host.answers = answers
             pending = self.kernel.apply([AddAddress(ADDRESS, 5)])
-            self.harness.turn()
+            self.harness.advance()
             assert_that(self.successResultOf(pending), equal_to([None]))
 
     def test_send_errors_are_retried_and_eventually_fail_all_changes(self) -> None:
@@ -547,12 +547,12 @@ class UnreliableTests(ChangesTestCase):
         requests.refusals.append(OSError(errno.ENOBUFS, "No buffer space available"))
         pending = self.kernel.apply([AddAddress(ADDRESS)])
         self.assertNoResult(pending)
-        self.harness.turn(0.1)
+        self.harness.advance(0.1)
         assert_that(self.successResultOf(pending), equal_to([None]))
         requests.refusals.extend([OSError(errno.EAGAIN, "not now")] * 100_000)
         pending = self.kernel.apply([AddAddress(ADDRESS), RemoveAddress(OTHER)])
         for _ in range(100):
-            self.harness.turn(0.1)
+            self.harness.advance(0.1)
         requests.refusals.clear()
         errors = self.successResultOf(pending)
         numbers = [error.errno for error in errors if error]

@@ -48,7 +48,7 @@ class ConnectionResetTests(ChangesTestCase):
         for number in (2, 3):
             self.diagnosed.connect("fe80::1", interface=number)
         self.apply(RemoveAddress(here, True))
-        assert_that([one.interface for one in self.diagnosed.there], equal_to([3]))
+        assert_that([one.interface for one in self.diagnosed.connections], equal_to([3]))
         (route,) = (payload for kind, _, payload in self.host.requests if kind == DELETE_ROUTE)
         assert_that(parse(route[12:])[4], equal_to(struct.pack("=I", 2)))
 
@@ -56,7 +56,7 @@ class ConnectionResetTests(ChangesTestCase):
         """One listing covers all addresses; a second confirms that no connection is left."""
         self.diagnosed.connect("fd00::1", "10.0.0.2", "10.0.0.1")
         self.apply(*(RemoveAddress(one, True) for one in (ADDRESS, ADDRESS6, OTHER)))
-        assert_that(self.diagnosed.there, empty())
+        assert_that(self.diagnosed.connections, empty())
         assert_that(self.diagnosed.unrouted, equal_to({"10.0.0.1", "fd00::1", "10.0.0.2"}))
         assert_that(self.diagnosed.listings, equal_to(2))
 
@@ -77,8 +77,8 @@ class ConnectionResetTests(ChangesTestCase):
         assert_that([self.kinds(), self.diagnosed.listings], equal_to([ONLY_REMOVAL, 0]))
 
     def test_no_reset_if_the_ip_remains_with_another_prefix(self) -> None:
-        self.host.put((2, PLACE[1], 24))
-        self.harness.turn()
+        self.host.add((2, PLACE[1], 24))
+        self.harness.advance()
         self.diagnosed.connect("10.0.0.1")
         self.apply(RemoveAddress(ADDRESS, True))
         assert_that([self.kinds(), self.diagnosed.ended], equal_to([ONLY_REMOVAL, []]))
@@ -102,7 +102,7 @@ class ConnectionResetTests(ChangesTestCase):
     def test_many_connections_are_reset_in_several_rounds(self) -> None:
         self.diagnosed.connect(*["10.0.0.1"] * (2 * MOST + 7), "10.0.0.2")
         self.apply(RemoveAddress(ADDRESS, True), RemoveAddress(OTHER, True))
-        assert_that(self.diagnosed.there, empty())
+        assert_that(self.diagnosed.connections, empty())
         assert_that([ip for ip, receiving in self.diagnosed.ended if receiving], empty())
 
     def test_time_limit_logs_remaining_connections_and_removes_the_address(self) -> None:
@@ -110,7 +110,7 @@ class ConnectionResetTests(ChangesTestCase):
         self.diagnosed.connect(*["10.0.0.1"] * (MOST + 7))
         with capturedLogs() as events:
             assert_that(self.apply(RemoveAddress(ADDRESS, True)), equal_to([None]))
-        assert_that(len(self.diagnosed.there), equal_to(7))
+        assert_that(len(self.diagnosed.connections), equal_to(7))
         assert_that(
             formatEvent(events[0]), all_of(contains_string("not all"), contains_string("10.0.0.1"))
         )
@@ -125,8 +125,8 @@ class ConnectionResetTests(ChangesTestCase):
             self.diagnosed.connect("10.0.0.1", error=error)
             self.diagnosed.connect("10.0.0.1")
             self.apply(RemoveAddress(ADDRESS, True))
-            assert_that([one.error for one in self.diagnosed.there], equal_to([error]))
-            self.diagnosed.there.clear()
+            assert_that([one.error for one in self.diagnosed.connections], equal_to([error]))
+            self.diagnosed.connections.clear()
             self.apply(AddAddress(ADDRESS))
 
     def test_full_round_of_unresettable_sockets_does_not_hide_others(self) -> None:

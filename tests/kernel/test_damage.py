@@ -44,7 +44,7 @@ class DamageTests(SynchronousTestCase):
     ) -> None:
         harness = Harness()
         self.successResultOf(harness.kernel.start())
-        harness.host.put((2, b"\x0a\0\0\x09", 32), Entry(60, 60, 0, b"eth0:flip", PROTOCOL))
+        harness.host.add((2, b"\x0a\0\0\x09", 32), Entry(60, 60, 0, b"eth0:flip", PROTOCOL))
         queue = harness.host.sock("notifications").queue
         queue.append((damaged(queue.pop()[0], news), (0, 0)))  # type: ignore[index]
         left = [*answers]
@@ -52,10 +52,10 @@ class DamageTests(SynchronousTestCase):
         changes = [*map(AddAddress, ADDRESSES), *map(RemoveAddress, ADDRESSES)]
         done: Deferred[list[AddressError | None]] = harness.kernel.apply(changes)
         for _ in range(3 * ATTEMPTS):
-            harness.turn(1.1)
+            harness.advance(1.1)
         for error in self.successResultOf(done):
             assert_that(error is None or str(error).startswith("An address operation failed"))
         harness.kernel.stop()
-        harness.turn()
+        harness.advance()
         assert_that(harness.reactor.readers, empty())
         assert_that(self.flushLoggedErrors(), equal_to([]))

@@ -68,7 +68,7 @@ class SubnetRouteTests(ChangesTestCase):
         return found
 
     def test_vip_beside_a_dynamic_address_gets_a_route_with_its_lifetime(self):
-        self.host.put(place(OWN), DYNAMIC)
+        self.host.add(place(OWN), DYNAMIC)
         self.apply(AddAddress(VIP))
         self.successResultOf(self.kernel.apply(Renewal([AddAddress(VIP, 5)])))
         self.host.diagnosed.connect(VIP.ip)
@@ -87,35 +87,35 @@ class SubnetRouteTests(ChangesTestCase):
 
     def test_vip_borrows_and_cleans_up_the_route_of_a_static_address(self):
         """The VIP keeps Linux from removing that route with the static address."""
-        self.host.put(place(OWN), STATIC)
+        self.host.add(place(OWN), STATIC)
         self.apply(AddAddress(VIP, 5))
         assert_that(self.sent(), equal_to([f"+{VIP.ip}"]))
         assert_that(self.kernel.misplaced(), empty())
         self.host.remove(place(OWN))
-        self.harness.turn()
+        self.harness.advance()
         assert_that(self.kernel.misplaced(), contains_exactly(VIP))
         self.apply(AddAddress(VIP, 5), RemoveAddress(VIP))
         expected = ["+own 5", f"+{VIP.ip}", f"-{VIP.ip}", "-own", "-shared"]
         assert_that(self.sent(), equal_to(expected))
 
     def test_shared_route_is_kept_if_the_host_address_returns(self):
-        self.host.put(place(OWN), STATIC)
+        self.host.add(place(OWN), STATIC)
         self.apply(AddAddress(VIP))
         self.host.remove(place(OWN))
-        self.host.put(place(OWN), STATIC)
+        self.host.add(place(OWN), STATIC)
         self.apply(RemoveAddress(VIP))
         assert_that(self.sent(), not_(has_item("-shared")))
 
     def test_route_of_an_earlier_run_is_removed(self):
         """Otherwise it would outlive a VIP that now has a lease."""
-        self.host.put(place(OWN), STATIC)
-        self.host.put(place(VIP.ip), Entry(flags=0x280))
+        self.host.add(place(OWN), STATIC)
+        self.host.add(place(VIP.ip), Entry(flags=0x280))
         self.apply(AddAddress(VIP, 5))
         assert_that(self.sent(), equal_to([f"+{VIP.ip}", "-own"]))
 
     def test_last_inherited_vip_removes_the_shared_route(self):
         for vip in (VIP, SECOND):
-            self.host.put(place(vip.ip), STATIC)
+            self.host.add(place(vip.ip), STATIC)
         self.apply(RemoveAddress(SECOND), AddAddress(VIP, 5))
         begin, end = f"+{STAND_IN}", f"-{STAND_IN}"
         removal = [begin, f"-{SECOND.ip}", end, "-own"]
@@ -126,32 +126,32 @@ class SubnetRouteTests(ChangesTestCase):
     def test_advertised_or_expiring_shared_route_is_kept(self):
         for flags in (ADVERTISED, EXPIRING):
             self.shared_route(flags)
-            self.host.put(place(VIP.ip), STATIC)
+            self.host.add(place(VIP.ip), STATIC)
             self.apply(RemoveAddress(VIP))
             assert_that(self.sent(), not_(has_item("-shared")))
 
     def test_shared_route_regains_the_lifetime_of_the_host_address(self):
-        self.host.put(place(OWN), DYNAMIC)
+        self.host.add(place(OWN), DYNAMIC)
         for entry in (STATIC, Entry(5, 5)):
-            self.host.put(place(VIP.ip), entry)
+            self.host.add(place(VIP.ip), entry)
             self.apply(RemoveAddress(VIP))
             assert_that(self.sent(), has_items(f"+{STAND_IN}", "+shared 500"))
 
     def test_stand_in_avoids_an_address_in_use(self):
-        self.host.put(place(STAND_IN), DYNAMIC)
-        self.host.put(place(VIP.ip), STATIC)
+        self.host.add(place(STAND_IN), DYNAMIC)
+        self.host.add(place(VIP.ip), STATIC)
         self.apply(RemoveAddress(VIP))
         assert_that(self.host.addresses, contains_exactly(place(STAND_IN)))
 
     def test_stand_in_covers_the_removal_of_a_former_prefix(self):
-        self.host.put(place(VIP.ip), Entry(flags=0x80, protocol=PROTOCOL))
+        self.host.add(place(VIP.ip), Entry(flags=0x80, protocol=PROTOCOL))
         self.apply(AddAddress(VIP._replace(prefix=128)))
         assert_that(self.sent()[:3], equal_to([f"+{STAND_IN}", f"-{VIP.ip}", f"-{STAND_IN}"]))
 
     def test_hooks_never_borrow_a_route(self):
         """They cannot watch it."""
-        self.host.put(place(OWN), STATIC)
-        self.host.put(place(VIP.ip), STATIC)
+        self.host.add(place(OWN), STATIC)
+        self.host.add(place(VIP.ip), STATIC)
         change_blocking(self.host, AddAddress(VIP))
         expected = ["+own None", f"+{STAND_IN}", f"+{VIP.ip}", f"-{STAND_IN}"]
         assert_that(self.sent(), equal_to(expected))
@@ -186,7 +186,7 @@ class IPv4Tests(ChangesTestCase):
         self.apply(AddAddress(ADDRESS))
         change_blocking(self.host, RemoveAddress(ADDRESS))
         assert_that(self.added_routes(), equal_to([direct, via]))
-        self.host.put((2, bytes((10, 0, 0, 99)), 24))
+        self.host.add((2, bytes((10, 0, 0, 99)), 24))
         self.apply(AddAddress(ADDRESS), RemoveAddress(ADDRESS))
         change_blocking(self.host, RemoveAddress(ADDRESS))
         assert_that(self.added_routes(), empty())

@@ -59,7 +59,7 @@ class MacvlanTests(SynchronousTestCase):
 
     def stop(self):
         self.kernel.stop()
-        self.harness.turn()
+        self.harness.advance()
         assert_that(self.harness.reactor.getDelayedCalls(), empty())
 
     def describe(self, **parent):
@@ -83,7 +83,7 @@ class MacvlanTests(SynchronousTestCase):
 
     def apply(self, change):
         done = self.kernel.apply([change])
-        self.harness.turn()
+        self.harness.advance()
         assert_that(self.successResultOf(done), equal_to([None]))
 
     def put(self, address):
@@ -91,13 +91,13 @@ class MacvlanTests(SynchronousTestCase):
 
     def elapse(self, seconds):
         for _ in range(40):
-            self.harness.turn(seconds / 40)
+            self.harness.advance(seconds / 40)
 
     def report(self, number):
         self.harness.host.notify(
             NEW_SETTINGS, b"\2\0\0\0" + attribute(1, struct.pack("=i", number))
         )
-        self.harness.turn()
+        self.harness.advance()
 
     def obstacle(self):
         return self.kernel.setting_obstacle(InterfaceVips("eth0", MACVLAN, ()))
@@ -176,7 +176,7 @@ class MacvlanTests(SynchronousTestCase):
             self.requests.clear()
             self.settings += f" {STRICT}"
             self.report(number)
-            self.harness.turn(SHORTEST)
+            self.harness.advance(SHORTEST)
             assert_that(self.requests[:1], equal_to(expected))
             self.settings = RIGHT
             self.elapse(60)

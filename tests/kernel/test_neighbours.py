@@ -55,7 +55,7 @@ class NeighboursTestCase(SynchronousTestCase):
     def finish(self) -> None:
         """Stop the kernel layer, and check that no timer is left."""
         self.kernel.stop()
-        self.harness.turn()
+        self.harness.advance()
         assert_that(self.harness.reactor.getDelayedCalls(), empty())
 
     def sent(self) -> list[tuple[str, bytes]]:
@@ -133,7 +133,7 @@ class AnnounceTests(NeighboursTestCase):
             bytes.fromhex("00ffffffff12401bffff" + "00" * 6) + b"\xff" * 4,
         )
         self.host.set_link(2, Interface("eth0", hardware=32, mac=mac, broadcast=broadcast))
-        self.harness.turn()
+        self.harness.advance()
         group = bytes.fromhex("00ffffffff12601bffff") + bytes(9) + b"\1"
         assert_that(self.announce(ADDRESS, ADDRESS6), empty())
         assert_that(
@@ -147,7 +147,7 @@ class AnnounceTests(NeighboursTestCase):
     def test_nothing_is_announced_on_links_without_neighbours(self) -> None:
         self.host.set_link(2, Interface("eth0", UP | RUNNING | NO_ARP))
         self.host.set_link(3, Interface("eth1", UP))
-        self.harness.turn()
+        self.harness.advance()
         addresses = [ADDRESS._replace(interface=name) for name in ("lo", "eth0", "eth1", "eth7")]
         assert_that(self.announce(*addresses), empty())
 
@@ -159,7 +159,7 @@ class AnnounceTests(NeighboursTestCase):
             announced = self.kernel.announce([ADDRESS, ADDRESS6])
             self.assertEqual(announced.called, not refused)
             for _ in refused:
-                self.harness.turn(0.005)
+                self.harness.advance(0.005)
             self.successResultOf(announced)
             kinds = [frame[12:14].hex() for _, frame in self.sent()]
             assert_that(kinds, equal_to(["0806", "86dd", "0806", "0806", "86dd"]))
@@ -168,7 +168,7 @@ class AnnounceTests(NeighboursTestCase):
         self.packets.refusals.extend(OSError(errno.ENOBUFS, "full") for _ in range(10_000))
         announced = self.kernel.announce([ADDRESS])
         for _ in range(120):
-            self.harness.turn(0.01)
+            self.harness.advance(0.01)
         failure = self.failureResultOf(announced, AddressError)
         assert_that(str(failure.value), string_contains_in_order("eth0", "queue", "1.0 s"))
 
@@ -182,7 +182,7 @@ class AnnounceTests(NeighboursTestCase):
         self.packets.sent_to = sent_to
         announced = self.kernel.announce([ADDRESS, ADDRESS._replace(interface="eth1"), ADDRESS6])
         for _ in range(120):
-            self.harness.turn(0.01)
+            self.harness.advance(0.01)
         failure = self.failureResultOf(announced, AddressError)
         assert_that(str(failure.value), string_contains_in_order("eth0", "queue", "1.0 s"))
         assert_that([name for name, _ in self.sent()], equal_to(["eth1", "eth1"]))
@@ -209,7 +209,9 @@ class AnnounceTests(NeighboursTestCase):
 
     def test_many_announcements_do_not_block_the_reactor(self) -> None:
         self.packets.sent_to = lambda sock, data: self.harness.pass_time(0.0001)
-        announced, _, longest = self.harness.turns(lambda: self.kernel.announce([ADDRESS] * 1000))
+        announced, _, longest = self.harness.run_timed(
+            lambda: self.kernel.announce([ADDRESS] * 1000)
+        )
         self.successResultOf(announced)
         assert_that(self.packets.sent, has_length(3000))
         assert_that(longest < 0.01, f"{longest} s in one turn")
@@ -246,7 +248,7 @@ class ProbeTests(NeighboursTestCase):
     def hear_arp(self, frame: bytes, interface: str = "eth0") -> None:
         """Deliver an ARP frame."""
         self.arp.queue.append((frame, ([], 0, (interface, 0x0806, 0, 1, frame[6:12]))))
-        self.harness.turn()
+        self.harness.advance()
 
     def hear_nd(
         self, message: bytes, number: int = 2, hops: int = 255, to: bytes = bytes(16)
@@ -257,7 +259,7 @@ class ProbeTests(NeighboursTestCase):
             (socket.IPPROTO_IPV6, 52, struct.pack("=i", hops)),
         ]
         self.nd.queue.append((message, (ancillary, 0, ("fe80::1", 0, 0, number))))
-        self.harness.turn()
+        self.harness.advance()
 
     def pending_probe(self, address: Address = ADDRESS) -> Deferred[str | None]:
         """Start a probe, and check that it has no result yet."""
@@ -271,7 +273,7 @@ class ProbeTests(NeighboursTestCase):
         expected = "ffffffffffff" + MAC.hex() + "080600010800060400 01" + MAC.hex() + "00000000"
         expected += "000000000000" + OWN.hex()
         assert_that(self.sent(), equal_to([("eth0", bytes.fromhex(expected.replace(" ", "")))]))
-        self.harness.turn(PROBE_LIMIT)
+        self.harness.advance(PROBE_LIMIT)
 
     def test_ipv6_probe_has_no_source_address_or_options(self) -> None:
         self.pending_probe(ADDRESS6)
@@ -283,7 +285,7 @@ class ProbeTests(NeighboursTestCase):
         assert_that(frame[54:56].hex() + frame[58:].hex(), equal_to("870000000000" + OWN6.hex()))
         pseudo = frame[22:54] + struct.pack("!II", 24, 58)
         assert_that(frames.checksum(pseudo + frame[54:]), equal_to(0))
-        self.harness.turn(PROBE_LIMIT)
+        self.harness.advance(PROBE_LIMIT)
 
     def test_probe_returns_the_mac_of_a_host_that_claims_the_address(self) -> None:
         for operation in (frames.REPLY, frames.REQUEST):
@@ -330,9 +332,9 @@ class ProbeTests(NeighboursTestCase):
 
     def test_unanswered_probe_returns_none_at_the_time_limit(self) -> None:
         answered = self.pending_probe()
-        self.harness.turn(PROBE_LIMIT - 0.001)
+        self.harness.advance(PROBE_LIMIT - 0.001)
         self.assertNoResult(answered)
-        self.harness.turn(0.001)
+        self.harness.advance(0.001)
         assert_that(self.successResultOf(answered), equal_to(None))
         self.hear_arp(arp(OTHER_MAC, OWN))  # too late
 
@@ -350,7 +352,7 @@ class ProbeTests(NeighboursTestCase):
         self.hear_nd(advertisement(OTHER_MAC, OWN6, option=1))
         self.assertNoResult(answered)
         self.assertNoResult(answered6)
-        self.harness.turn(PROBE_LIMIT)
+        self.harness.advance(PROBE_LIMIT)
         assert_that(self.successResultOf(answered), equal_to(None))
         assert_that(self.successResultOf(answered6), equal_to(None))
 
@@ -361,7 +363,7 @@ class ProbeTests(NeighboursTestCase):
         for n in range(0, 200, 2):
             self.hear_arp(arp(OTHER_MAC, bytes((10, 0, n, 1))))
         self.hear_arp(arp(OTHER_MAC, bytes((10, 0, 3, 1))))
-        self.harness.turn(PROBE_LIMIT)
+        self.harness.advance(PROBE_LIMIT)
         found = [n for n, result in enumerate(map(self.successResultOf, probes)) if result]
         assert_that(found, equal_to(sorted({*range(0, 200, 2), 3})))
         assert_that(self.successResultOf(again), equal_to("02:aa:bb:cc:dd:ee"))
@@ -374,12 +376,12 @@ class ProbeTests(NeighboursTestCase):
         self.hear_arp(arp(OTHER_MAC, OWN))
         self.successResultOf(first)
         assert_that([listens(sock) for sock in sockets], equal_to([True, True]))
-        self.harness.turn(PROBE_LIMIT)
+        self.harness.advance(PROBE_LIMIT)
         assert_that([listens(sock) for sock in sockets], equal_to([False, False]))
 
     def test_probe_returns_none_at_once_on_links_without_neighbours(self) -> None:
         self.host.set_link(3, Interface("eth1", UP))
-        self.harness.turn()
+        self.harness.advance()
         for name in ("lo", "eth1", "eth7"):
             answered = self.kernel.probe(ADDRESS._replace(interface=name))
             assert_that(self.successResultOf(answered), equal_to(None))

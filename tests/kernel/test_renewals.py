@@ -25,7 +25,7 @@ class RenewalTests(ChangesTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.apply(AddAddress(ADDRESS, 3, "flip"), AddAddress(ADDRESS6, 3))
-        self.harness.turn()
+        self.harness.advance()
         self.renewal = Renewal([AddAddress(ADDRESS, 9, "flip"), AddAddress(ADDRESS6, 9)])
         self.host.requests.clear()
 
@@ -66,11 +66,11 @@ class RenewalTests(ChangesTestCase):
     def test_removed_address_is_added_again_and_notified(self) -> None:
         self.renew()
         self.host.remove(PLACE)
-        self.harness.turn()
+        self.harness.advance()
         assert_that(self.renew(), equal_to([None, None]))
-        self.harness.turn()
+        self.harness.advance()
         expected = [("vanished", str(ADDRESS)), ("appeared", str(ADDRESS))]
-        assert_that(self.harness.observer.heard[-2:], equal_to(expected))
+        assert_that(self.harness.observer.events[-2:], equal_to(expected))
 
     def test_renewal_uses_the_new_index_of_a_recreated_interface(self) -> None:
         self.renew()
@@ -83,7 +83,7 @@ class RenewalTests(ChangesTestCase):
     def test_renewal_corrects_an_externally_changed_scope(self) -> None:
         self.renew()
         self.host.remove(PLACE)
-        self.host.put(PLACE, Entry(valid=9, label=b"eth0"))
+        self.host.add(PLACE, Entry(valid=9, label=b"eth0"))
         self.renew()
         assert_that(self.host.addresses[PLACE].scope, not_(equal_to(0)))
 
@@ -106,10 +106,10 @@ class RenewalTests(ChangesTestCase):
     def test_lifetime_shrinks_as_the_deadline_approaches(self) -> None:
         self.renewal = Renewal(AddAddress(address, 9, by=9.5) for address in (ADDRESS, ADDRESS6))
         self.renew()
-        self.harness.turn(0.4)
+        self.harness.advance(0.4)
         self.renew()
         assert_that(self.lifetimes(), equal_to([9, 9]))
-        self.harness.turn(0.4)
+        self.harness.advance(0.4)
         assert_that(self.renew(), equal_to([None, None]))
         assert_that(self.lifetimes(), equal_to([8, 8]))
 
@@ -124,7 +124,7 @@ class RenewalTests(ChangesTestCase):
 
         self.host.sock("requests").sent_to = stall
         renewed = self.kernel.apply(self.renewal)
-        self.harness.turn()
+        self.harness.advance()
         assert_that(self.successResultOf(renewed), equal_to([None, None]))
         assert_that(self.lifetimes(), equal_to([4, 4]))
 
@@ -137,7 +137,7 @@ class RenewalTests(ChangesTestCase):
             self.kernel.apply([RemoveAddress(ADDRESS)]),
         )
         self.host.answers = answered
-        self.harness.turn(ANSWER_LIMIT)
+        self.harness.advance(ANSWER_LIMIT)
         for done in (before, renewed, removed):
             self.successResultOf(done)
         assert_that(self.kernel.addresses().keys(), equal_to({OTHER, ADDRESS6}))

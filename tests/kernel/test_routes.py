@@ -94,10 +94,10 @@ class RoutesTests(ChangesTestCase):
 
     def test_removal_and_lost_notifications_call_the_observer(self) -> None:
         self.host.notify(DELETE_RULE, b"")
-        self.harness.turn()
+        self.harness.advance()
         assert_that(self.notifications, equal_to(1))
         self.host.lose_notifications()
-        self.harness.turn()
+        self.harness.advance()
         assert_that(self.notifications, equal_to(2))
 
     def test_subscription_failure_names_the_cause(self) -> None:

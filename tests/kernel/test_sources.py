@@ -26,12 +26,12 @@ class SourceTests(ChangesTestCase):
         self.kernel.supervise_order(lambda: setattr(self, "due", True))
 
     def acquire(self):
-        self.harness.turn()
+        self.harness.advance()
         assert_that(self.apply(*map(AddAddress, VIPS)), equal_to([None, None]))
 
     def assert_sources(self, expected, after=0):
         """Repair as the daemon does, and check whether Linux can select the VIPs."""
-        self.harness.turn()
+        self.harness.advance()
         self.harness.reactor.advance(after)
         if self.due:
             self.due = False
@@ -43,17 +43,17 @@ class SourceTests(ChangesTestCase):
 
     def lose_own(self):
         for place in OWN:
-            self.host.put(place)
-        self.harness.turn()
+            self.host.add(place)
+        self.harness.advance()
         for place in OWN:
             self.host.remove(place)
 
     def test_vip_is_a_source_without_a_host_address_of_its_ip_version(self):
         """A link-local address is no source for other networks."""
-        self.host.put((2, pack("fe80::1"), 64), Entry(scope=253))
+        self.host.add((2, pack("fe80::1"), 64), Entry(scope=253))
         self.acquire()
         self.assert_sources([True, True])
-        self.host.put(OWN[1])
+        self.host.add(OWN[1])
         self.assert_sources([True, False])
 
     def test_vip_becomes_a_source_only_after_the_grace_period(self):
@@ -67,7 +67,7 @@ class SourceTests(ChangesTestCase):
         self.host.set_link(2, Interface("eth0", flags=0))
         self.lose_own()
         for seconds, flags in ((2 * PATIENCE, 0), (PATIENCE / 2, UP | RUNNING)):
-            self.harness.turn()
+            self.harness.advance()
             self.harness.reactor.advance(seconds)
             self.host.set_link(2, Interface("eth0", flags=flags))
         self.acquire()
@@ -80,14 +80,14 @@ class SourceTests(ChangesTestCase):
         for _ in range(200):
             at, seconds = rng.randrange(2), rng.choice((0, 0, PATIENCE / 4, PATIENCE / 2))
             if rng.random() < 0.3:
-                (self.host.remove if absent[at] is None else self.host.put)(OWN[at])
+                (self.host.remove if absent[at] is None else self.host.add)(OWN[at])
                 absent[at] = 0 if absent[at] is None else None
             absent = [None if one is None else one + seconds for one in absent]
             self.assert_sources([(one or 0) >= PATIENCE for one in absent], after=seconds)
 
     def test_restart_begins_a_new_grace_period(self):
-        self.host.put(PLACE, Entry(scope=HOST))
-        self.host.put(PLACE6, Entry(preferred=0))
+        self.host.add(PLACE, Entry(scope=HOST))
+        self.host.add(PLACE6, Entry(preferred=0))
         self.acquire()
         self.assert_sources([False, False])
         self.assert_sources([True, True], after=PATIENCE)
@@ -96,8 +96,8 @@ class SourceTests(ChangesTestCase):
         """Not even those that look like the host's own, with a prefix length or without a mark."""
         others = [Address("eth0", "10.0.0.7", 24), Address("eth0", "fd00::7", 128)]
         for one in others:
-            self.host.put((2, pack(one.ip), one.prefix))
-        self.harness.turn()
+            self.host.add((2, pack(one.ip), one.prefix))
+        self.harness.advance()
         self.apply(*map(RemoveAddress, others))
         self.acquire()
         self.assert_sources([True, True])
@@ -105,10 +105,10 @@ class SourceTests(ChangesTestCase):
     def share(self):
         self.host.set_link(7, DUMMY)
         for place in SHARED:
-            self.host.put(place)
+            self.host.add(place)
 
     def assert_hidden(self, expected, after=0):
-        self.harness.turn()
+        self.harness.advance()
         self.harness.reactor.advance(after)
         self.apply(*map(AddAddress, self.kernel.misplaced()))
         there = self.host.addresses
@@ -161,8 +161,8 @@ class SourceTests(ChangesTestCase):
 
     def test_restart_beside_a_vip_with_a_prefix_has_no_grace_period(self):
         """The other VIP explains the deprecation, so nothing is awaited once it is released."""
-        self.host.put(PLACE6, Entry(preferred=0))
-        self.host.put((2, pack("fd00::7"), 64))
+        self.host.add(PLACE6, Entry(preferred=0))
+        self.host.add((2, pack("fd00::7"), 64))
         self.acquire()
         self.apply(RemoveAddress(Address("eth0", "fd00::7", 64)))
         self.assert_sources([True, True])
@@ -172,8 +172,8 @@ class SourceTests(ChangesTestCase):
         ips = [f"10.0.0.{number}" for number in (10, 11, 12)]
         places = [(2, pack(ip), 32) for ip in ips]
         for place in places:
-            self.host.put(place)
-        self.harness.turn()
+            self.host.add(place)
+        self.harness.advance()
         self.kernel.expect_vips(ips)
         for ip in ips:
             self.apply(AddAddress(Address("eth0", ip, 32)))
@@ -182,7 +182,7 @@ class SourceTests(ChangesTestCase):
 
     def test_unmarked_leftover_does_not_count_as_a_host_address(self):
         for place in (PLACE, PLACE6):
-            self.host.put(place)
+            self.host.add(place)
         self.acquire()
         self.assert_sources([True, True])
 
@@ -217,6 +217,6 @@ class SourceTests(ChangesTestCase):
     def test_interface_being_deleted_is_no_obstacle(self):
         """Its sysctls are gone before Linux reports the deletion."""
         self.patch(scope, "CONF", self.mktemp())
-        self.host.put(OWN[0])
-        self.harness.turn()
+        self.host.add(OWN[0])
+        self.harness.advance()
         assert_that(self.kernel.anchor_obstacle("eth0", "127.128.0.1"), none())

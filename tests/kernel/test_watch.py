@@ -43,9 +43,9 @@ class StartTests(SynchronousTestCase):
 
     def test_initial_state_is_loaded_without_notifications(self) -> None:
         harness = Harness()
-        harness.host.put(PLACE, Entry(60, 60, 0, b"eth0:flip", PROTOCOL))
+        harness.host.add(PLACE, Entry(60, 60, 0, b"eth0:flip", PROTOCOL))
         self.successResultOf(harness.kernel.start())
-        harness.turn()
+        harness.advance()
         assert_that(
             dict(harness.kernel.addresses()), equal_to({ADDRESS: Assigned(60.0, "flip", True)})
         )
@@ -55,17 +55,17 @@ class StartTests(SynchronousTestCase):
             "eth1": Link(3, "eth1", MACS["eth1"], True, True),
         }
         assert_that(dict(harness.kernel.links()), equal_to(expected))
-        assert_that(harness.observer.heard, empty())
+        assert_that(harness.observer.events, empty())
         harness.kernel.stop()
 
     def test_missing_capability_fails_the_start_but_loads_the_table(self) -> None:
         """No socket is left open."""
         harness = Harness()
-        harness.host.put(PLACE)
+        harness.host.add(PLACE)
         harness.kernel._missing = lambda: ("CAP_NET_RAW",)
         failure = self.failureResultOf(harness.kernel.start(), AddressError)
         assert_that(str(failure.value), contains_string("CAP_NET_RAW"))
-        harness.turn()
+        harness.advance()
         opened = [sock for socks in harness.host.opened.values() for sock in socks]
         assert_that([sock for sock in opened if not sock.closed], empty())
         assert_that(list(harness.kernel.addresses()), equal_to([ADDRESS]))
@@ -76,7 +76,7 @@ class StartTests(SynchronousTestCase):
             harness.host.unopenable[kind] = OSError(errno.EMFILE, "Too many open files")
             failure = self.failureResultOf(harness.kernel.start(), AddressError)
             assert_that(str(failure.value), contains_string("Too many open files"))
-            harness.turn()
+            harness.advance()
             opened = [sock for socks in harness.host.opened.values() for sock in socks]
             assert_that([sock for sock in opened if not sock.closed], empty())
             assert_that(harness.reactor.readers, empty())
@@ -120,14 +120,14 @@ class StartTests(SynchronousTestCase):
         self.successResultOf(harness.kernel.start())
         harness.host.answers = lambda datagram: []
         waiting = harness.kernel.apply([AddAddress(ADDRESS)])
-        harness.host.put(PLACE)
+        harness.host.add(PLACE)
         harness.kernel.stop()
         results = [self.successResultOf(waiting)]
         results.append(self.successResultOf(harness.kernel.apply([AddAddress(ADDRESS)])))
         for (error,) in results:
             assert_that(str(error), contains_string("stopping"))
-        harness.turn(10)
-        assert_that(harness.observer.heard, empty())
+        harness.advance(10)
+        assert_that(harness.observer.events, empty())
         assert_that(harness.reactor.getDelayedCalls(), empty())
 
 
@@ -138,7 +138,7 @@ class NotificationTestCase(SynchronousTestCase):
         self.harness = Harness()
         self.host = self.harness.host
         self.kernel = self.harness.kernel
-        self.heard = self.harness.observer.heard
+        self.events = self.harness.observer.events
         self.successResultOf(self.kernel.start())
         self.addCleanup(self.kernel.stop)
 
@@ -155,53 +155,53 @@ class NotificationTests(NotificationTestCase):
     """Address notifications."""
 
     def test_external_changes_are_notified(self) -> None:
-        self.host.put(PLACE)
-        self.harness.turn()
+        self.host.add(PLACE)
+        self.harness.advance()
         self.host.remove(PLACE)
-        self.harness.turn()
+        self.harness.advance()
         text = "10.0.0.1/32 on eth0"
-        assert_that(self.heard, equal_to([("appeared", text), ("vanished", text)]))
+        assert_that(self.events, equal_to([("appeared", text), ("vanished", text)]))
 
     def test_own_changes_are_notified_in_a_later_turn(self) -> None:
         self.successResultOf(self.kernel.apply([AddAddress(ADDRESS)]))
-        assert_that(self.heard, empty())
-        self.harness.turn()
-        assert_that(self.heard, equal_to([("appeared", "10.0.0.1/32 on eth0")]))
+        assert_that(self.events, empty())
+        self.harness.advance()
+        assert_that(self.events, equal_to([("appeared", "10.0.0.1/32 on eth0")]))
 
     def test_renewal_updates_the_table_without_a_notification(self) -> None:
-        self.host.put(PLACE, Entry(5))
-        self.harness.turn()
-        self.host.put(PLACE, Entry(9))
-        self.harness.turn()
-        assert_that(self.heard, has_length(1))
+        self.host.add(PLACE, Entry(5))
+        self.harness.advance()
+        self.host.add(PLACE, Entry(9))
+        self.harness.advance()
+        assert_that(self.events, has_length(1))
         assert_that(self.kernel.addresses()[ADDRESS].until, equal_to(9.0))
 
     def test_change_that_is_reverted_within_a_turn_is_not_notified(self) -> None:
-        self.host.put(PLACE)
-        self.harness.turn()
-        self.heard.clear()
+        self.host.add(PLACE)
+        self.harness.advance()
+        self.events.clear()
         self.host.remove(PLACE)
-        self.host.put(PLACE)
-        self.harness.turn()
-        assert_that(self.heard, empty())
+        self.host.add(PLACE)
+        self.harness.advance()
+        assert_that(self.events, empty())
 
     def test_stale_removal_notification_is_ignored(self) -> None:
-        self.host.put(PLACE)
-        self.harness.turn()
-        self.heard.clear()
+        self.host.add(PLACE)
+        self.harness.advance()
+        self.events.clear()
         self.host.remove(PLACE)  # its notification waits in the socket
         self.successResultOf(self.kernel.apply([AddAddress(ADDRESS)]))
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
-        self.harness.turn()
-        assert_that(self.heard, empty())
+        self.harness.advance()
+        assert_that(self.events, empty())
 
     def test_failing_observer_is_logged_and_others_are_notified(self) -> None:
         self.harness.observer.appeared = lambda *_: 1 / 0  # type: ignore[method-assign,assignment]
         other = type(self.harness.observer)()
         self.kernel.observe(other)
-        self.host.put(PLACE)
-        self.harness.turn()
-        assert_that(other.heard, has_length(1))
+        self.host.add(PLACE)
+        self.harness.advance()
+        assert_that(other.events, has_length(1))
         assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
 
 
@@ -211,12 +211,12 @@ class LinkTests(NotificationTestCase):
     def test_link_is_up_only_if_enabled_and_with_carrier(self) -> None:
         for flags, up in ((UP, False), (UP | RUNNING, True), (RUNNING, False)):
             self.host.set_link(2, Interface("eth0", flags))
-            self.harness.turn()
-            assert_that(self.heard[-1], equal_to(("link", "eth0", up)))
-        self.heard.clear()
+            self.harness.advance()
+            assert_that(self.events[-1], equal_to(("link", "eth0", up)))
+        self.events.clear()
         self.host.set_link(2, Interface("eth0", RUNNING))
-        self.harness.turn()
-        assert_that(self.heard, empty())
+        self.harness.advance()
+        assert_that(self.events, empty())
 
     def test_only_links_with_arp_neighbours_announce(self) -> None:
         for number, link in enumerate(
@@ -230,48 +230,48 @@ class LinkTests(NotificationTestCase):
             10,
         ):
             self.host.set_link(number, link)
-        self.harness.turn()
+        self.harness.advance()
         announcing = {name for name, link in self.kernel.links().items() if link.announces}
         assert_that(announcing, equal_to({"eth0", "eth1", "veth0"}))
 
     def test_deleted_interface_takes_its_addresses_along(self) -> None:
-        self.host.put(PLACE)
-        self.harness.turn()
+        self.host.add(PLACE)
+        self.harness.advance()
         payload = self.host.describe_link(2)
         del self.host.links[2], self.host.addresses[PLACE]
-        self.heard.clear()
+        self.events.clear()
         self.host.notify(DELETE_LINK, payload)
-        self.harness.turn()
+        self.harness.advance()
         expected = [("link", "eth0", None), ("vanished", "10.0.0.1/32 on eth0")]
-        assert_that(self.heard, equal_to(expected))
+        assert_that(self.events, equal_to(expected))
         self.assert_table_matches()
 
     def test_recreated_interface_has_a_new_index_and_no_addresses(self) -> None:
-        self.host.put(PLACE)
+        self.host.add(PLACE)
         self.host.remove_link(2)
         self.host.set_link(7, Interface("eth0"))
-        self.harness.turn()
+        self.harness.advance()
         self.assert_table_matches()
-        assert_that(self.heard, equal_to([("link", "eth0", True)]))
-        self.host.put((7, *PLACE[1:]))
-        self.harness.turn()
+        assert_that(self.events, equal_to([("link", "eth0", True)]))
+        self.host.add((7, *PLACE[1:]))
+        self.harness.advance()
         self.assert_table_matches()
 
     def test_late_deletion_notice_does_not_remove_the_successor(self) -> None:
         old = self.host.describe_link(2)
-        self.host.put(PLACE)
+        self.host.add(PLACE)
         del self.host.links[2], self.host.addresses[PLACE]
         self.host.set_link(7, Interface("eth0"))
         self.host.notify(DELETE_LINK, old)
-        self.harness.turn()
+        self.harness.advance()
         self.assert_table_matches()
 
     def test_addresses_follow_a_renamed_interface(self) -> None:
-        self.host.put(PLACE)
-        self.harness.turn()
-        self.heard.clear()
+        self.host.add(PLACE)
+        self.harness.advance()
+        self.events.clear()
         self.host.set_link(2, Interface("lan"))
-        self.harness.turn()
+        self.harness.advance()
         self.assert_table_matches()
         expected = (
             ("link", "eth0", None),
@@ -279,22 +279,22 @@ class LinkTests(NotificationTestCase):
             ("vanished", "10.0.0.1/32 on eth0"),
             ("appeared", "10.0.0.1/32 on lan"),
         )
-        assert_that(self.heard, has_items(*expected))
+        assert_that(self.events, has_items(*expected))
 
     def test_removal_from_a_bridge_does_not_delete_the_interface(self) -> None:
         self.host.notify(DELETE_LINK, self.host.describe_link(2, family=7))
-        self.harness.turn()
+        self.harness.advance()
         self.assert_table_matches()
-        assert_that(self.heard, empty())
+        assert_that(self.events, empty())
 
     def test_address_of_an_unknown_interface_waits_for_it(self) -> None:
         self.host.links[8] = Interface("eth8")
         place: Place = (8, PLACE[1], 32)
-        self.host.put(place)
-        self.harness.turn()
+        self.host.add(place)
+        self.harness.advance()
         assert_that(self.kernel.addresses(), empty())
         self.host.set_link(8, Interface("eth8"))
-        self.harness.turn()
+        self.harness.advance()
         self.assert_table_matches()
 
 
@@ -303,23 +303,23 @@ class OverrunTests(NotificationTestCase):
 
     def test_overrun_notifies_only_the_differences(self) -> None:
         stays, goes, comes = [(2, bytes((10, 0, 0, n)), 32) for n in (1, 2, 3)]
-        self.host.put(stays)
-        self.host.put(goes)
-        self.harness.turn()
-        self.heard.clear()
+        self.host.add(stays)
+        self.host.add(goes)
+        self.harness.advance()
+        self.events.clear()
         self.host.remove(goes)
-        self.host.put(comes)
+        self.host.add(comes)
         self.host.set_link(3, Interface("eth1", UP, mac=MACS["eth1"]))
         self.host.lose_notifications()
-        self.harness.turn()
+        self.harness.advance()
         self.assert_table_matches()
         expected = {
             ("vanished", "10.0.0.2/32 on eth0"),
             ("appeared", "10.0.0.3/32 on eth0"),
             ("link", "eth1", False),
         }
-        assert_that(set(self.heard), equal_to(expected))
-        assert_that(self.heard, has_length(3))
+        assert_that(set(self.events), equal_to(expected))
+        assert_that(self.events, has_length(3))
 
     def test_socket_error_without_data_is_survived(self) -> None:
         """A kernel that is out of memory reports an error with nothing to read, which Twisted's
@@ -332,40 +332,40 @@ class OverrunTests(NotificationTestCase):
             (reader,) = [one for one in self.harness.reactor.readers if one.sock is sock]
             self.harness.reactor.removeReader(reader)
             reader.connectionLost(Failure(ConnectionDone()))
-            self.harness.turn()
+            self.harness.advance()
             assert_that(
                 self.successResultOf(self.kernel.apply([RemoveAddress(ADDRESS)])), equal_to([None])
             )
-            self.host.put(PLACE)
-            self.harness.turn()
+            self.host.add(PLACE)
+            self.harness.advance()
             self.assert_table_matches()
 
     def test_notifications_from_before_an_overrun_are_discarded(self) -> None:
-        self.host.put(PLACE)
+        self.host.add(PLACE)
         self.host.remove(PLACE)
         self.host.lose_notifications(kept=1)
-        self.harness.turn()
+        self.harness.advance()
         self.assert_table_matches()
-        assert_that(self.heard, empty())
+        assert_that(self.events, empty())
 
     def test_changes_during_a_dump_are_not_undone_by_it(self) -> None:
-        self.host.put(PLACE)
-        self.harness.turn()
-        self.heard.clear()
+        self.host.add(PLACE)
+        self.harness.advance()
+        self.events.clear()
         other: Place = (3, PLACE[1], 32)
 
         def answers(datagram: bytes) -> list[bytes]:
             if datagram[4:6] == struct.pack("=H", NEW_ADDRESS) and PLACE in self.host.addresses:
                 self.host.remove(PLACE)  # already in the dump
-                self.host.put(other)
+                self.host.add(other)
             return [datagram]
 
         self.host.answers = answers
         self.host.lose_notifications()
-        self.harness.turn()
+        self.harness.advance()
         self.assert_table_matches()
         expected = {("vanished", "10.0.0.1/32 on eth0"), ("appeared", "10.0.0.1/32 on eth1")}
-        assert_that(set(self.heard), equal_to(expected))
+        assert_that(set(self.events), equal_to(expected))
 
     def test_overrun_during_a_dump_causes_another_dump(self) -> None:
         lost = [False]
@@ -379,7 +379,7 @@ class OverrunTests(NotificationTestCase):
 
         self.host.answers = answers
         self.host.lose_notifications()
-        self.harness.turn()
+        self.harness.advance()
         self.assert_table_matches()
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
 
@@ -392,21 +392,21 @@ class OverrunTests(NotificationTestCase):
 
         self.host.answers = answers
         self.host.lose_notifications()
-        self.harness.turn()
+        self.harness.advance()
         self.assert_table_matches()
 
     def test_interrupted_dump_is_repeated(self) -> None:
         self.host.interruptions = 3
         self.host.requests.clear()
         self.host.lose_notifications()
-        self.harness.turn()
-        self.harness.turn(0.1)
-        self.harness.turn(0.1)
-        self.harness.turn(0.1)
+        self.harness.advance()
+        self.harness.advance(0.1)
+        self.harness.advance(0.1)
+        self.harness.advance(0.1)
         kinds = [kind for kind, _, _ in self.host.requests]
         assert_that(kinds, equal_to([GET_LINK] * 4 + [GET_ADDRESS]))
-        self.host.put(PLACE)
-        self.harness.turn()
+        self.host.add(PLACE)
+        self.harness.advance()
         self.assert_table_matches()
 
     def test_failed_dump_is_retried_while_notifications_continue(self) -> None:
@@ -419,20 +419,20 @@ class OverrunTests(NotificationTestCase):
         self.host.answers = answers
         self.host.addresses[PLACE] = Entry()
         self.host.lose_notifications()
-        self.harness.turn()
+        self.harness.advance()
         assert_that(self.kernel.addresses(), empty())
         other: Place = (3, PLACE[1], 32)
-        self.host.put(other)
-        self.harness.turn()
+        self.host.add(other)
+        self.harness.advance()
         assert_that(self.kernel.addresses(), has_length(1))
         self.host.answers = real
-        self.harness.turn(1)
+        self.harness.advance(1)
         self.assert_table_matches()
 
     def test_malformed_notification_causes_a_dump(self) -> None:
         self.host.addresses[PLACE] = Entry()
         self.host.notify(NEW_ADDRESS, b"\2\x20\0\0\2\0\0\0\xff\xff")
-        self.harness.turn()
+        self.harness.advance()
         self.assert_table_matches()
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
 
@@ -440,7 +440,7 @@ class OverrunTests(NotificationTestCase):
         self.host.addresses[PLACE] = Entry()
         datagram = message(NEW_ADDRESS, self.host.describe(PLACE))
         self.host.sock("notifications").queue.append((datagram, (4711, 1)))
-        self.harness.turn()
+        self.harness.advance()
         assert_that(self.kernel.addresses(), empty())
 
     @settings(max_examples=60, deadline=None)
@@ -448,11 +448,11 @@ class OverrunTests(NotificationTestCase):
     def test_table_recovers_from_random_datagrams(self, datagrams: list[bytes]) -> None:
         harness = Harness()
         self.successResultOf(harness.kernel.start())
-        harness.host.put(PLACE)
+        harness.host.add(PLACE)
         for datagram in datagrams:
             harness.host.sock("notifications").queue.append((datagram, (0, 0)))
         harness.host.lose_notifications()
-        harness.turn()
+        harness.advance()
         assert_that(list(harness.kernel.addresses()), equal_to([ADDRESS]))
         harness.kernel.stop()
 
@@ -482,7 +482,7 @@ class HistoryTests(SynchronousTestCase):
             name = f"eth{number % 2}"
             free = all(link.name != name for link in host.links.values())
             if what == "put" and number in host.links:
-                host.put(place)
+                host.add(place)
             elif what == "remove" and place in host.addresses:
                 host.remove(place)
             elif what == "link" and (number in host.links or free):
@@ -493,12 +493,12 @@ class HistoryTests(SynchronousTestCase):
             elif what == "lose":
                 host.lose_notifications(kept=host_number - 1)
             elif what == "turn":
-                harness.turn()
+                harness.advance()
             elif what == "apply":
                 harness.kernel.apply([AddAddress(Address(name, f"10.0.0.{host_number}", 32), 9)])
-        harness.turn()
+        harness.advance()
         notified: set[object] = set()
-        for kind, item, *_ in harness.observer.heard:
+        for kind, item, *_ in harness.observer.events:
             if kind == "appeared":
                 assert item not in notified, f"{item} appeared twice"
                 notified.add(item)
@@ -511,7 +511,7 @@ class HistoryTests(SynchronousTestCase):
         links = {link.name: (n, bool(link.flags & RUNNING)) for n, link in host.links.items()}
         assert_that(known, equal_to(links))
         harness.kernel.stop()
-        harness.turn()
+        harness.advance()
         assert_that(harness.reactor.getDelayedCalls(), empty())
 
 
@@ -524,7 +524,7 @@ class NameTests(SynchronousTestCase):
         name = os.fsdecode(b"\xff\xfe0")
         payload = harness.host.describe_link(3).replace(b"eth1", b"\xff\xfe0\0")
         harness.host.notify(16, payload)
-        harness.turn()
+        harness.advance()
         assert_that(
             dict(harness.kernel.links()),
             has_entries({name: Link(3, name, MACS["eth1"], True, True)}),
