@@ -32,8 +32,8 @@ from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.active_config import ActiveConfig
 from flip.consensus.history import REVISIONS, RevisionHistory
 from flip.consensus.host import LocalHost
-from flip.control.commands import Command, commands
-from flip.control.server import ControlService
+from flip.control.commands import commands
+from flip.control.server import Command, ControlService
 from flip.control.socket_discovery import directories
 from flip.errors import BAD_CONFIGURATION, FlipError
 from flip.journal.disk import StateDirectory
@@ -42,8 +42,8 @@ from flip.membership.witness import Echo
 from flip.monitoring.notify import Notifier
 from flip.monitoring.systemd_reporter import SystemdReporter
 from flip.process import realtime, reexec
+from flip.process.heap import release_free_memory
 from flip.process.host_shutdown import HostShutdownWatch, host_is_stopping
-from flip.process.memory import release_free_memory
 from flip.process.output import Output
 from flip.process.reaper import start_reaping
 from flip.process.signals import Signals

@@ -17,7 +17,7 @@ from flip import log
 from flip.config.paths import SYSTEM_FILE, default_file
 from flip.errors import BAD_CONFIGURATION, ConfigError, FlipError
 from flip.process import pidfile, reexec
-from flip.process.memory import collector_paused
+from flip.process.heap import collector_paused
 from flip.process.output import Output, print_error
 from flip.process.reactor import daemon_reactor
 from flip.process.systemd import SystemdLink

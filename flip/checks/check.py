@@ -16,13 +16,12 @@ from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
-from flip.checks.memory import CheckMemory
 from flip.checks.prober import Prober
 from flip.config import Check
 from flip.errors import CheckFailed
 from flip.journal.journal import EventDetails
 from flip.log import Logger
-from flip.process.memories import deadline_of
+from flip.process.memories import Memory, deadline_of
 from flip.reconciler.eligibility import Eligibility, Exclusion
 from flip.wire.eligibility import ExclusionCause
 
@@ -45,6 +44,22 @@ class CheckResults(NamedTuple):
     successes: int
     failures: int
     reason: str
+
+
+class CheckMemory(Memory, frozen=True):
+    """The state of one check; see `CheckResults`.
+
+    :ivar due: when its next probe starts; None stands for now.
+    """
+
+    system: str
+    name: str
+    fit: bool | None
+    since: float
+    successes: int
+    failures: int
+    reason: str
+    due: float | None
 
 
 class HealthCheck:

@@ -8,17 +8,23 @@ from types import MappingProxyType
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.checks.check import CheckResults, HealthCheck
+from flip.checks.check import CheckMemory, CheckResults, HealthCheck
 from flip.checks.link import LinkStates
-from flip.checks.memory import CheckMemory, ChecksMemory
 from flip.checks.prober import Prober
 from flip.config import Check, Config
 from flip.config.resources import system_origins
 from flip.journal.journal import EventDetails
 from flip.membership.health import LagMonitor
+from flip.process.memories import Memory
 from flip.reconciler.eligibility import Eligibility
 
 PERIOD = 0.25  # seconds between checks for an event loop stall
+
+
+class ChecksMemory(Memory, frozen=True):
+    """The state of all checks."""
+
+    checks: tuple[CheckMemory, ...] = ()
 
 
 class HealthChecks:

@@ -28,8 +28,7 @@ from twisted.web.iweb import IAgentEndpointFactory, IResponse
 from zope.interface import implementer
 
 import flip
-from flip.checks.deadline import within
-from flip.checks.tcp import described, endpoint, quiet
+from flip.checks.tcp import described, endpoint, quiet, within
 from flip.config import Check
 from flip.config.redaction import redact_urls
 from flip.errors import CheckFailed

@@ -1,20 +1,22 @@
-"""The TCP health check: the service must accept a connection and, optionally, respond."""
+"""The TCP health check, and the connection handling that the HTTP check shares with it.
+
+The service must accept a connection and, optionally, respond.
+"""
 
 from __future__ import annotations
 
 import os
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import HostnameEndpoint, TCP4ClientEndpoint, TCP6ClientEndpoint
 from twisted.internet.error import ConnectError, ConnectionDone
-from twisted.internet.interfaces import IStreamClientEndpoint
+from twisted.internet.interfaces import IDelayedCall, IReactorTime, IStreamClientEndpoint
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.python.failure import Failure
 
-from flip.checks.deadline import within
 from flip.config import Check
 from flip.config.locations import LONGEST, shown
 from flip.config.sections.checks import host_and_port
@@ -22,6 +24,8 @@ from flip.errors import CheckFailed
 
 ATTEMPT_DELAY = 0.05  # seconds between connection attempts to the addresses of one name
 LONGEST_ANSWER = 65536  # bytes within which the expected string must appear
+
+T = TypeVar("T")
 
 
 class TcpProbe:
@@ -104,6 +108,37 @@ class SendExpectProtocol(Protocol):
             wanted = f", expected {_quoted(self._expect)}" if self._expect else ""
             self.answered.errback(CheckFailed(error + wanted))
         self.transport.loseConnection()
+
+
+def within(clock: IReactorTime, seconds: float, deferred: Deferred[T]) -> Deferred[T]:
+    """Cancel `deferred` after `seconds`, but only after polling the sockets once more.
+
+    After an event loop stall, timers run before I/O, so a response that arrived in time would
+    otherwise count as a timeout.
+
+    :returns: the same Deferred, which fails with `CheckFailed` on timeout.
+    """
+    timer: IDelayedCall
+    expired = False
+
+    def look_again() -> None:
+        nonlocal timer
+        timer = clock.callLater(0, expire)
+
+    def expire() -> None:
+        nonlocal expired
+        expired = True
+        deferred.cancel()
+
+    def ended(result: T | Failure) -> T | Failure:
+        if timer.active():
+            timer.cancel()
+        if expired and isinstance(result, Failure):
+            raise CheckFailed(f"no response within {seconds:g} s")
+        return result
+
+    timer = clock.callLater(seconds, look_again)
+    return deferred.addBoth(ended)
 
 
 def endpoint(reactor: Any, host: str, port: int) -> IStreamClientEndpoint:

@@ -9,13 +9,12 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from flip.control.events_page import read_events
+from flip.control.server import Command
 from flip.errors import BadRequest, CannotConfirm, CannotRelease
 from flip.monitoring.ownership import where
 from flip.monitoring.parts import RunningNode
 from flip.monitoring.status import status
 from flip.programs.queue import ProgramControl
-
-Command = Callable[[Mapping[str, Any]], Any]
 
 
 def commands(

@@ -11,12 +11,13 @@ import math
 from collections.abc import Callable
 from typing import NamedTuple
 
+from flip.config import ConfigSource
 from flip.membership.member import OPERATOR, voter_names
-from flip.membership.roster import Change, State
-from flip.monitoring.failback_waits import FailbackWaits
+from flip.membership.roster import NO_CLAIMS, Change, Roster, State
 from flip.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
+    check_penalty,
     displayed_state,
     exclusion_cause,
     is_excluded_by_setting,
@@ -52,6 +53,48 @@ STATE_CAUSES = {
     EligibilityState.FAILING: Cause("failing", "{} failed to hold its resources"),
     EligibilityState.UNFIT: Cause("unfit", "{} is unhealthy"),
 }
+
+
+class FailbackWaits:
+    """The members that wait for failback, each with the peers that served when its wait began.
+
+    A member's record does not say whether an operator ended its wait. With manual failback, a wait
+    ends by itself only when none of those peers can go on (`flip.reconciler.failback`), so any
+    other end is the work of `flip undrain`.
+    """
+
+    def __init__(self, roster: Roster, config: ConfigSource) -> None:
+        self._roster = roster
+        self._config = config
+        self._incumbents: dict[tuple[str, str], list[str]] = {}  # by member and system
+
+    def began(self, member: str, system: str) -> None:
+        """Record that a member has begun to wait."""
+        self._incumbents[member, system] = self._serving(member, system)
+
+    def undrained(self, change: Change, system: str) -> bool:
+        """Forget a member's wait, which has just ended; return whether an operator ended it."""
+        member, before, after = change.member, change.record_before, change.record
+        incumbents = self._incumbents.pop((member, system), None)  # None if it began unseen
+        found = self._config.current.systems.get(system)
+        if found is None or not math.isinf(found.failback):
+            return False
+        if before is None or after is None or before.boot != after.boot:
+            return False
+        return any(incumbents is None or id in incumbents for id in self._serving(member, system))
+
+    def _serving(self, member: str, system: str) -> list[str]:
+        """Return the eligible peers of a member that have claims, and no higher penalty."""
+        roster = self._roster
+        penalty = _demotion(roster[member].record, system)
+        return [
+            id
+            for id in (roster.me, *roster.others)
+            if id != member and roster.present(id) and (roster[id].claims or NO_CLAIMS).get(system)
+            if (record := roster[id].record) is not None and record.status == Status.ACTIVE
+            if state_without_setting(record, system) is EligibilityState.FIT
+            if _demotion(record, system) <= penalty
+        ]
 
 
 class MoveCauses:
@@ -189,6 +232,10 @@ class MoveCauses:
         if was is EligibilityState.DRAINED or (waits and waits.undrained(change, system)):
             return Cause("undrained", f"{member} was undrained")
         return Cause("fit", f"{member} is eligible again")
+
+
+def _demotion(record: Record | None, system: str) -> tuple[bool, int]:
+    return is_excluded_by_setting(record, system), check_penalty(record, system)
 
 
 def _absence(change: Change) -> Cause:

@@ -16,15 +16,14 @@ from typing import TypeVar
 from msgspec import structs
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.config import Config
+from flip.config import Config, ConfigHolder
 from flip.config.declarations import ONE_OWNER
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
-from flip.monitoring.failback_waits import FailbackWaits
 from flip.monitoring.handovers import REQUESTED, Handovers, OwnerLoss
-from flip.monitoring.move_causes import REANNOUNCED, RECOMPUTED, Cause, MoveCauses
+from flip.monitoring.move_causes import REANNOUNCED, RECOMPUTED, Cause, FailbackWaits, MoveCauses
 from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, message
 from flip.observers import call_each
 from flip.wire.claims import Phase, differing
@@ -72,12 +71,12 @@ class MoveTracker:
         self.observers: list[Callable[[str, EventDetails], None]] = []
         self._me = config.id
         self._former = config  # has the members of data points that were removed
-        self._config = config
+        self._config = ConfigHolder(config)
         self._clock = clock
         self._membership = membership
         self._journal = journal
         self._holders = holders
-        waits = FailbackWaits(membership.roster, lambda: self._config)
+        waits = FailbackWaits(membership.roster, self._config)
         self._causes = MoveCauses(config.id, clock.seconds, own, waits)
         self.last_claims: dict[str, Claims] = {}
         self._suspected_at: dict[str, float] = {}  # by member: when it was first suspected
@@ -103,7 +102,7 @@ class MoveTracker:
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration."""
-        self._former, self._config = self._config, config
+        self._former, self._config.current = self._config.current, config
         self.handovers.switch(config)
         for system, losses in self._losses.items():
             configured = self._points(system)
@@ -306,7 +305,8 @@ class MoveTracker:
             heard = self._membership.quorum_tracker.last_any_ack.get(member, -math.inf)
             # In a large cluster the last direct contact may be old. The failed probe that raised
             # the suspicion then gives a tighter bound.
-            probed = self._config.ping_timeout + self._config.gossip_interval
+            config = self._config.current
+            probed = config.ping_timeout + config.gossip_interval
             return max(heard, self._suspected_at.get(member, now) - probed)
         if before is not None and after is not None and before.boot != after.boot:
             return None
@@ -330,11 +330,11 @@ class MoveTracker:
         return found
 
     def _has_one_owner(self, system: str) -> bool:
-        found = self._config.systems.get(system)
+        found = self._config.current.systems.get(system)
         return found is not None and found.type in ONE_OWNER
 
     def _points(self, system: str) -> Container[str]:
-        found = self._config.systems.get(system)
+        found = self._config.current.systems.get(system)
         return found.points if found is not None else ()
 
     def _report_unserved(self) -> None:
@@ -406,7 +406,7 @@ class MoveTracker:
             self._record(kind, about, cause)
 
     def _members(self, name: str, data: Sequence[str]) -> tuple[str, ...]:
-        now, before = self._config.systems.get(name), self._former.systems.get(name)
+        now, before = self._config.current.systems.get(name), self._former.systems.get(name)
         members: list[str] = []
         for datum in data:
             system = now if now is not None and datum in now.points else before

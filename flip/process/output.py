@@ -1,4 +1,4 @@
-"""The log pipeline, which keeps a slow destination from blocking the node and drops noise.
+"""The log pipeline, which formats events, drops noise and keeps a slow destination from blocking.
 
 twistd selects log observers in several ways (``--logfile``, ``--syslog``, ``--logger``, an
 application component), and ``twist`` has its own. All of them end in one call to
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import atexit
 import io
+import json
 import os
 import re
 import sys
@@ -19,6 +20,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Generic, TypeVar, cast
 
+from constantly import NamedConstant
 from twisted.logger import (
     FileLogObserver,
     ILogObserver,
@@ -27,6 +29,7 @@ from twisted.logger import (
     Logger,
     LogLevel,
     LogPublisher,
+    eventAsText,
     globalLogBeginner,
 )
 from twisted.python import logfile
@@ -34,12 +37,6 @@ from zope.interface import implementer
 
 from flip.escaping import escape_text
 from flip.log import debugging
-from flip.process.log_format import (
-    as_message,
-    as_object,
-    escaped,
-    with_severity,
-)
 from flip.process.sinks import STANDARD_ERROR, LogFile, SharedStream
 from flip.process.spool import Spool
 from flip.process.systemd import is_journal
@@ -68,6 +65,17 @@ NOISE_TEXT = re.compile(
     # The cache is optional, and a service user normally cannot write to the installation.
     r"|Unable to write to plugin cache .+"
 )
+
+# Syslog severities, which journald reads from a line prefix such as "<3>".
+SEVERITIES = {
+    LogLevel.debug: 7,
+    LogLevel.info: 6,
+    LogLevel.warn: 4,
+    LogLevel.error: 3,
+    LogLevel.critical: 2,
+}
+# Fields that observers, including legacy ones, format in preference to `log_format`.
+_TEXT_FIELDS = {"log_failure", "log_flattened", "log_text", "failure", "format", "message", "why"}
 
 T = TypeVar("T")
 
@@ -171,6 +179,55 @@ def print_error(text: str) -> None:
         sys.stderr.write(with_severity(text, {"log_level": LogLevel.error}))
     else:
         print(text, file=sys.stderr)
+
+
+def as_message(event: LogEvent) -> str:
+    """Format an event without its time, module and level."""
+    return eventAsText(event, includeTimestamp=False, includeSystem=False)
+
+
+def as_object(event: LogEvent) -> str:
+    """Format an event as one line of JSON; return an empty string if it has no text."""
+    text = as_message(event)
+    if not text:
+        return ""
+    fields = {
+        "time": event.get("log_time"),
+        "level": level_of(event).name,
+        "module": event.get("log_namespace"),
+        "text": text,
+    }
+    return f"{json.dumps(fields)}\n"
+
+
+def escaped(event: LogEvent) -> LogEvent:
+    """Copy an event for an observer that formats it itself, escaping unprintable characters.
+
+    Such characters can occur in any nested value or traceback, so an affected event is formatted
+    here.
+    """
+    text = as_message(event)
+    safe = escape_text(text)
+    if safe == text:
+        return dict(event)
+    fields = {
+        name: escape_text(value) if type(value) is str else value
+        for name, value in event.items()
+        if name not in _TEXT_FIELDS
+    }
+    return fields | {"log_format": safe.replace("{", "{{").replace("}", "}}")}
+
+
+def with_severity(text: str, event: LogEvent) -> str:
+    """Prefix each line with the event's severity, for journald."""
+    prefix = f"<{SEVERITIES[level_of(event)]}>"
+    return "".join(f"{prefix}{line}\n" for line in text.removesuffix("\n").split("\n"))
+
+
+def level_of(event: LogEvent) -> NamedConstant:
+    """Return an event's level, or info if it has none."""
+    level: NamedConstant = event.get("log_level", LogLevel.info)
+    return level if level in SEVERITIES else LogLevel.info
 
 
 @implementer(ILogObserver)

@@ -21,10 +21,9 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from twisted.web.resource import Resource
 from twisted.web.server import Site
 
-from flip.checks.deadline import within
 from flip.checks.http import LIFETIME, LONGEST_BODY, HttpProbe
 from flip.checks.probes import Probes
-from flip.checks.tcp import LONGEST_ANSWER, TcpProbe, quiet
+from flip.checks.tcp import LONGEST_ANSWER, TcpProbe, quiet, within
 from flip.config import Check
 from flip.errors import CheckFailed, HookFailed
 from flip.programs.call import Hook

@@ -7,9 +7,8 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_entries
 
 from flip.kernel.interface import Address
 from flip.monitoring import problems
-from flip.monitoring.availability import availability
 from flip.monitoring.ownership import where
-from flip.monitoring.status import status
+from flip.monitoring.status import availability, status
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.method import Method

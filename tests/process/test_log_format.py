@@ -1,4 +1,4 @@
-"""Tests for `flip.process.log_format`, through the real log output."""
+"""Tests for `flip.process.output`, through the real log output."""
 
 from __future__ import annotations
 

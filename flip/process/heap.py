@@ -1,4 +1,4 @@
-"""Memory management during startup."""
+"""Garbage collection and the C heap during startup."""
 
 from __future__ import annotations
 
