@@ -373,6 +373,7 @@ RENAMED = {
     "flip.config.per_server.restrict_order": "flip.adapters.server_references.restrict_order",
     "flip.exclusive.timers.Timers": "NamedTimers",
     "flip.monitoring.address_status.kept": "address_states",
+    "flip.monitoring.membership_log.MembershipLogger.switch": "flip.adapters.config_source.switch",
     "flip.monitoring.membership_log.VOTES_TOLD": "SMALL_QUORUM",
     "flip.monitoring.move_causes.AILMENTS": "flip.adapters.eligibility.AILMENTS",
     "flip.reconciler.eligibility.Eligibility.admit": "flip.adapters.eligibility.admit",

@@ -193,7 +193,6 @@ class Node(OrderedService):
                 stop=membership.stopService,
                 switch=lambda: membership.switch(self.config, self._keys, self._echo),
             ),
-            Component("membership log", switch=lambda: parts.membership_log.switch(self.config)),
             Component(
                 "maintenance",
                 start=lambda: maintenance.start(RETRY, now=False),
@@ -306,7 +305,7 @@ class Node(OrderedService):
             config, reactor, rng, seal, birth=birth, boot=boot, raised=raised, echo=self._echo
         )
         membership.on_duplicate(self._duplicate_id)
-        log = MembershipLogger(config, membership, journal)
+        log = MembershipLogger(self._config, membership, journal)
         self._alarms = AlarmRegistry(reactor, journal, lambda: derived_alarms(self.parts))
         consensus = None
         if self._agreed is not None:

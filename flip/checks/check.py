@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.checks.prober import Prober
@@ -21,8 +21,9 @@ from flip.config import Check
 from flip.errors import CheckFailed
 from flip.journal.journal import EventDetails
 from flip.log import Logger
-from flip.process.memories import Memory, deadline_of
+from flip.process.memories import Memory
 from flip.reconciler.eligibility import Eligibility, Exclusion
+from flip.timers import Timers
 from flip.wire.eligibility import ExclusionCause
 
 STUCK_AFTER = 3.0  # seconds past its timeout after which a running check is considered stuck
@@ -94,9 +95,8 @@ class HealthCheck:
         self._note = note
         self._began = self._watched = 0.0
         self._excused = 0  # consecutive failures ignored because of stalls
-        self._timer: IDelayedCall | None = None
+        self._timers = Timers(clock)
         self._probe: Deferred[None] | None = None
-        self._stopped = False
 
     def start(self) -> None:
         """Start checking; this node is ineligible until the first result."""
@@ -110,7 +110,7 @@ class HealthCheck:
 
     def memory(self) -> CheckMemory:
         """Return the current state."""
-        due = deadline_of(self._timer) if self._probe is None else None
+        due = self._timers.deadline(self._begin)
         return CheckMemory(self._system, self.check.name, *self.condition, due)
 
     def resume(self, memory: CheckMemory) -> None:
@@ -120,7 +120,7 @@ class HealthCheck:
         )
         self._apply()
         left = (memory.due or 0.0) - self._clock.seconds()
-        self._wait(max(0.0, min(left, self.check.interval)), self._begin)
+        self._wait(min(left, self.check.interval), self._begin)
 
     def switch(self, check: Check, prober: Prober) -> None:
         """Apply new check settings, and probe with them now; the health state is kept."""
@@ -133,7 +133,7 @@ class HealthCheck:
         self._apply()
         if (check.kind == "link") != (before.kind == "link"):
             self.stop()
-            self._stopped = False
+            self._timers.stopped = False
         if self._probe is None:
             self._begin()
 
@@ -154,10 +154,7 @@ class HealthCheck:
 
     def stop(self) -> None:
         """Cancel the running probe, and stop checking."""
-        self._stopped = True
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
-        self._timer = None
+        self._timers.stop()
         if self._probe is not None:
             self._probe.cancel()
 
@@ -176,11 +173,11 @@ class HealthCheck:
     def _ended(self, reason: str | None) -> None:
         """Handle a probe's result: the reason for its failure, or None on success."""
         self._probe = None
-        if self._stopped:
+        if self._timers.stopped:
             return
         # Schedule the next probe first, so that an exception below cannot stop the checks.
         elapsed = self._clock.seconds() - self._began
-        self._wait(max(0.0, self.check.interval - elapsed), self._begin)
+        self._wait(self.check.interval - elapsed, self._begin)
         self._judge(reason)
 
     def _overdue(self) -> None:
@@ -193,9 +190,9 @@ class HealthCheck:
         self._judge(f"still running after {elapsed:.0f} s and cannot be killed")
 
     def _wait(self, seconds: float, call: Callable[[], None]) -> None:
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
-        self._timer = self._clock.callLater(seconds, call)
+        """Schedule the only pending call: the next probe, or the deadline of the running one."""
+        self._timers.clear()
+        self._timers.start(seconds, call)
 
     def _judge(self, reason: str | None) -> None:
         name, before = self._system, self.condition

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.checks.prober import LinkSource
 from flip.errors import AddressError, CheckFailed
 from flip.kernel.interface import Address, Assigned, Link, link_problem
 from flip.log import Logger
+from flip.timers import Timers
 
 RETRY = 5.0  # seconds between attempts to read the interfaces
 
@@ -52,11 +53,10 @@ class LinkStates:
         self, clock: IReactorTime, source: Callable[[], LinkSource], changed: Callable[[], None]
     ) -> None:
         self.known = False
-        self._clock = clock
         self._new_source = source
         self._changed = changed
         self._source: LinkSource | None = None
-        self._retry: IDelayedCall | None = None
+        self._timers = Timers(clock)
         # A copy, because the source reports no change if a link flaps between two notifications.
         self._links: dict[str, Link] = {}
         self._error: str | None = None
@@ -71,8 +71,7 @@ class LinkStates:
         source, self._source, self.known = self._source, None, False
         if source is not None:
             source.stop()
-        if self._retry is not None and self._retry.active():
-            self._retry.cancel()
+        self._timers.clear()
 
     def problem(self, name: str) -> str | None:
         """Return why a link check of an interface fails, or None if it passes."""
@@ -92,7 +91,7 @@ class LinkStates:
                 _log.failure("unexpected error reading the interfaces", result)
             source.stop()
             self._error = _unreadable(result.value)
-            self._retry = self._clock.callLater(RETRY, self._open)
+            self._timers.start(RETRY, self._open)
         self._changed()
 
     def link_changed(self, name: str, link: Link | None) -> None:

@@ -13,7 +13,7 @@ from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import HostnameEndpoint, TCP4ClientEndpoint, TCP6ClientEndpoint
 from twisted.internet.error import ConnectError, ConnectionDone
-from twisted.internet.interfaces import IDelayedCall, IReactorTime, IStreamClientEndpoint
+from twisted.internet.interfaces import IReactorTime, IStreamClientEndpoint
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.python.failure import Failure
 
@@ -21,6 +21,7 @@ from flip.config import Check
 from flip.config.locations import LONGEST, shown
 from flip.config.sections.checks import host_and_port
 from flip.errors import CheckFailed
+from flip.timers import Timers
 
 ATTEMPT_DELAY = 0.05  # seconds between connection attempts to the addresses of one name
 LONGEST_ANSWER = 65536  # bytes within which the expected string must appear
@@ -118,12 +119,8 @@ def within(clock: IReactorTime, seconds: float, deferred: Deferred[T]) -> Deferr
 
     :returns: the same Deferred, which fails with `CheckFailed` on timeout.
     """
-    timer: IDelayedCall
+    timers = Timers(clock)
     expired = False
-
-    def look_again() -> None:
-        nonlocal timer
-        timer = clock.callLater(0, expire)
 
     def expire() -> None:
         nonlocal expired
@@ -131,13 +128,12 @@ def within(clock: IReactorTime, seconds: float, deferred: Deferred[T]) -> Deferr
         deferred.cancel()
 
     def ended(result: T | Failure) -> T | Failure:
-        if timer.active():
-            timer.cancel()
+        timers.stop()
         if expired and isinstance(result, Failure):
             raise CheckFailed(f"no response within {seconds:g} s")
         return result
 
-    timer = clock.callLater(seconds, look_again)
+    timers.start(seconds, timers.start, 0, expire)
     return deferred.addBoth(ended)
 
 

@@ -10,11 +10,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.errors import BadRequest
 from flip.journal.journal import Event
 from flip.monitoring.events import LARGEST, EventLog, plain
+from flip.timers import Timers
 
 LONGEST_WAIT = 60.0  # seconds
 MOST_DATA = 5000  # data points per response, unless a single event has more
@@ -48,14 +49,14 @@ def read_events(log: EventLog, clock: IReactorTime, request: Mapping[str, Any]) 
 def _next(log: EventLog, clock: IReactorTime, after: int, wait: float) -> Deferred[Answer]:
     """Wait up to `wait` seconds for an event that follows `after`, then return the page."""
     answer: Deferred[Answer] = Deferred()
+    timers = Timers(clock)
 
     def finish(event: Event | None = None) -> None:
         subscriber.stop()
-        if late.active():
-            late.cancel()
+        timers.stop()
         answer.callback(_page(log.after(after), after))
 
-    late: IDelayedCall = clock.callLater(wait, finish)
+    timers.start(wait, finish)
     subscriber = log.follow(finish, after)
     return answer
 

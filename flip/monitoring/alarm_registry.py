@@ -6,12 +6,13 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from typing import ClassVar
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.alarms import Alarm, AlarmCode
 from flip.journal.journal import EventDetails, Journal
 from flip.log import LISTED, Logger
 from flip.process.memories import Memory
+from flip.timers import Timers
 
 DELAY = 1.0  # seconds from an event to the evaluation that it triggers
 REDISCOVERY = 10.0  # seconds for a new run to find the cause of an alarm of the previous one
@@ -59,8 +60,7 @@ class AlarmRegistry:
         self._published: dict[_Key, Alarm] = {}
         self._inherited: dict[_Key, Alarm] = {}  # from the previous run, and not raised again yet
         self._inherited_until = 0.0
-        self._call: IDelayedCall | None = None
-        self._stopped = False
+        self._timers = Timers(clock)
         journal.on_event(self._schedule)
 
     def set(self, code: AlarmCode, message: str | None, subject: str = "") -> None:
@@ -131,13 +131,10 @@ class AlarmRegistry:
 
     def stop(self) -> None:
         """Stop evaluating alarms after events."""
-        self._stopped = True
-        if self._call is not None and self._call.active():
-            self._call.cancel()
+        self._timers.stop()
 
     def _schedule(self) -> None:
-        if not self._stopped and (self._call is None or not self._call.active()):
-            self._call = self._clock.callLater(DELAY, self.publish)
+        self._timers.ensure(DELAY, self.publish)
 
     def _note(self, kind: str, text: str, alarm: Alarm) -> None:
         about = EventDetails(

@@ -8,10 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.journal.journal import Event, Journal
 from flip.log import Logger
+from flip.timers import Timers
 
 PAGE = 200  # events per delivery batch; probes are answered between batches
 LARGEST = 2**63 - 1  # the largest possible event ID
@@ -109,15 +110,13 @@ class EventSubscriber:
         self.last = last
         self._events = events
         self._observer = observer
-        self._clock = clock
-        self._call: IDelayedCall | None = None
-        self._paused = self._stopped = False
+        self._timers = Timers(clock)
+        self._paused = False
 
     def stop(self) -> None:
         """Stop delivering events permanently."""
-        self._stopped = True
+        self._timers.stop()
         self._events.forget(self)
-        self._cancel_delivery()
 
     def pause(self) -> None:
         """Suspend delivery until `resume`, to apply backpressure for a slow consumer."""
@@ -131,30 +130,28 @@ class EventSubscriber:
     def catch_up(self) -> None:
         """Deliver all pending events synchronously, unless paused or stopped."""
         before = -1
-        while before < self.last < self._events.newest and not (self._paused or self._stopped):
+        while before < self.last < self._events.newest and self._delivering:
             before = self.last
-            self._cancel_delivery()
+            self._timers.clear()
             try:
                 self._deliver()
             except Exception:  # noqa: BLE001
                 _log.failure("an event subscriber failed to process an event")
 
-    def _cancel_delivery(self) -> None:
-        if self._call is not None:
-            self._call.cancel()
-            self._call = None
-
     def wake(self) -> None:
         """Schedule the delivery of any pending events."""
-        if self._call is None and not (self._paused or self._stopped):
-            self._call = self._clock.callLater(0, self._deliver)
+        if self._delivering:
+            self._timers.ensure(0, self._deliver)
+
+    @property
+    def _delivering(self) -> bool:
+        return not (self._paused or self._timers.stopped)
 
     def _deliver(self) -> None:
-        self._call = None
         before = self.last
         try:
             for event in self._events.after(self.last):
-                if self._paused or self._stopped:
+                if not self._delivering:
                     return
                 self.last = event.id
                 self._observer(event)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.journal.journal import EventDetails, Journal
 from flip.monitoring.move_messages import TAKEN, UNSERVED
@@ -18,6 +18,7 @@ from flip.monitoring.moves import GATHER, MoveTracker
 from flip.programs.listing import identity, members_of
 from flip.reconciler.local_ownership import Resource
 from flip.reconciler.reconciler import Reconciler
+from flip.timers import Timers
 from flip.wire.claims import Phase
 
 DELAY = GATHER + 0.5  # seconds within which both nodes report an ordinary move
@@ -41,8 +42,7 @@ class LocalMoves:
         self._moves = moves
         self._reported: dict[Resource, str] = {}  # held according to the events
         self._unreported: dict[Resource, float] = {}  # since when the events may be out of date
-        self._timer: IDelayedCall | None = None
-        self._stopped = False
+        self._timers = Timers(clock)
 
     def start(self) -> None:
         """Start tracking, beginning with the resources that the previous run held."""
@@ -61,17 +61,14 @@ class LocalMoves:
 
     def stop(self) -> None:
         """Report the outstanding changes and stop."""
-        self._stopped = True
-        if self._timer is not None:
-            self._timer.cancel()
+        self._timers.stop()
         self._report(list(self._unreported))
 
     def _changed(self, system: str, members: Sequence[str]) -> None:
         now = self._clock.seconds()
         for member in members:
             self._unreported[system, member] = now
-        if self._timer is None and not self._stopped:
-            self._timer = self._clock.callLater(DELAY, self._expire)
+        self._timers.ensure(DELAY, self._expire)
 
     def _moved(self, kind: str, about: EventDetails) -> None:
         if (
@@ -107,11 +104,10 @@ class LocalMoves:
 
     def _expire(self) -> None:
         limit = self._clock.seconds() - GATHER
-        self._timer = None
         due = [resource for resource, since in self._unreported.items() if since < limit]
         self._report(self._without_pending(due))
-        if self._unreported and self._timer is None:
-            self._timer = self._clock.callLater(DELAY, self._expire)
+        if self._unreported:
+            self._timers.ensure(DELAY, self._expire)
 
     def _without_pending(self, resources: Sequence[Resource]) -> list[Resource]:
         """Omit the resources whose move is still to be reported, as on a node that lags."""

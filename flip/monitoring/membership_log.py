@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flip.config import Config
+from flip.config import ConfigSource
 from flip.journal.journal import EventDetails, Journal
 from flip.journal.store import NOTHING
 from flip.log import Logger
@@ -21,20 +21,17 @@ _log = Logger()
 class MembershipLogger:
     """An observer that turns membership changes into log lines and journal events."""
 
-    def __init__(self, config: Config, membership: Membership, journal: Journal) -> None:
+    def __init__(self, config: ConfigSource, membership: Membership, journal: Journal) -> None:
         self._config = config
         self._membership = membership
         self._journal = journal
         self._had_quorum = self._was_ready = False
         membership.roster.subscribe(self._changed)
         membership.on_quorum_change(self._quorum_changed)
-        incarnation, total = membership.own.record.incarnation, len(config.servers)
-        waiting = f"waiting for quorum ({config.quorum} of {total} nodes, including this one)"
-        self.note("started", f"{config.id} started (incarnation {incarnation}); {waiting}")
-
-    def switch(self, config: Config) -> None:
-        """Apply a new configuration."""
-        self._config = config
+        active, incarnation = config.current, membership.own.record.incarnation
+        total = len(active.servers)
+        waiting = f"waiting for quorum ({active.quorum} of {total} nodes, including this one)"
+        self.note("started", f"{active.id} started (incarnation {incarnation}); {waiting}")
 
     def warn(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
         """Log a warning and record it as an event."""
@@ -54,7 +51,7 @@ class MembershipLogger:
     def _changed(self, change: Change) -> None:
         if change.source == PREVIOUS_RUN:
             return  # that run has reported it
-        mine = change.member == self._config.id
+        mine = change.member == self._config.current.id
         if OPERATOR in change.new_votes and not mine:
             self._report_confirmation(change.member)
         elif change.new_votes and not mine and change.state in (State.PROBABLY_DOWN, State.DOWN):
@@ -72,16 +69,17 @@ class MembershipLogger:
             )
 
     def _report_votes(self, change: Change) -> None:
-        votes = len(counted(change.votes, len(self._config.servers), self._config.quorum))
+        config = self._config.current
+        votes = len(counted(change.votes, len(config.servers), config.quorum))
         before = len(change.votes - change.new_votes)
         suspected = change.state is State.PROBABLY_DOWN
         # In a large cluster every node votes, and an event costs more than ten votes.
-        if suspected and before and self._config.quorum > SMALL_QUORUM:
+        if suspected and before and config.quorum > SMALL_QUORUM:
             return
         voters = voter_names(change.votes)
         if len(voters) > 2 * SMALL_QUORUM:
             voters[SMALL_QUORUM:] = [f"{len(voters) - SMALL_QUORUM} others"]
-        tally = f"failure votes: {votes}, quorum: {self._config.quorum}"
+        tally = f"failure votes: {votes}, quorum: {config.quorum}"
         text = f"unreachable from {', '.join(voters)} ({tally})"
         if suspected:
             self._note_member(
@@ -97,11 +95,13 @@ class MembershipLogger:
 
     def _report_record(self, change: Change) -> None:
         member, before, after = change.member, change.record_before, change.record
-        if after is None or member == self._config.id:
+        if after is None or member == self._config.current.id:
             return
         if before is None:
             text = f"discovered peer {member} (incarnation {after.incarnation})"
-            self._note_member(member, "seen", text, routine=self._config.quorum > SMALL_QUORUM)
+            self._note_member(
+                member, "seen", text, routine=self._config.current.quorum > SMALL_QUORUM
+            )
         elif after.boot != before.boot and after.status != Status.LEFT:
             self._note_member(
                 member, "restarted", f"{member} restarted (incarnation {after.incarnation})"
@@ -130,7 +130,7 @@ class MembershipLogger:
     def _quorum_changed(self) -> None:
         membership, quorum_tracker = self._membership, self._membership.quorum_tracker
         needed = quorum_tracker.needed(witnessed=quorum_tracker.witnessed(quorum_tracker.epoch))
-        total = len(self._config.servers)
+        total = len(self._config.current.servers)
         if membership.has_quorum != self._had_quorum:
             self._had_quorum = membership.has_quorum
             reached = total - len(quorum_tracker.unreachable())

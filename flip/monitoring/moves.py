@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from msgspec import structs
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config, ConfigHolder
 from flip.config.declarations import ONE_OWNER
@@ -26,6 +26,7 @@ from flip.monitoring.handovers import REQUESTED, Handovers, OwnerLoss
 from flip.monitoring.move_causes import REANNOUNCED, RECOMPUTED, Cause, FailbackWaits, MoveCauses
 from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, message
 from flip.observers import call_each
+from flip.timers import Timers
 from flip.wire.claims import Phase, differing
 from flip.wire.messages import Status
 
@@ -84,9 +85,8 @@ class MoveTracker:
         self._losses: defaultdict[str, dict[str, OwnerLoss]] = defaultdict(dict)
         self.handovers = Handovers(config, clock, self._losses)
         self._moves: dict[_Key, _Move] = {}
-        self._flush_call: IDelayedCall | None = None
-        self._unserved_call: IDelayedCall | None = None
-        self._stopped = False
+        self._gathered = 0.0  # seconds for which `_moves` have waited for similar ones
+        self._timers = Timers(clock)
 
     def start(self) -> None:
         """Start tracking; call this after the node has restored the claims of its previous run."""
@@ -114,11 +114,8 @@ class MoveTracker:
 
     def stop(self) -> None:
         """Record the pending events and stop tracking."""
-        self._stopped = True
+        self._timers.stop()
         self._flush()
-        if self._unserved_call is not None:
-            self._unserved_call.cancel()
-            self._unserved_call = None
 
     def pending(self, system: str, claims: Mapping[str, Phase]) -> set[str]:
         """Return the data points whose event is being gathered, or awaits a claim update.
@@ -147,7 +144,7 @@ class MoveTracker:
         self._record(TAKEN, about, REANNOUNCED)
 
     def _changed(self, change: Change) -> None:
-        if self._stopped:
+        if self._timers.stopped:
             return
         member = change.member
         if change.state is State.ALIVE:
@@ -178,7 +175,7 @@ class MoveTracker:
                     self._arrived(change, system, data, loss, known=before is not None)
                 else:
                     self._phase_changed(change, system, data, loss, old, new)
-        if self._moves and self._flush_call is None:
+        if self._moves and not self._timers.pending(self._flush_soon):
             self._flush_soon()
 
     def _first_seen(self, change: Change, claims: Claims) -> None:
@@ -286,8 +283,7 @@ class MoveTracker:
                 cause = self._causes.of_lone_release(change, system)
                 self._note(RELEASED, system, data, member, None, cause, None)
             self._lose(system, data, OwnerLoss(member, cause, since, released=alone))
-            if self._unserved_call is None:
-                self._unserved_call = self._clock.callLater(LATE, self._report_unserved)
+            self._timers.ensure(LATE, self._report_unserved)
 
     def _lose(self, system: str, data: Sequence[str], loss: OwnerLoss) -> None:
         self._losses[system].update(dict.fromkeys(data, loss))
@@ -339,7 +335,6 @@ class MoveTracker:
 
     def _report_unserved(self) -> None:
         """Report the data points that have had no owner for at least `LATE` seconds."""
-        self._unserved_call = None
         now, again = self._clock.seconds(), False
         for system, losses in self._losses.items():
             for loss, data in _grouped(list(losses), list(losses.values())):
@@ -353,7 +348,7 @@ class MoveTracker:
                 self._note(UNSERVED, system, data, loss.owner, None, loss.cause, since)
         self._flush()
         if again:
-            self._unserved_call = self._clock.callLater(LATE, self._report_unserved)
+            self._timers.start(LATE, self._report_unserved)
 
     def _note(
         self,
@@ -371,11 +366,11 @@ class MoveTracker:
         if unserved is not None:
             move.unserved = max(unserved, move.unserved or 0.0)
 
-    def _flush_soon(self, waited: float = 0.0) -> None:
+    def _flush_soon(self) -> None:
         """Record the pending events now, unless similar moves are expected shortly."""
-        self._flush_call = None
-        if waited < GATHER and self._is_growing():
-            self._flush_call = self._clock.callLater(PAUSE, self._flush_soon, waited + PAUSE)
+        if self._gathered < GATHER and self._is_growing():
+            self._gathered += PAUSE
+            self._timers.start(PAUSE, self._flush_soon)
         else:
             self._flush()
 
@@ -394,10 +389,8 @@ class MoveTracker:
         return any(loss.cause in causes and not loss.released for some in losses for loss in some)
 
     def _flush(self) -> None:
-        if self._flush_call is not None:
-            self._flush_call.cancel()
-            self._flush_call = None
-        moves, self._moves = self._moves, {}
+        self._timers.cancel(self._flush_soon)
+        moves, self._moves, self._gathered = self._moves, {}, 0.0
         for (kind, system, source, target, cause), move in moves.items():
             data, members = tuple(move.data), self._members(system, move.data)
             about = EventDetails(

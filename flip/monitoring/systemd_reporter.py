@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from functools import partial
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.log import Logger, few
 from flip.monitoring.parts import NodeParts
 from flip.process.systemd import SystemdLink
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.system import SystemReconciler
+from flip.timers import Timers
 from flip.wire.claims import Phase
 from flip.wire.messages import Record, Status
 
@@ -32,7 +32,8 @@ class SystemdReporter:
     def __init__(self, clock: IReactorTime, link: SystemdLink) -> None:
         self._clock = clock
         self._link = link
-        self._timer: IDelayedCall | None = None
+        self._timers = Timers(clock)
+        self._reporting = False  # from `start` until `stop`, if systemd expects reports
         self._started = False  # the startup is complete, or no longer awaited
         self._delivered: dict[str, str] = {}
         self._failing = False
@@ -43,30 +44,30 @@ class SystemdReporter:
             self._parts = parts
             self._progress = StartupProgress(parts)
             self._began = self._last_quorum = self._clock.seconds()
-            self._timer = self._clock.callLater(0, self._report)
+            self._reporting = True
+            self._timers.start(0, self._report)
 
     def stopping(self, *, restarting: bool = False) -> None:
         """Report that the node is stopping, and keep extending systemd's time limits until `stop`.
 
         :param restarting: the process continues as a new version, so the unit stays active.
         """
-        if self._timer is not None:
-            self._timer.cancel()
+        if self._reporting:
+            self._timers.clear()
             self._report_stop(restarting)
 
     def stop(self, *, restarting: bool = False) -> None:
         """Send a last report; see `stopping`."""
         self.stopping(restarting=restarting)
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        self._reporting = False
+        self._timers.stop()
 
-    def _schedule(self, interval: float, report: Callable[[], None]) -> None:
+    def _schedule(self, interval: float, report: Callable[..., None], *args: bool) -> None:
         watchdog = self._link.watchdog or math.inf
-        self._timer = self._clock.callLater(min(interval, watchdog / 4), report)
+        self._timers.start(min(interval, watchdog / 4), report, *args)
 
     def _report_stop(self, restarting: bool) -> None:
-        self._schedule(INTERVAL, partial(self._report_stop, restarting))
+        self._schedule(INTERVAL, self._report_stop, restarting)
         shutdown = self._parts.shutdown
         status = "Restarting" if restarting else "Stopping"
         if awaited := shutdown.awaited if shutdown else []:

@@ -7,11 +7,12 @@ from contextlib import suppress
 from pathlib import Path
 
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.errors import NoExitStatus
 from flip.log import Logger
 from flip.subprocesses import run_command
+from flip.timers import Timers
 
 QUERY = ("systemctl", "is-system-running")
 OTHER_STATES = {"initializing", "starting", "running", "degraded", "maintenance", "offline"}
@@ -43,20 +44,17 @@ class HostShutdownWatch:
     def __init__(
         self, clock: IReactorTime, query: Callable[[], Deferred[bool]], detected: Callable[[], None]
     ) -> None:
-        self._clock = clock
         self._query = query
         self._detected = detected
-        self._timer: IDelayedCall | None = None
+        self._timers = Timers(clock)
 
     def start(self) -> None:
         """Begin polling; a node that exits within `INTERVAL` makes no query."""
-        self._timer = self._clock.callLater(INTERVAL, self._poll)
+        self._timers.start(INTERVAL, self._poll)
 
     def stop(self) -> None:
         """Stop polling, and ignore the answer to a running query."""
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
-        self._timer = None
+        self._timers.stop()
 
     def _poll(self) -> None:
         answer = self._query()
@@ -64,7 +62,7 @@ class HostShutdownWatch:
         answer.addCallback(self._answered)
 
     def _answered(self, stopping: bool | None) -> None:
-        if self._timer is None:
+        if self._timers.stopped:
             return
         if stopping:
             self._detected()

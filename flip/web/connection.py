@@ -10,8 +10,8 @@ from collections import Counter
 from http import HTTPStatus
 from typing import Any, Protocol
 
-from twisted.internet.defer import maybeDeferred
-from twisted.internet.interfaces import IDelayedCall, IPushProducer
+from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.interfaces import IPushProducer, IReactorTime
 from twisted.internet.protocol import connectionDone
 from twisted.python.failure import Failure
 from twisted.web.http import HTTPChannel, Request, datetimeToString
@@ -19,6 +19,7 @@ from zope.interface import implementer
 
 from flip.errors import BadRequest
 from flip.log import Logger
+from flip.timers import Timers
 from flip.web.response import Response, refusal
 
 CLIENT_TIMEOUT = 10.0  # seconds in total to receive a request and send its response
@@ -51,6 +52,23 @@ class StreamingResponse(Protocol):
 
     def begin(self, request: Request, connection: Connection) -> None:
         """Start responding to a request."""
+
+
+Answered = Response | StreamingResponse | Deferred[Response]
+
+
+class ConnectionSite(Protocol):
+    """What a `Connection` needs of the site that is its factory."""
+
+    clock: IReactorTime
+    connections: Connections
+    streams: Connections
+
+    def answer(self, request: Request) -> Answered:
+        """Return the response to a request."""
+
+    def log(self, request: Request) -> None:
+        """Record a finished request; Twisted calls this."""
 
 
 class Connections:
@@ -161,19 +179,17 @@ class Connection(HTTPChannel):
     totalHeadersSize = LONGEST_HEAD
     MAX_LENGTH = LONGEST_HEAD
 
-    factory: Any
+    factory: ConnectionSite
     transport: Any
-    _deadline: IDelayedCall
 
     def connectionMade(self) -> None:
         super().connectionMade()
         self.factory.connections.add(self)
-        later = self.factory.clock.callLater
-        self._deadline = later(CLIENT_TIMEOUT, self.abort)
+        self._timers = Timers(self.factory.clock)
+        self._timers.start(CLIENT_TIMEOUT, self.abort)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
-        if self._deadline.active():
-            self._deadline.cancel()
+        self._timers.stop()
         self.factory.connections.discard(self)
         self.factory.streams.discard(self)
         super().connectionLost(reason)
@@ -184,7 +200,7 @@ class Connection(HTTPChannel):
 
     def become_stream(self) -> None:
         """Turn the connection into a stream, which has no deadline and a separate limit."""
-        self._deadline.cancel()
+        self._timers.cancel(self.abort)
         self.factory.connections.discard(self)
         self.factory.streams.add(self)
 

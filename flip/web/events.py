@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IDelayedCall, IPushProducer, IReactorTime
+from twisted.internet.interfaces import IPushProducer, IReactorTime
 from twisted.web.http import Request
 from zope.interface import implementer
 
@@ -20,6 +20,7 @@ from flip.errors import BadRequest
 from flip.journal.journal import Event
 from flip.monitoring.events import LARGEST, PAGE, EventLog, plain
 from flip.monitoring.parts import NodeParts
+from flip.timers import Timers
 from flip.web.connection import CLIENT_TIMEOUT, Connection
 from flip.web.response import Response, in_json
 
@@ -81,11 +82,9 @@ class EventStream:
     """
 
     def __init__(self, clock: IReactorTime, events: EventLog, after: int | None) -> None:
-        self._clock = clock
         self._events = events
         self._after = after
-        self._beat: IDelayedCall | None = None
-        self._overdue: IDelayedCall | None = None
+        self._timers = Timers(clock)
 
     def begin(self, request: Request, connection: Connection) -> None:
         """Stream events until the client disconnects."""
@@ -103,35 +102,23 @@ class EventStream:
         self._write(f"id: {event.id}\ndata: {json.dumps(plain(event), allow_nan=False)}\n\n")
 
     def _write(self, text: str) -> None:
-        if self._beat is not None:
-            self._beat.cancel()
-        self._beat = self._clock.callLater(HEARTBEAT, self._heartbeat)
+        self._timers.start(HEARTBEAT, self._heartbeat)
         self._request.write(text.encode())
 
     def _heartbeat(self) -> None:
-        self._beat = None
         self._write(":\n\n")  # an SSE comment, which clients ignore
 
     def pauseProducing(self) -> None:
         """Pause, and disconnect the client unless it catches up within `CLIENT_TIMEOUT`."""
         self._subscriber.pause()
-        if self._overdue is None:
-            self._overdue = self._clock.callLater(CLIENT_TIMEOUT, self._connection.abort)
+        self._timers.ensure(CLIENT_TIMEOUT, self._connection.abort)
 
     def resumeProducing(self) -> None:
         """Resume the stream from the journal once the client has caught up."""
-        self._cancel_deadline()
+        self._timers.cancel(self._connection.abort)
         self._subscriber.resume()
-
-    def _cancel_deadline(self) -> None:
-        if self._overdue is not None and self._overdue.active():
-            self._overdue.cancel()
-        self._overdue = None
 
     def stopProducing(self) -> None:
         """Unsubscribe and cancel the timers, because the client has disconnected."""
-        self._cancel_deadline()
+        self._timers.stop()
         self._subscriber.stop()
-        if self._beat is not None:
-            self._beat.cancel()
-            self._beat = None

@@ -12,6 +12,8 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.web.http import Request
 
+from flip.timers import Timers
+
 SHARE = 10  # a response is cached, or the queue paused, for this multiple of the time it took
 BRIEF = 0.05  # minimum cache lifetime in seconds
 
@@ -70,7 +72,7 @@ class AnswerQueue:
     def __init__(self, clock: IReactorTime) -> None:
         self._clock = clock
         self._waiting: deque[tuple[Deferred[Response], Callable[[], Response]]] = deque()
-        self._resting = False
+        self._timers = Timers(clock)
 
     def answer(self, request: Request, make: Callable[[], Response]) -> Deferred[Response]:
         """Queue a request, and return a Deferred that fires with the result of `make`."""
@@ -85,15 +87,10 @@ class AnswerQueue:
             self._waiting.remove(entry)
 
     def _process_next(self) -> None:
-        if self._resting or not self._waiting:
+        if self._timers.pending(self._process_next) or not self._waiting:
             return
         answer, make = self._waiting.popleft()
         began = self._clock.seconds()
         made = maybeDeferred(make)
-        self._resting = True
-        self._clock.callLater(SHARE * (self._clock.seconds() - began), self._rested)
+        self._timers.start(SHARE * (self._clock.seconds() - began), self._process_next)
         made.chainDeferred(answer)
-
-    def _rested(self) -> None:
-        self._resting = False
-        self._process_next()

@@ -14,7 +14,7 @@ from typing import Any
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.internet.error import CannotListenError
-from twisted.internet.interfaces import IAddress, IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IAddress, IReactorTime
 from twisted.internet.protocol import ServerFactory
 from twisted.internet.tcp import Port
 
@@ -23,6 +23,7 @@ from flip.config.values import Http
 from flip.errors import CannotListen, TlsFileUnusable
 from flip.log import Logger
 from flip.monitoring.parts import RunningNode
+from flip.timers import Timers
 
 RETRY = 10.0  # seconds between attempts to listen, and between checks of the TLS files
 
@@ -48,7 +49,7 @@ class WebService(Service):
         self._http = http
         self._node = running
         self._listener: RateLimitedFactory | None = None
-        self._retry: IDelayedCall | None = None
+        self._timers = Timers(reactor)
 
     def startService(self) -> None:
         """Start listening; on failure, raise an alarm and let the node continue without HTTP."""
@@ -58,7 +59,7 @@ class WebService(Service):
 
     def _maintain(self) -> None:
         """Listen unless already listening, update the alarms, and repeat while that is needed."""
-        self._cancel_retry()
+        self._timers.clear()
         http, unavailable, unusable = self._http, None, None
         if http is not None and self._listener is None:
             try:
@@ -75,12 +76,7 @@ class WebService(Service):
         alarms.set(AlarmCode.HTTP_UNAVAILABLE, unavailable)
         alarms.set(AlarmCode.TLS_UNUSABLE, unusable)
         if http is not None and (self._listener is None or http.tls is not None):
-            self._retry = self._reactor.callLater(RETRY, self._maintain)
-
-    def _cancel_retry(self) -> None:
-        if self._retry is not None and self._retry.active():
-            self._retry.cancel()
-        self._retry = None
+            self._timers.start(RETRY, self._maintain)
 
     def _listen(self, http: Http) -> RateLimitedFactory:
         listener = RateLimitedFactory(self._reactor, *self._site(http))
@@ -117,7 +113,7 @@ class WebService(Service):
 
         :raises CannotListen: the new settings cannot be used; nothing has changed.
         """
-        self._cancel_retry()
+        self._timers.clear()
         try:
             if http == self._http:
                 yield
@@ -167,12 +163,15 @@ class WebService(Service):
 
     def stopService(self) -> Deferred[None]:
         super().stopService()
-        self._cancel_retry()
+        self._timers.clear()
         return self._close()
 
 
 class RateLimitedFactory(ServerFactory):
-    """A factory that limits each client's connection rate, and whose site can be replaced."""
+    """A factory that limits each client's connection rate, and whose site can be replaced.
+
+    :ivar wrapped: builds the protocols: the site itself, or the TLS factory around it.
+    """
 
     noisy = False
     port: Port
@@ -180,42 +179,28 @@ class RateLimitedFactory(ServerFactory):
     def __init__(self, clock: IReactorTime, site: Any, wrapped: Any) -> None:
         self.site = site
         self.wrapped = wrapped
-        self._clock = clock
         self._new: Counter[str] = Counter()
-        self._window: IDelayedCall | None = None
-        self._rest: IDelayedCall | None = None
+        self._timers = Timers(clock)
 
     def buildProtocol(self, addr: IAddress | None) -> Any:
         """Return a protocol of the current site, or None to reject a client over its limits."""
-        if self._window is None:
-            self._window = self._clock.callLater(WINDOW, self._forget)
+        self._timers.ensure(WINDOW, self._new.clear)
         host = getattr(addr, "host", "")
         self._new[host] += 1
         if self._new[host] > MOST_NEW:
-            if self._rest is None:
+            if not self._timers.pending(self.port.startReading):
                 self.port.stopReading()
-                self._rest = self._clock.callLater(ACCEPT_PAUSE, self._resume_accepting)
+                self._timers.start(ACCEPT_PAUSE, self.port.startReading)
             if self.site.connections.count(host) >= MOST_OPEN:
                 return None  # Twisted closes the connection without reading from it
         return self.wrapped.buildProtocol(addr)
-
-    def _forget(self) -> None:
-        self._window = None
-        self._new.clear()
-
-    def _resume_accepting(self) -> None:
-        self._rest = None
-        self.port.startReading()
 
     def suspend(self) -> None:
         """Free the address immediately, and keep established connections.
 
         `stopListening` would free it only in a later event-loop iteration, and cannot be undone.
         """
-        for call in (self._window, self._rest):
-            if call is not None:
-                call.cancel()
-        self._window = self._rest = None
+        self._timers.clear()
         self.port.stopReading()
         with suppress(OSError):  # already suspended; or BSD, where the addresses do not conflict
             self.port.socket.shutdown(SHUT_RD)

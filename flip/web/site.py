@@ -21,9 +21,9 @@ from flip.monitoring.status_types import NodeStatus
 from flip.web.connection import (
     MOST_CONNECTIONS,
     MOST_STREAMS,
+    Answered,
     Connection,
     Connections,
-    StreamingResponse,
 )
 from flip.web.events import events
 from flip.web.openapi import document
@@ -43,7 +43,6 @@ FILES = (
     (b"/page.picture.js", "page.picture.js", SCRIPT),
 )
 
-Answered = Response | StreamingResponse | Deferred[Response]
 Page = Callable[[Request], Answered]
 
 
