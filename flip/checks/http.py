@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import urlsplit
 
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.endpoints import wrapClientTLS
+from twisted.internet.error import ConnectionClosed
 from twisted.internet.interfaces import (
     IProtocol,
     IProtocolFactory,
@@ -21,7 +22,6 @@ from twisted.internet.interfaces import (
 )
 from twisted.internet.protocol import Protocol
 from twisted.python.failure import Failure
-from twisted.web._newclient import ParseError
 from twisted.web.client import URI, Agent, RequestTransmissionFailed, ResponseFailed
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgentEndpointFactory, IResponse
@@ -95,9 +95,11 @@ class HttpProbe:
 
 
 def _reason(failure: Failure) -> str:
-    if failure.check(ParseError):  # its message quotes the response, which may echo the URL
-        return "the response is not valid HTTP"
-    return failure.getErrorMessage().rstrip(".")
+    """Return why a request failed on an established connection."""
+    if failure.check(ConnectionClosed, CancelledError, OSError):
+        return failure.getErrorMessage().rstrip(".")
+    # The parser's errors have no public class, and quote the response, which may echo the URL.
+    return "the response is not valid HTTP"
 
 
 @implementer(IAgentEndpointFactory)

@@ -128,7 +128,8 @@ class Output:
 
     def _spooled(self, observer: ILogObserver) -> ILogObserver:
         if isinstance(observer, FileLogObserver):
-            file: Any = observer._outFile
+            # Twisted has no public name for the file. Without it, this is like any other observer.
+            file: Any = getattr(observer, "_outFile", None)
             if isinstance(file, logfile.LogFile):
                 file.close()
                 length, kept = file.rotateLength, file.maxRotatedFiles

@@ -299,11 +299,18 @@ class HttpTests(ProbeCase):
         for response, reason in (
             (b"HTTP/1.1 403 Forbidden", "returned status 403, expected 200"),
             (b"GET /health?a=b HTTP/1.1", "the response is not valid HTTP"),
+            (b"HTTP/1.1 200 OK\r\nContent-Length: /health?a=b", "the response is not valid HTTP"),
         ):
             result = self.run_probe()
             self.connect()
             self.protocol.dataReceived(response + b"\r\n\r\n")
             assert_that(self.reason(result), equal_to(f"http://127.0.0.1:8080/...: {reason}"))
+
+    def test_connection_closed_without_a_response_is_reported_as_such(self) -> None:
+        result = self.run_probe()
+        self.connect()
+        self.protocol.connectionLost(Failure(ConnectionDone()))
+        assert_that(self.reason(result), contains_string("closed cleanly"))
 
     def test_endless_body_is_read_only_up_to_a_limit(self) -> None:
         result = self.run_probe()

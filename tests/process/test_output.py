@@ -17,6 +17,7 @@ from typing import Any
 from hamcrest import assert_that, contains_string, equal_to, has_length
 from twisted.internet.protocol import DatagramProtocol, Factory
 from twisted.logger import (
+    FileLogObserver,
     FilteringLogObserver,
     ILogObserver,
     LegacyLogObserverWrapper,
@@ -199,3 +200,18 @@ class OutputTests(SynchronousTestCase):
         self.log.info("here")
         self.output.finish()
         assert_that(path.read_text(), contains_string("here"))
+
+    def test_file_observer_without_its_private_attribute_still_logs(self) -> None:
+        """A later version of Twisted may rename `_outFile`."""
+        events: list[Any] = []
+
+        class Renamed(FileLogObserver):
+            def __call__(self, event: Any) -> None:
+                events.append(event)
+
+        observer = Renamed(io.StringIO(), str)
+        del observer._outFile
+        self.begin(lambda: observer)
+        self.log.info("here")
+        self.output.finish()
+        assert_that([event["log_format"] for event in events], equal_to(["here"]))

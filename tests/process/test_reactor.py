@@ -34,6 +34,15 @@ class ReactorTests(SynchronousTestCase):
         later.cancel()
         assert_that((reactor.timeout(), reactor._cancellations), equal_to((None, 0)))
 
+    def test_timeout_is_unchanged_without_the_private_attributes(self):
+        for name in ("_pendingTimedCalls", "_cancellations"):
+            reactor = SelectReactor()
+            self.addCleanup(reactor.waker.connectionLost, None)
+            timeout = reactor.timeout
+            delattr(reactor, name)
+            skip_obsolete_timers(reactor)
+            assert_that(reactor.timeout, equal_to(timeout), name)
+
     def test_tls_is_loaded_on_demand(self):
         output = subprocess.check_output([sys.executable, "-c", LOADS_TLS_LATER], text=True)
         assert_that(output.split(), equal_to(["[]", "True"]))
@@ -87,3 +96,11 @@ class DispatchTests(SynchronousTestCase):
         self.reactor.doIteration(0)
         assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
         assert_that(reader.lost[0], instance_of(ZeroDivisionError))
+
+    def test_dispatch_is_unchanged_without_the_private_attributes(self):
+        names = ("_poller", "_selectables", "_doReadOrWrite")
+        for missing in (None, *names):
+            present = {name: None for name in names if name != missing}
+            reactor = type("EPollReactor", (), {"doIteration": None, **present})()
+            dispatch_without_log_context(reactor)
+            assert_that(reactor.doIteration is None, equal_to(missing is not None), missing)
