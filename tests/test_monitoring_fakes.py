@@ -1,0 +1,39 @@
+"""The fakes of the monitoring, web and health check tests match their interfaces."""
+
+from types import SimpleNamespace
+
+from twisted.internet.interfaces import IResolutionReceiver, ITransport
+from twisted.trial.unittest import SynchronousTestCase
+from zope.interface.verify import verifyObject
+
+from flip.alarms import ReportAlarm
+from flip.checks.prober import LinkSource
+from flip.monitoring.notify import EventRunner
+from flip.web.connection import ConnectionSite
+from tests.alarms import Alarms
+from tests.checks.test_link import Source
+from tests.checks.test_resolver import Receiver
+from tests.interfaces import verify
+from tests.monitoring.test_notify import FakePrograms
+from tests.web.client import Client
+from tests.web.test_connection import FixedSite
+
+
+class FakeTests(SynchronousTestCase):
+    def test_fixed_site_is_a_connection_site(self):
+        verify(FixedSite(), ConnectionSite)
+
+    def test_client_is_a_transport(self):
+        verifyObject(ITransport, Client(FixedSite()))
+
+    def test_alarms_accept_every_report(self):
+        verify(SimpleNamespace(__call__=Alarms().set), ReportAlarm)
+
+    def test_fake_programs_are_an_event_runner(self):
+        verify(FakePrograms(), EventRunner)
+
+    def test_source_is_a_link_source(self):
+        verify(Source(), LinkSource)
+
+    def test_receiver_is_a_resolution_receiver(self):
+        verifyObject(IResolutionReceiver, Receiver())
