@@ -288,7 +288,7 @@ class DaemonTests(TapTestCase):
         self.patch(daemon.control, "startService", lambda: None)
         self.patch(daemon._reporter, "start", lambda parts: None)
         self.patch(daemon._hooked, "start", lambda reconciler: None)
-        daemon.node.parts = SimpleNamespace(reconciler=None, notifiers=[], hooked=[])
+        daemon.node.parts = SimpleNamespace(reconciler=None, notifiers=[], hooked_addresses=[])
         self.addCleanup(gc.unfreeze)
         self.patch(gc, "collect", lambda: 0)  # it would take seconds in a process with all tests
         daemon.startService()

@@ -104,9 +104,9 @@ class MovesTests(MovesCase):
 
     def test_handover_event_gives_the_reason_for_the_release(self) -> None:
         causes: tuple[tuple[str, dict[str, Any]], ...] = (
-            ("drained", {"ineligible": ("ip",), "standing": EligibilityState.DRAINED}),
-            ("unfit", {"ineligible": ("ip",), "standing": EligibilityState.UNFIT}),
-            ("failing", {"ineligible": ("ip",), "standing": EligibilityState.FAILING}),
+            ("drained", {"ineligible": ("ip",), "state": EligibilityState.DRAINED}),
+            ("unfit", {"ineligible": ("ip",), "state": EligibilityState.UNFIT}),
+            ("failing", {"ineligible": ("ip",), "state": EligibilityState.FAILING}),
             ("stopped", {"status": Status.LEAVING}),
         )
         for reason, fields in causes:
