@@ -1,7 +1,7 @@
 """Keeps the names of released versions importable after modules and classes are renamed.
 
 `flip` installs `Moved` as an import hook. Aliases in a module that has moved are added only when
-a program imports it by its old name.
+a program imports it by one of its old names.
 """
 
 from __future__ import annotations
@@ -1012,6 +1012,9 @@ ARGUMENTS = {
 # Released path of a function or method: an adapter with its released signature, which receives the
 # calls that do not fit the current one.
 SIGNATURES: dict[str, str] = {}
+# Released path, in a module that has moved, of a name that now means something else there: its
+# adapter. The released module is then a separate object, so that current code is not affected.
+REPLACED: dict[str, str] = {}
 # Functions whose argument `running`, now a `RunningNode`, was a function that returns its parts.
 TAKE_NODE = {
     "flip.control.commands.commands",
@@ -1051,8 +1054,13 @@ class Moved:
     def exec_module(self, module: ModuleType) -> None:
         """Make the released name refer to the current module."""
         name = module.__name__
-        current = sys.modules[name] = importlib.import_module(MOVED[name])
-        _add_aliases(current, self._paths.get(name, ()))
+        current = importlib.import_module(MOVED[name])
+        names = [one for one in MOVED if MOVED[one] == MOVED[name]]
+        _add_aliases(current, [path for one in names for path in self._paths.get(one, ())])
+        if any(_module_of(path) == name for path in REPLACED):
+            _replace_names(module, current)
+        else:
+            sys.modules[name] = current
         if hasattr(current, "__path__"):
             _forward_submodules(current, name)
 
@@ -1124,6 +1132,18 @@ def _add_aliases(module: ModuleType, paths: Sequence[str]) -> None:
         vars(module)["__getattr__"] = moved
 
 
+def _replace_names(released: ModuleType, current: ModuleType) -> None:
+    """Give a released module the contents of the current one, except for its `REPLACED` names."""
+
+    def attribute(name: str) -> object:
+        if name == "__all__":
+            return [one for one in vars(current) if not one.startswith("_")]
+        adapter = REPLACED.get(f"{released.__name__}.{name}")
+        return getattr(current, name) if adapter is None else _resolve(adapter)
+
+    vars(released)["__getattr__"] = attribute
+
+
 def _resolve(path: str) -> object:
     home, _, name = path.rpartition(".")
     return getattr(importlib.import_module(home), name)
@@ -1133,18 +1153,29 @@ def _accepting(path: str, function: Callable[..., object]) -> Callable[..., obje
     """Wrap a function so that it also accepts its released keywords and signature."""
     from functools import wraps
 
-    keywords, adapter = ARGUMENTS.get(path, {}), SIGNATURES.get(path)
+    paths = [path]
+    if earlier := getattr(function, "released_paths", None):  # wrapped for another release
+        paths = [*earlier, path] if path not in earlier else earlier
+        function = vars(function)["__wrapped__"]
+    keywords = {old: new for one in paths for old, new in ARGUMENTS.get(one, {}).items()}
+    adapters = [SIGNATURES[one] for one in paths if one in SIGNATURES]
+    takes_node = not TAKE_NODE.isdisjoint(paths)
 
     @wraps(function)
     def call(*args: object, **kwargs: object) -> object:
+        given = kwargs
         if kwargs:
             kwargs = {keywords.get(key, key): kwargs[key] for key in kwargs}
-        if path in TAKE_NODE:
+        if adapters and not _fits(function, args, kwargs):
+            for adapter in map(_resolve, adapters):
+                for named in given, kwargs:
+                    if callable(adapter) and _fits(adapter, args, named):
+                        return adapter(*args, **named)
+        if takes_node:
             args, kwargs = _with_node(function, args, kwargs)
-        if adapter is None or _fits(function, args, kwargs):
-            return function(*args, **kwargs)
-        return _resolve(adapter)(*args, **kwargs)  # type: ignore[operator]
+        return function(*args, **kwargs)
 
+    vars(call)["released_paths"] = paths
     return call
 
 

@@ -1,7 +1,8 @@
 """Lists the public Python names of the flip that is imported, one per line.
 
-tests/released_names.txt is this list for 7c2254b. To pin a release, run this module with that
-release on the path, and add the lines that are new. A parameter that ends in "=" is optional.
+tests/released_names.txt is this list for 7c2254b. The files of the older releases list all their
+modules, but only the names that differ. To make a list, run this module with that release on the
+path. A parameter that ends in "=" is optional.
 """
 
 import ast

@@ -12,7 +12,7 @@ from pkgutil import resolve_name
 from hamcrest import assert_that, contains_string, empty, equal_to, instance_of, same_instance
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.moved import ARGUMENTS, MOVED, RENAMED, WRAPPED
+from flip.moved import ARGUMENTS, MOVED, RENAMED, REPLACED, WRAPPED
 
 ROOT = Path(__file__).parent.parent
 RELEASED = (Path(__file__).parent / "released_modules.txt").read_text().split()
@@ -25,7 +25,7 @@ class MovedTests(SynchronousTestCase):
         """A module that moved is the same object under both names."""
         for name in RELEASED:
             module = importlib.import_module(name)
-            if name in MOVED:
+            if name in MOVED and not any(path.rpartition(".")[0] == name for path in REPLACED):
                 assert_that(module, same_instance(importlib.import_module(MOVED[name])))
 
     def test_renamed_objects_keep_their_released_names(self) -> None:

@@ -1,18 +1,50 @@
-"""Every module, name and parameter of the last release can still be used."""
+"""Every module, name and parameter of every release can still be used."""
 
 import importlib
+import inspect
+import subprocess
+import sys
 from functools import reduce
 from itertools import takewhile
 from pathlib import Path
 from pkgutil import resolve_name
 
-from hamcrest import assert_that, empty, equal_to, greater_than, has_length
+from hamcrest import assert_that, equal_to, greater_than, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.moved import ARGUMENTS, SIGNATURES
+from flip.moved import ARGUMENTS, MOVED, SIGNATURES
 from tests.released import parameters
 
-LINES = (Path(__file__).parent / "released_names.txt").read_text().splitlines()
+HERE = Path(__file__).parent
+# Newest first. A file omits the names that a newer one has in the same module.
+RELEASES = {
+    "7c2254b": "released_names.txt",
+    "8b399aa": "released_names_8b399aa.txt",
+    "d5be8e7": "released_names_d5be8e7.txt",
+}
+
+
+def pinned(release):
+    """Return the lines for the modules of a release, beginning with those that have not moved."""
+    modules = {}
+    for one, file in RELEASES.items():
+        listed = []
+        for line in (HERE / file).read_text().splitlines():
+            if line.startswith(" "):
+                modules[listed[-1]].append(line)
+            else:
+                listed.append(line)
+                modules.setdefault(line, [line])
+        if one == release:
+            break
+    return [line for name in sorted(listed, key=MOVED.__contains__) for line in modules[name]]
+
+
+def exceptions(release):
+    """Return the paths of a release that are known not to work."""
+    lines = (HERE / "released_exceptions.txt").read_text().splitlines()
+    entries = [line.split(maxsplit=2) for line in lines if line and not line.startswith("#")]
+    return {path for releases, path, _reason in entries if release in releases.split(",")}
 
 
 def names(found):
@@ -48,59 +80,110 @@ def incompatibility(before, now):
     return None
 
 
+def renamed(found, keywords):
+    return [
+        one.replace(one.rstrip("="), keywords.get(one.rstrip("="), one.rstrip("=")))
+        for one in found
+    ]
+
+
+def call_problem(before, value):
+    """Return how a call that fits the parameters `before` can fail with `value`, or None."""
+    if (now := parameters(value)) is None:
+        return "is not callable"
+    is_class = inspect.isclass(value)
+    paths = getattr(value.__init__ if is_class else value, "released_paths", ())
+    keywords = {old: new for one in paths for old, new in ARGUMENTS.get(one, {}).items()}
+    translated = renamed(before, keywords)
+    problem = incompatibility(translated, now)
+    for adapter in (SIGNATURES[one] for one in paths if problem and one in SIGNATURES):
+        accepted = parameters(resolve_name(adapter))[is_class or inspect.ismethod(value) :]
+        if not all(incompatibility(one, accepted) for one in (before, translated)):
+            return ambiguity(translated, now)
+    return problem
+
+
 def problems(lines):
-    """Yield what is missing or incompatible among the pinned names."""
+    """Yield the path and the problem of each pinned name that is missing or incompatible."""
+    missing = set()
     for line in lines:
         if not line.startswith(" "):
             name, module = line, importlib.import_module(line)
             continue
         path, called, listed = line.strip().removesuffix(")").partition("(")
+        if f"{name}.{path}".rpartition(".")[0] in missing:
+            continue
         try:
             value = reduce(getattr, path.split("."), module)
         except AttributeError:
-            yield f"{name}.{path} is missing"
+            missing.add(f"{name}.{path}")
+            yield f"{name}.{path}", "is missing"
             continue
-        if not called:
-            continue
-        renamed = ARGUMENTS.get(f"{name}.{path}") or ARGUMENTS.get(f"{name}.{path}.__init__", {})
-        before = [
-            one.replace(one.rstrip("="), renamed.get(one.rstrip("="), one.rstrip("=")))
-            for one in listed.split(",")
-            if one
-        ]
-        now = parameters(value)
-        if adapter := SIGNATURES.get(f"{name}.{path}") or SIGNATURES.get(f"{name}.{path}.__init__"):
-            if problem := ambiguity(before, now):
-                yield f"{name}.{path}: {problem}"
-            now = parameters(resolve_name(adapter))[f"{name}.{path}" not in SIGNATURES :]
-        if problem := "is not callable" if now is None else incompatibility(before, now):
-            yield f"{name}.{path}: {problem}"
+        if called and (problem := call_problem([one for one in listed.split(",") if one], value)):
+            yield f"{name}.{path}", problem
+
+
+def report(lines, excepted):
+    """Return the problems that are not excepted, and the exceptions that are not needed."""
+    found = list(problems(lines))
+    return [
+        *(f"{path}: {problem}" for path, problem in found if path not in excepted),
+        *(f"{path}: needs no exception" for path in sorted(excepted - dict(found).keys())),
+    ]
 
 
 class ReleasedTests(SynchronousTestCase):
-    """The Python interface of 7c2254b."""
+    """The Python interface of each release."""
 
-    def test_released_names_exist_and_accept_the_same_calls(self):
-        assert_that(LINES, has_length(greater_than(5000)))
-        assert_that(list(problems(LINES)), empty())
+    def check(self, release):
+        """Check in a new process, because importing the names of another release adds aliases."""
+        assert_that(pinned(release), has_length(greater_than(3000)))
+        command = [sys.executable, "-m", "tests.test_released", release]
+        result = subprocess.run(
+            command, cwd=HERE.parent, capture_output=True, text=True, check=False
+        )
+        if result.returncode or result.stdout:
+            self.fail(f"\n{result.stdout}{result.stderr}")
+
+    def test_names_of_7c2254b_accept_the_same_calls(self):
+        self.check("7c2254b")
+
+    def test_names_of_8b399aa_accept_the_same_calls(self):
+        self.check("8b399aa")
+
+    def test_names_of_d5be8e7_accept_the_same_calls(self):
+        self.check("d5be8e7")
 
     def test_missing_names_and_incompatible_parameters_are_reported(self):
-        pinned = [
+        lines = [
             "flip.alarms",
             " with_remedy(message,remedy)",
-            " absent",
+            " Absent",
+            " Absent.member",
             " with_remedy(remedy,message)",
             " with_remedy(message,remedy,*,joint=)",
             " with_remedy(message)",
         ]
         assert_that(
-            list(problems(pinned)),
+            report(lines, set()),
             equal_to(
                 [
-                    "flip.alarms.absent is missing",
+                    "flip.alarms.Absent: is missing",
                     "flip.alarms.with_remedy: positional parameters differ",
                     "flip.alarms.with_remedy: lost ['joint']",
                     "flip.alarms.with_remedy: now requires ['remedy']",
                 ]
             ),
         )
+
+    def test_an_exception_that_is_not_needed_is_reported(self):
+        lines = ["flip.alarms", " with_remedy(message,remedy)", " absent"]
+        assert_that(
+            report(lines, {"flip.alarms.absent", "flip.alarms.with_remedy"}),
+            equal_to(["flip.alarms.with_remedy: needs no exception"]),
+        )
+
+
+if __name__ == "__main__":
+    for entry in report(pinned(sys.argv[1]), exceptions(sys.argv[1])):
+        print(entry)
