@@ -1,0 +1,29 @@
+"""The released helpers of configuration validation."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Collection, Mapping
+from typing import Any
+
+from flip.config.schema import _validator
+from flip.config.validation.warnings import Host
+
+Schema = Mapping[str, Any]
+Check = Callable[[Any, Any, Schema], bool]
+
+
+def validator() -> Any:
+    """Return the jsonschema validator for configuration files."""
+    return _validator()
+
+
+def has_repeated_texts(value: list[Any]) -> bool:
+    """Return whether a string occurs twice in a list."""
+    texts = [item for item in value if isinstance(item, str)]
+    return len(set(texts)) < len(texts)
+
+
+def host(self: Host, interfaces: Collection[str], mode: int) -> None:
+    """Describe a host that has this process's encoding and no known mounts."""
+    Host.__init__(self, interfaces, mode, sys.getfilesystemencoding(), {})

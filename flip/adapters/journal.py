@@ -1,0 +1,10 @@
+"""The released way to delete one record."""
+
+from __future__ import annotations
+
+from flip.journal.store import Store
+
+
+def forget(self: Store, system: str, datum: str) -> None:
+    """Delete the record of a data point."""
+    self.hold({(system, datum): None})
