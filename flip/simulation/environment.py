@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Generic, TypeVar
 
-from flip.membership.roster import State
+from flip.membership.roster import Change, State
 from flip.node import Node
 from flip.programs.call import HookCall
 from flip.simulation.clock import Agenda
@@ -37,6 +37,7 @@ class Observers(Generic[M]):
         self.refused: list[Callable[[M, str], None]] = []
         self.fault: list[Callable[[str, bool], None]] = []
         self.member_changed: list[Callable[[M, str, State, State], None]] = []
+        self.roster_changed: list[Callable[[M, Change], None]] = []
         self.stepped: list[Callable[[float], None]] = []
 
 

@@ -51,8 +51,7 @@ def _fails(machine: Machine, system: str, check: Check) -> bool:
 
 def advertised_penalty(machine: Machine, system: str) -> int:
     """Return the penalty that a machine's node advertises; 0 if no node runs."""
-    node = machine.node
-    return 0 if node is None else penalties(node.parts.membership.own.record).get(system, 0)
+    return 0 if machine.node is None else penalties(machine.beliefs.record).get(system, 0)
 
 
 def unimpaired(machine: Machine, system: str) -> bool:

@@ -18,6 +18,7 @@ from flip.membership.roster import Change, State
 from flip.node import Node
 from flip.programs.call import HookCall
 from flip.reconciler.restart_ticket import RestartTicket
+from flip.simulation.beliefs import Beliefs
 from flip.simulation.clock import Clock
 from flip.simulation.disk import MemoryDisk
 from flip.simulation.distributions import Distribution, Uniform
@@ -57,6 +58,8 @@ class Machine:
     :ivar node: the daemon's node, or None if no daemon runs; `reactor` is its reactor.
     :ivar failing: (event, data point) pairs whose hooks fail. Those in `hanging` hang, and those in
         `slow` succeed just before their timeout.
+    :ivar current_hooks: by data point, the hook that has started during this run and not ended.
+    :ivar blind: true while a fault makes the running node ignore its peers.
     :ivar state_calls: by system and member, the last state hook call.
     :ivar file: the configuration file; None if the node does not take part in consensus.
     :ivar interfaces: every interface ever created; those in `lacks` are never created.
@@ -92,6 +95,8 @@ class Machine:
         self.failing: set[tuple[str, str]] = set()
         self.hanging: set[tuple[str, str]] = set()
         self.slow: set[tuple[str, str]] = set()
+        self.current_hooks: dict[Point, HookCall] = {}
+        self.blind = False
         self.state_calls: dict[tuple[str, str], str] = {}
         self.runs: list[tuple[float, str, str]] = []
         self.wall_offset = 0.0
@@ -165,6 +170,11 @@ class Machine:
         return self.node
 
     @property
+    def beliefs(self) -> Beliefs:
+        """What `running_node` believes, as opposed to what is true of this machine."""
+        return Beliefs(self.running_node)
+
+    @property
     def slowness(self) -> float:
         """Seconds that this machine's processes spend on each timer and each packet."""
         return self._slowness
@@ -213,14 +223,15 @@ class Machine:
         if self.retired:
             return
         self.adopt(config or self.config)
-        self.leaving = self.stopped = False
+        self.leaving = self.stopped = self.blind = False
+        self.current_hooks.clear()
         self._eligibility.clear()
         self._starts += 1
         self.reactor = self.spawn(DAEMON)
         self.node = self.world.daemon(self, self.reactor, self._starts)
         self.world.note(f"{self.id} starts")
         self.node.startService()
-        self.node.parts.membership.roster.subscribe(self._member_changed)
+        self.node.parts.membership.roster.subscribe(self._roster_changed)
         self._process_changed()
         self._update_eligibility()  # the node may start out drained
 
@@ -329,6 +340,7 @@ class Machine:
 
     def hook_started(self, call: HookCall) -> None:
         """Record the start of a hook and notify observers."""
+        self.current_hooks[call.system, call.datum] = call
         self.runs.append((self.world.now, call.event, call.datum))
         self.world.note(f"{self.id}: {call.event} {call.datum}")
         for hook_started in self.world.observers.hook_started:
@@ -336,6 +348,8 @@ class Machine:
 
     def hook_ended(self, call: HookCall, good: bool) -> None:
         """Record the end of a hook and notify observers, even if its parent process has died."""
+        if self.current_hooks.get((call.system, call.datum)) is call:
+            del self.current_hooks[call.system, call.datum]
         self.world.note(f"{self.id}: {call.event} {call.datum} {'done' if good else 'failed'}")
         for hook_ended in self.world.observers.hook_ended:
             hook_ended(self, call, good)
@@ -420,19 +434,21 @@ class Machine:
         for process_changed in self.world.observers.process_changed:
             process_changed(self)
 
-    def _member_changed(self, change: Change) -> None:
+    def _roster_changed(self, change: Change) -> None:
         if change.member == self.id:
             self._update_eligibility()
         if change.state is not change.state_before:
             for member_changed in self.world.observers.member_changed:
                 member_changed(self, change.member, change.state_before, change.state)
+        for roster_changed in self.world.observers.roster_changed:
+            roster_changed(self, change)
 
     def standing(self, system: str) -> EligibilityState:
         """Return the eligibility state that this machine's node advertises for a system."""
         return self._eligibility.get(system, EligibilityState.FIT)
 
     def _update_eligibility(self) -> None:
-        record = self.running_node.parts.membership.own.record
+        record = self.beliefs.record
         for system in self.config.me.systems:
             advertised = eligibility_state(record, system)
             if advertised is not self.standing(system):
@@ -442,8 +458,7 @@ class Machine:
 
     def state(self, member: str) -> State:
         """Return a member's state as seen by this machine's node."""
-        roster = self.running_node.parts.membership.roster
-        return roster.state(member) if member in roster else State.LEFT
+        return self.beliefs.state(member)
 
     def held(self, system: str = "ip") -> set[str]:
         """Return the data points of one system that this machine serves."""

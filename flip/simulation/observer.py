@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flip.membership.roster import State
+from flip.membership.roster import Change, State
 from flip.programs.runner import HookCall
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
@@ -50,6 +50,9 @@ class WorldObserver:
 
     def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:
         """Handle a change in a member's state as seen by a running node."""
+
+    def roster_changed(self, machine: Machine, change: Change) -> None:
+        """Handle a running node publishing or learning anything about a member."""
 
     def stepped(self, now: float) -> None:
         """Handle the end of a simulation step, after all its immediate effects."""

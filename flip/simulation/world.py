@@ -300,8 +300,8 @@ class World(Environment[Machine]):
 
     def await_touch(self, id: str, limit: float) -> float:
         """Advance the simulation until a node has quorum."""
-        membership = self.machines[id].running_node.parts.membership
-        return self.run_until(lambda: membership.has_quorum, limit)
+        beliefs = self.machines[id].beliefs
+        return self.run_until(lambda: beliefs.has_quorum, limit)
 
     def await_end(self, machine: Machine, limit: float) -> float:
         """Advance the simulation until a machine's daemon has exited."""
@@ -330,16 +330,4 @@ class World(Environment[Machine]):
 
 def describe(machine: Machine) -> str:
     """Return a one-line summary of a node's view of the cluster."""
-    if machine.node is None:
-        return "not running"
-    membership, reconciler = machine.node.parts.membership, machine.node.parts.reconciler
-    states = {member.id: membership.roster.state(member.id).value for member in membership.roster}
-    wanted = {name: sorted(system.wanted) for name, system in reconciler.systems.items()}
-    claims = {
-        name: {datum: phase.name for datum, phase in phases.items()}
-        for name, phases in membership.own.claims.items()
-    }
-    return (
-        f"has quorum {membership.has_quorum}, ready {membership.ready}, {states},"
-        f" wanted {wanted}, claims {claims}"
-    )
+    return "not running" if machine.node is None else str(machine.beliefs)

@@ -39,11 +39,13 @@ class BlindDetector(NodeFault):
         # Deferred: parsing must not load Twisted.
         from flip.simulation.blind_view import BlindView
 
+        machine.blind = True
         self._see(machine, BlindView)
 
     def relieve(self, machine: Machine) -> None:
         from flip.reconciler.cluster_view import ClusterView
 
+        machine.blind = False
         self._see(machine, ClusterView)
 
     def _see(self, machine: Machine, view: type[ClusterView]) -> None:

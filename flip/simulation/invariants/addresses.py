@@ -50,8 +50,7 @@ class LeaseExpiry(Invariant):
         """Check that a running daemon did not let a held address expire."""
         if machine.running and not machine.exclusive(point[0]) and not machine.failing:
             since = max(self._changed.get(machine.id, 0.0), self._refused)
-            claims = machine.running_node.parts.membership.own.claims.get(point[0], {})
-            held = claims.get(point[1]) is Phase.HELD
+            held = machine.beliefs.claim(point) is Phase.HELD
             if held and self.world.now - since > self._last_lease(machine, point[0]):
                 raise self.violated(f"{machine.id} holds {point[1]} but did not renew it")
 
@@ -122,7 +121,7 @@ class WaitForLease(Invariant):
             self._stopped[machine.id] = (
                 set(machines)
                 if self._drifts()
-                else {one.id for one in running if not one.state(machine.id).present}
+                else {one.id for one in running if not one.beliefs.state(machine.id).present}
             )
 
     def fault(self, text: str, began: bool) -> None:
@@ -148,16 +147,9 @@ class WaitForLease(Invariant):
                 and id in machine.config.servers_of(point[0])
                 and self.truth.single(point, machine)
                 and self.truth.leases.lease(other, point) <= addressing.kernel_lease
-                and self._known(id, point)
+                and any(one.beliefs.knows_claim(id, point) for one in self.truth.running())
             ):
                 raise self.violated(f"{machine.id} acquires {point[1]} while {id} still has it")
-
-    def _known(self, id: str, point: Point) -> bool:
-        """Return whether any running node knows of a machine's claim on a data point."""
-        system, datum = point
-        rosters = [one.running_node.parts.membership.roster for one in self.truth.running()]
-        claims = [roster[id].claims or {} for roster in rosters if id in roster]
-        return any(datum in one.get(system, {}) for one in claims)
 
 
 class RegainAfterStall(Invariant):
@@ -180,10 +172,8 @@ class RegainAfterStall(Invariant):
         """Check that an expired address returns through `alive`."""
         if serves and (machine.id, point) in self._lapsed:
             self._lapsed.discard((machine.id, point))
-            node = machine.node
-            reconciler = node.parts.reconciler.systems.get(point[0]) if node is not None else None
-            holding = reconciler.holdings.get(point[1]) if reconciler is not None else None
-            if holding is None or holding.running != "alive":
+            hook = machine.current_hooks.get(point)
+            if machine.node is None or hook is None or hook.event != "alive":
                 raise self.violated(f"{machine.id} restores expired {point[1]} without alive")
 
 

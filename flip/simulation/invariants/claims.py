@@ -54,18 +54,17 @@ class Minority(Invariant):
         point = call.system, call.datum
         if call.event != "alive":
             return
-        parts = machine.running_node.parts
-        holding = parts.reconciler.systems[call.system].holdings[call.datum]
+        beliefs = machine.beliefs
         served = self._served.get((machine.id, point)) is machine.node
-        held = (served or _adopted(machine, point)) and (
-            point in machine.served or holding.phase is Phase.HELD
+        held = (served or beliefs.is_adopted(point)) and (
+            point in machine.served or beliefs.is_held(point)
         )
         self._served[machine.id, point] = machine.node  # an earlier run may have left it active
-        if held or holding.error is not None:
+        if beliefs.is_retry(point) or held:
             return
         if self.world.now - machine.guards_thawed < LATE:
             return  # the hook was requested before the stall, and its grants are still valid
-        if not parts.membership.ready:
+        if not beliefs.ready:
             raise self.violated(f"{machine.id} acquires {call.datum} although it is not ready")
         config = self.truth.configs.slowest
         alone = self.truth.noticeably_alone(machine.id)
@@ -97,12 +96,11 @@ class BreakBeforeMake(Invariant):
         point = call.system, call.datum
         if call.event != "alive":
             return
-        claims = machine.running_node.parts.membership.own.claims
-        if call.datum not in claims.get(call.system, {}):
+        if machine.beliefs.claim(point) is None:
             raise self.violated(f"{machine.id} runs alive for {call.datum} without a claim")
         begun = self._processes.get((machine.id, point)) is machine.node
         self._processes[machine.id, point] = machine.node
-        adopted = _adopted(machine, point)
+        adopted = machine.beliefs.is_adopted(point)
         kept = (begun or adopted) and point in machine.served
         fresh = not kept and self.truth.single(point, machine)
         if fresh and not machine.exclusive(call.system):
@@ -111,10 +109,9 @@ class BreakBeforeMake(Invariant):
             self._check(machine, point)
 
     def _check_known_claims(self, taker: Machine, point: Point) -> None:
-        reconciler = taker.running_node.parts.reconciler
-        if reconciler.systems[point[0]].holdings[point[1]].error is not None:
+        if taker.beliefs.is_retry(point):
             return  # a retry: the acquisition started earlier
-        for id, phase in reconciler.cluster_view.claims(*point).items():
+        for id, phase in taker.beliefs.rival_claims(point).items():
             if phase is not Phase.TAKING:
                 name = phase.name if phase is not None else "unknown"
                 raise self.violated(f"{taker.id} acquires {point[1]}, which {id} claims ({name})")
@@ -147,21 +144,19 @@ class ClaimsPersisted(Invariant):
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._dirty: dict[str, Machine] = {}
-        self._followed: dict[str, object] = {}
 
     def process_changed(self, machine: Machine) -> None:
-        """Subscribe to the claims of a new process."""
-        node = machine.node
-        if node is not None and self._followed.get(machine.id) is not node:
-            self._followed[machine.id] = node
-
-            def changed(change: Change) -> None:
-                if change.member == machine.id:
-                    self._dirty[machine.id] = machine
-                    self._check_leave(machine)
-
-            node.parts.membership.roster.subscribe(changed)
+        """Mark the machine for a check after this step."""
         self._dirty[machine.id] = machine
+
+    def roster_changed(self, machine: Machine, change: Change) -> None:
+        """Check a node that has published a new record or new claims."""
+        if change.member != machine.id or machine.node is None:
+            return
+        self._dirty[machine.id] = machine
+        # This check cannot wait for the end of the step, because the process has exited by then.
+        if change.record is not None and change.record.status == Status.LEFT and machine.served:
+            raise self.violated(f"{machine.id} has left but still serves {sorted(machine.served)}")
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that the data point is journaled, in case the node is killed at this moment."""
@@ -182,15 +177,8 @@ class ClaimsPersisted(Invariant):
                     self._check_claims(machine, known)
                     self._check_journal(machine, known)
 
-    def _check_leave(self, machine: Machine) -> None:
-        # This check cannot wait for the end of the step, because the process has exited by then.
-        node = machine.node
-        left = node is not None and node.parts.membership.own.record.status == Status.LEFT
-        if left and machine.served:
-            raise self.violated(f"{machine.id} has left but still serves {sorted(machine.served)}")
-
     def _check_claims(self, machine: Machine, points: list[Point]) -> None:
-        claims = machine.running_node.parts.membership.own.claims
+        claims = machine.beliefs.claims
         for system, datum in points:
             if datum not in claims.get(system, {}):
                 raise self.violated(f"{machine.id} serves {datum} without a claim")
@@ -202,14 +190,8 @@ class ClaimsPersisted(Invariant):
             raise self.violated(f"{missing[0][1]} is missing from {machine.id}'s state database")
 
 
-def _adopted(machine: Machine, point: Point) -> bool:
-    """Return whether this run has held a data point ever since a graceful restart."""
-    holding = machine.running_node.parts.reconciler.systems[point[0]].holdings[point[1]]
-    return holding.inherited
-
-
 def _forgotten(machine: Machine, point: Point) -> bool:
     """Return whether a data point is unconfigured and any journal entry for it may be lost."""
     system = machine.config.systems.get(point[0])
     named = system is not None and point[1] in system.data
-    return not (named or machine.running_node.journal.clean)
+    return not (named or machine.beliefs.journal_was_complete)

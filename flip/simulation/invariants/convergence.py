@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator
 
 from flip.allocation import plan
@@ -18,7 +17,6 @@ from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import Violation, World
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
 
 
 class Convergence:
@@ -47,13 +45,13 @@ class Convergence:
     def missing(self) -> Iterator[str]:
         """Describe each unmet condition, checking the cheapest first."""
         machines, base = self._world.machines, self._world.base
-        nodes = {id: machines[id].node for id in base.servers}
-        digests = {node.parts.membership.roster.digest for node in nodes.values() if node}
+        stopped = [id for id in base.servers if machines[id].node is None]
+        digests = {machines[id].beliefs.digest for id in base.servers if id not in stopped}
         if len(digests) > 1:
             yield "the membership digests differ"
         if self._world.changing:
             yield "the last configuration change is not active on all nodes"
-        yield from (f"{id} is not running" for id, node in nodes.items() if node is None)
+        yield from (f"{id} is not running" for id in stopped)
         placement = self._placement()
         for system, shares in placement.items():
             for id, due in shares.items():
@@ -134,46 +132,21 @@ class ConvergenceLimit:
 
 
 def _false_claims(machine: Machine) -> Iterator[str]:
-    for system, claims in machine.running_node.parts.membership.own.claims.items():
+    for system, claims in machine.beliefs.claims.items():
         for datum, phase in claims.items():
             if phase is not Phase.HELD or (system, datum) not in machine.served:
                 yield f"{machine.id} claims {datum} of {system} ({phase.name})"
 
 
 def _suspicions(machine: Machine) -> Iterator[str]:
-    roster = machine.running_node.parts.membership.roster
-    for id in roster.others:
-        if roster.state(id) is not State.ALIVE:
-            yield f"{machine.id} sees {id} as {roster.state(id).value}"
+    beliefs = machine.beliefs
+    for id in beliefs.peers:
+        if beliefs.state(id) is not State.ALIVE:
+            yield f"{machine.id} sees {id} as {beliefs.state(id).value}"
 
 
 def _pending(machine: Machine) -> Iterator[str]:
-    parts = machine.running_node.parts
-    eligibility = parts.reconciler.eligibility
-    out = {name for name, one in parts.reconciler.systems.items() if one.quarantine.indefinite}
-    for system in eligibility.ineligible:
-        known = machine.config.systems.get(system)
-        manual_failback = known is not None and known.failback == math.inf
-        if manual_failback and machine.standing(system) is EligibilityState.RETURNED:
-            continue
-        if system in out and machine.standing(system) is EligibilityState.FAILING:
-            continue
-        yield f"{machine.id} is ineligible for {system}: {eligibility.reasons(system)}"
+    yield from machine.beliefs.pending_actions()
     for system in machine.config.me.systems:
-        if machine.standing(system) is not eligibility.state(system):
-            yield f"{machine.id} has not yet advertised its eligibility state for {system}"
         if (problem := misjudged_penalty(machine, system)) is not None:
             yield problem
-    for reconciler in parts.reconciler.systems.values():
-        for datum, error in reconciler.failures().items():
-            if reconciler.system.name not in out or datum in reconciler.holdings:
-                yield f"{machine.id}: {datum}: {error}"
-        for datum, holding in reconciler.holdings.items():
-            if holding.running is not None:
-                yield f"{machine.id} is running {holding.running} for {datum}"
-    if parts.reconciler.orphaned.busy:
-        yield f"{machine.id} is releasing resources of an earlier configuration"
-    if not parts.state_hooks.idle:
-        yield f"{machine.id} has state hooks to run"
-    if parts.hold_down.alarm:
-        yield f"{machine.id}: {parts.hold_down.alarm}"

@@ -100,7 +100,7 @@ class FalseDown(Invariant):
                 self._due = min(self._due, due)
 
     def _check_unprovoked(self, machine: Machine, member: str) -> None:
-        truth, confirmed = self.truth, machine.running_node.parts.membership.roster.confirmed
+        truth, confirmed = self.truth, machine.beliefs.confirmed_down
         calm = self.world.now - max(truth.changed, truth.arrived, truth.restarts.until(member))
         stable = calm > missed_bound(truth.configs.slowest, truth.stretch) and not truth.lossy
         if stable and member not in confirmed and self._must_know(machine.id, member):
@@ -175,7 +175,7 @@ class MissedDown(Invariant):
 
     def _check(self, member: str, side: list[str]) -> None:
         for id in side:
-            state = self.world.machines[id].state(member)
+            state = self.world.machines[id].beliefs.state(member)
             if state.present:
                 raise self.violated(
                     f"{id} sees {member} as {state.value} although it has been unreachable for"

@@ -15,7 +15,6 @@ from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
 from flip.simulation.world import World
-from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
 SLACK = 1.0  # seconds allowed for scheduling delays
@@ -171,20 +170,14 @@ class NoNeedlessMove(Invariant):
         """Check that the eligibility states justify a release or an acquisition."""
         name, point = call.system, (call.system, call.datum)
         settings = machine.config.systems.get(name)
-        node = machine.node
-        if (
-            settings is None
-            or node is None
-            or machine.leaving
-            or not node.parts.reconciler.readiness.open
-        ):
+        if settings is None or machine.node is None or machine.leaving:
             return
-        reconciler = node.parts.reconciler.systems.get(name)
-        if reconciler is None or reconciler.placement.waiting:
-            return  # a newer placement is waiting for `delay`
+        beliefs = machine.beliefs
+        if not beliefs.may_act or not beliefs.placement_is_current(name):
+            return
         if not begins(machine, call):
             return
-        states = set(node.parts.reconciler.cluster_view.eligibility_states(name).values())
+        states = beliefs.eligibility_states(name)
         if call.event == "down" and settings.all_unfit == "stay":
             if states == {EligibilityState.UNFIT} and releases_alone(machine, point):
                 raise self.violated(f"{machine.id} releases {call.datum} while no node is healthy")
@@ -249,9 +242,7 @@ class HealthyOwnerKept(Invariant):
             return  # the guard is releasing on its own
         if not releases_alone(machine, point) or not unimpaired(machine, call.system):
             return
-        next_owner = machine.running_node.parts.reconciler.systems[call.system].owners.get(
-            call.datum
-        )
+        next_owner = machine.beliefs.next_owner(point)
         if next_owner is None or next_owner == machine.id or (machine.id, point) not in self._well:
             return
         self._given.add((next_owner, point))
@@ -280,21 +271,9 @@ def releases_alone(machine: Machine, point: Point) -> bool:
     The release is not voluntary if the lease has expired, or if a configuration change has modified
     or removed the data point.
     """
-    parts = machine.running_node.parts
-    reconciler = parts.reconciler.systems.get(point[0])
-    if reconciler is None:
-        return False  # left by an earlier run; the system is no longer configured
-    holding = reconciler.holdings.get(point[1])
-    permit = parts.lease_client.rights.get(point[0])
     return (
         point in machine.served
-        and not reconciler.ending
         and not machine.leaving
-        and holding is not None
-        and holding.phase is Phase.RELEASING
-        and not holding.failures
-        and holding.outdated is None
-        and point[1] in reconciler.points
-        and not parts.reconciler.cluster_view.claims(*point)
-        and not (permit is not None and permit.lapsed(point[1]))
+        and machine.beliefs.is_voluntary_handover(point)
+        and not machine.beliefs.rival_claims(point)
     )

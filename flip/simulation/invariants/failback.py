@@ -48,12 +48,10 @@ class FailbackRespected(Invariant):
         self._penalizing: set[str] = set()  # those of them that have penalties
         self._apply_config()
         self._started: dict[str, float] = {}  # when each node last started without its resources
-        self._back: dict[
-            tuple[str, str], float
-        ] = {}  # (node, system): when the node last recovered
+        self._back: dict[tuple[str, str], float] = {}  # (node, system): when it last recovered
         self._processes: dict[str, Node] = {}
         self._acts: dict[str, float] = {}  # since when each node has been active in this run
-        self._thawed: dict[str, tuple[float, int]] = {}  # when, and its known down count then
+        self._thawed: dict[str, tuple[float, int]] = {}  # when; `voted_down_incarnation` then
         self._since: dict[tuple[str, Point], float] = {}  # (node, point): held since when
         self._advertised: dict[tuple[str, str], EligibilityState] = {}
         self._wait_ended: dict[tuple[str, str], float] = {}  # when each node's failback wait ended
@@ -82,14 +80,13 @@ class FailbackRespected(Invariant):
             self._processes[machine.id] = node
             self._acts.pop(machine.id, None)
             self._thawed.pop(machine.id, None)
-            if not node.parts.adopted:
+            if not machine.beliefs.adopted_resources:
                 self._started[machine.id] = self.world.now
             for name in machine.config.systems:
                 if self._advertised.pop((machine.id, name), None) is EligibilityState.RETURNED:
                     self._wait_ended[machine.id, name] = self.world.now  # it may have
         else:
-            known = node.parts.membership.roster.voted_down_incarnation
-            self._thawed[machine.id] = self.world.now, known
+            self._thawed[machine.id] = self.world.now, machine.beliefs.voted_down_incarnation
 
     def stepped(self, now: float) -> None:
         """Record when each node becomes active, and when its penalty falls."""
@@ -101,12 +98,7 @@ class FailbackRespected(Invariant):
                 self._penalties[machine.id, name] = penalty
         if self._waits and len(self._acts) < len(self.world.machines):
             for machine in self.world.machines.values():
-                node = machine.node
-                if (
-                    node is not None
-                    and machine.id not in self._acts
-                    and node.parts.reconciler.readiness.open
-                ):
+                if machine.node and machine.id not in self._acts and machine.beliefs.may_act:
                     self._acts[machine.id] = now
 
     def standing_changed(self, machine: Machine, system: str, standing: EligibilityState) -> None:
@@ -140,9 +132,7 @@ class FailbackRespected(Invariant):
             return  # the guard is releasing on its own
         if not (begins(machine, call) and releases_alone(machine, point)):
             return
-        next_owner = machine.running_node.parts.reconciler.systems[call.system].owners.get(
-            call.datum
-        )
+        next_owner = machine.beliefs.next_owner(point)
         if next_owner is None or next_owner == machine.id or next_owner not in self.world.machines:
             return
         if not _knows_incarnation(machine, self.world.machines[next_owner]):
@@ -205,8 +195,8 @@ class FailbackRespected(Invariant):
     def _came_back(self, next_owner: str, system: str) -> float:
         back = self._recovered(next_owner, system)
         thawed, known = self._thawed.get(next_owner, (0.0, 0))
-        node = self.world.machines[next_owner].node
-        if node is not None and node.parts.membership.roster.voted_down_incarnation > known:
+        machine = self.world[next_owner]
+        if machine.node is not None and machine.beliefs.voted_down_incarnation > known:
             return max(back, thawed)
         return back
 
@@ -215,5 +205,4 @@ def _knows_incarnation(machine: Machine, other: Machine) -> bool:
     """Return whether a node knows the current incarnation of another node."""
     if other.node is None:
         return True
-    known = machine.running_node.parts.membership.roster[other.id].reported_incarnation
-    return known >= other.node.parts.membership.own.record.incarnation
+    return machine.beliefs.incarnation_of(other.id) >= other.beliefs.record.incarnation

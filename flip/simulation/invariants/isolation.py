@@ -64,8 +64,7 @@ class Isolated(Invariant):
 
     def _check(self, machine: Machine, alone: float) -> None:
         config = self.truth.configs.slowest
-        membership = machine.running_node.parts.membership
-        stretch, pace = membership.health.multiplier, 1 / (1 + machine.drift)
+        stretch, pace = machine.beliefs.probe_multiplier, 1 / (1 + machine.drift)
         if alone >= SLACK:  # detection takes longer if local health worsens in the meantime
             stretch = max(stretch, self._stretch.get(machine.id, STRETCH))
             pace = max(pace, self._pace.get(machine.id, pace))
@@ -73,7 +72,7 @@ class Isolated(Invariant):
         probe = config.ping_timeout * stretch * pace
         answered = max(2 * config.ping_timeout * pace, min(self._answer, probe))
         knows = rotation(config) * pace + probe + answered + SLACK
-        if alone > knows and membership.has_quorum:
+        if alone > knows and machine.beliefs.has_quorum:
             raise self.violated(
                 f"{machine.id} reports quorum although it has been isolated for {alone:.3f} s"
             )
@@ -118,28 +117,16 @@ class LiveNextOwner(Invariant):
         point = call.system, call.datum
         if call.event != "down" or point not in machine.served:
             return
-        if not self.truth.single(point, machine):
+        if not self.truth.single(point, machine) or machine.node is None or machine.leaving:
             return
-        node = machine.node
-        reconciler = node.parts.reconciler.systems.get(call.system) if node is not None else None
-        if node is None or reconciler is None or reconciler.ending or machine.leaving:
-            return
-        if not node.parts.membership.has_quorum:
+        beliefs = machine.beliefs
+        if not beliefs.has_quorum or not beliefs.is_handing_over(point):
             return  # a release without quorum is not a handover
-        next_owner = reconciler.owners.get(call.datum)
-        holding = reconciler.holdings.get(call.datum)
-        if (
-            next_owner in (None, machine.id)
-            or next_owner not in self.world.machines
-            or holding is None
-        ):
-            return
-        if holding.phase is not Phase.RELEASING or holding.failures:
+        next_owner = beliefs.next_owner(point)
+        if next_owner in (None, machine.id) or next_owner not in self.world.machines:
             return
         slowest = self.truth.configs.slowest
-        bound = detection_bound(slowest, node.parts.membership.health.multiplier) + rotation(
-            slowest
-        )
+        bound = detection_bound(slowest, beliefs.probe_multiplier) + rotation(slowest)
         if self._dead(next_owner) > bound and not self._yields(machine, call, bound):
             raise self.violated(
                 f"{machine.id} releases {call.datum} to {next_owner}, which has been dead for"
@@ -152,8 +139,8 @@ class LiveNextOwner(Invariant):
 
     def _yields(self, machine: Machine, call: HookCall, bound: float) -> bool:
         """Return whether the node is leaving, ineligible, or yielding to a live peer's claim."""
-        claims = machine.running_node.parts.reconciler.cluster_view.claims(call.system, call.datum)
-        record = machine.running_node.parts.membership.own.record
+        claims = machine.beliefs.rival_claims((call.system, call.datum))
+        record = machine.beliefs.record
         served = (id for id, phase in claims.items() if phase is not Phase.UNSURE)
         return any(self._dead(id) <= bound for id in served) or (
             record.status == Status.LEAVING or call.system in record.ineligible

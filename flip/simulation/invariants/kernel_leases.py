@@ -27,11 +27,7 @@ def holds(machine: Machine, point: Point) -> bool:
     """Return whether a running node claims to hold a data point, and runs no hook for it."""
     if not machine.running:
         return False
-    parts = machine.running_node.parts
-    phase = parts.membership.own.claims.get(point[0], {}).get(point[1])
-    reconciler = parts.reconciler.systems.get(point[0])
-    holding = reconciler.holdings.get(point[1]) if reconciler is not None else None
-    return phase is Phase.HELD and holding is not None and holding.running is None
+    return machine.beliefs.claim(point) is Phase.HELD and point not in machine.current_hooks
 
 
 class PromisedLeases(WorldObserver):

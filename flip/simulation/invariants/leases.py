@@ -42,8 +42,7 @@ class LeaseStability(Invariant):
             return
         if (machine.id, (call.system, call.datum)) in self._failed:
             return
-        permit = machine.node.parts.lease_client.rights.get(call.system)
-        if permit is None or not permit.lapsed(call.datum):
+        if not machine.beliefs.lease_expired((call.system, call.datum)):
             return
         if not machine.exclusive(call.system):
             return

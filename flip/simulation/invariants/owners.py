@@ -163,32 +163,22 @@ class Overlaps(Invariant):
         return self._knows(one, two, point) and self._knows(two, one, point)
 
     def _knows(self, id: str, other: str, point: Point) -> bool:
-        system, datum = point
         machine = self.world.machines[id]
-        if machine.node is None or self._fails(machine, datum):
+        if machine.node is None or self._fails(machine, point[1]):
             return False
-        reconciler, membership = machine.node.parts.reconciler, machine.node.parts.membership
-        roster = membership.roster
-        claims = roster[other].claims
-        if system not in reconciler.systems:
-            return False
-        holding = reconciler.systems[system].holdings.get(datum)
+        beliefs = machine.beliefs
         return (
-            reconciler.readiness.open
-            and membership.quorum_tracker.reachable.get(other) is not False
-            and (holding is None or holding.running != "alive")
-            and roster.present(other)
-            and claims is not None
-            and datum in claims.get(system, {})
+            beliefs.manages(point[0])
+            and beliefs.may_act
+            and not beliefs.is_running_hook(point, "alive")
+            and beliefs.knows_claim(other, point)
+            and beliefs.reaches(other)
         )
 
     def _fails(self, machine: Machine, datum: str) -> bool:
         key = "down", datum
-        if key in machine.failing or key in machine.hanging:
+        if key in machine.failing or key in machine.hanging or machine.beliefs.awaits_retry(datum):
             return True
-        reconcilers = machine.running_node.parts.reconciler.systems.values()
-        if any(datum in one.holdings and one.holdings[datum].retry for one in reconcilers):
-            return True  # a hook has failed and a retry is pending
         latest = self.world.now - machine.hook_time.longest
         return (
             bool(machine.running_hooks)

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from functools import partial
 
 from flip.membership.roster import Change, State
-from flip.node import Node
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
 from flip.wire.messages import RESTART_GRACE, Record, RestartState
@@ -25,18 +23,11 @@ class GracePeriods:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._followed: dict[Machine, Node] = {}
         self._waits: dict[Machine, dict[str, float]] = {}  # by peer, the end of the last wait
         self._deadlines: dict[Machine, float] = {}
 
-    def follow(self, machine: Machine) -> None:
-        """Subscribe to what a machine's node learns, if it is a new process."""
-        node = machine.node
-        if node is not None and self._followed.get(machine) is not node:
-            self._followed[machine] = node
-            node.parts.membership.roster.subscribe(partial(self._learn, machine))
-
-    def _learn(self, machine: Machine, change: Change) -> None:
+    def roster_changed(self, machine: Machine, change: Change) -> None:
+        """Record the start or the end of a grace period."""
         record, before = change.record, change.record_before
         if record is None or not (_announces(record) or _announces(before)):
             return

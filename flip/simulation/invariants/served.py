@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterator
 from flip.config.values import Config, System
 from flip.exclusive.lease import kept
 from flip.programs.runner import HookCall
-from flip.simulation.blind_view import BlindView
 from flip.simulation.health import advertised_penalty
 from flip.simulation.invariants.claims import CALM
 from flip.simulation.invariants.configurations import resources
@@ -155,8 +154,8 @@ class Served(Invariant):
                 self.world[id], wanted, self._heard(machine.id, id) - CALM
             )
             for machine in side
-            for id in machine.running_node.parts.reconciler.former_holders.awaited(*point)
-            if not machine.state(id).present
+            for id in machine.beliefs.awaited_holders(point)
+            if not machine.beliefs.state(id).present
         )
 
     def _heard(self, *ids: str) -> float:
@@ -192,7 +191,7 @@ class Served(Invariant):
         machines, ids = self.world.machines, self.truth.quorum_side()
         side = [machines[id] for id in ids]
         others = {*machines, *self.world.base.servers} - set(ids)
-        gone = not any(machine.state(other).present for machine in side for other in others)
+        gone = not any(machine.beliefs.state(other).present for machine in side for other in others)
         return side if gone else []
 
     def _can_serve(self, side: Collection[Machine], system: System) -> bool:
@@ -220,19 +219,17 @@ class Served(Invariant):
 
     def _impaired(self, machine: Machine, system: System) -> bool:
         """Return whether a machine's hooks, guard or failure detector are impaired."""
-        parts = machine.running_node.parts
-        reconciler = parts.reconciler.systems[system.name]
-        if machine.failing or machine.hanging or machine.slow or reconciler.failures():
+        if machine.failing or machine.hanging or machine.slow or machine.blind:
             return True
-        if isinstance(parts.reconciler.cluster_view, BlindView) or any(
-            one.frozen for one in machine.guards.values()
-        ):
+        beliefs = machine.beliefs
+        if beliefs.has_failures(system.name) or any(one.frozen for one in machine.guards.values()):
             return True
         # a hook started before this time is hung
         latest = self.world.now - machine.hook_time.longest
         return any(
-            holding.running and self._hooks.get((machine.id, (system.name, datum)), latest) < latest
-            for datum, holding in reconciler.holdings.items()
+            id == machine.id and point[0] == system.name and beliefs.is_running_hook(point)
+            for (id, point), began in self._hooks.items()
+            if began < latest
         )
 
     def _bound(self, system: System, side: Collection[Machine]) -> float:
@@ -258,9 +255,4 @@ def _granting(system: System) -> object:
 
 
 def _cannot_vote(machine: Machine) -> bool:
-    parts = machine.running_node.parts
-    return (
-        bool(parts.hold_down.alarm)
-        or parts.lease_server.voter.barred()
-        or not machine.disk.writable
-    )
+    return not (machine.beliefs.can_grant and machine.disk.writable)

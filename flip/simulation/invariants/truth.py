@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from flip.allocation.topology import TOPOLOGIES
 from flip.membership.detector import rotation
 from flip.membership.health import WORST
+from flip.membership.roster import Change
 from flip.simulation.invariants.configurations import Configurations
 from flip.simulation.invariants.kernel_leases import PromisedLeases
 from flip.simulation.invariants.restarts import DRIFT as DRIFT
@@ -26,7 +27,8 @@ class GroundTruth(WorldObserver):
     """The running machines, their connectivity, and the time since either last changed.
 
     Results are cached until the next change. Sets of machines are bit masks, which keeps a thousand
-    machines cheap.
+    machines cheap. Two inputs of the bounds are known only to the nodes: the length of their
+    probes (`stretch`), and the operator's confirmations that still count (`isolated`).
 
     :ivar configs: the machines' active configurations.
     :ivar leases: the lease of each address; it must observe the world after this object.
@@ -70,12 +72,15 @@ class GroundTruth(WorldObserver):
 
     def process_changed(self, machine: Machine) -> None:
         """Record that a process started, exited, froze or resumed."""
-        self.restarts.follow(machine)
         if not machine.running:
             self._runs.pop(machine.id, None)
         else:
             self._runs.setdefault(machine.id, self.world.now)
         self._mark_changed()
+
+    def roster_changed(self, machine: Machine, change: Change) -> None:
+        """Follow the announcements of restarts."""
+        self.restarts.roster_changed(machine, change)
 
     def reconfigured(self, machine: Machine) -> None:
         """Update the configurations and restart the time bounds."""
@@ -94,7 +99,7 @@ class GroundTruth(WorldObserver):
             self._expire_timings()
         if now >= self._next:
             self._next = now + PACE
-            if any(one.node and one.node.parts.membership.health.score for one in self.running()):
+            if any(one.node and one.beliefs.probe_multiplier > 1 for one in self.running()):
                 self._stretched_until = now + STRETCH * self.configs.slowest.ping_timeout + PACE
 
     def _expire_timings(self) -> None:
@@ -234,8 +239,8 @@ class GroundTruth(WorldObserver):
 
     def _missing(self, id: str) -> int:
         """Return how many more machines one would have to reach for quorum."""
-        node = self.world.machines[id].node
-        confirmed = len(node.parts.membership.roster.confirmed) if node is not None else 0
+        machine = self.world.machines[id]
+        confirmed = len(machine.beliefs.confirmed_down) if machine.node is not None else 0
         return self._needed[id] - self._reached[id].bit_count() - confirmed
 
     def alone(self, id: str) -> float:

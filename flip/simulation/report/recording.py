@@ -12,7 +12,7 @@ from typing import NamedTuple
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.errors import BadFault
-from flip.membership.roster import State
+from flip.membership.roster import Change, State
 from flip.programs.runner import HookCall
 from flip.reconciler.candidates import candidates
 from flip.simulation.faults import Fault, read
@@ -253,7 +253,6 @@ class Recording(WorldObserver):
         self._network_changes = -1
         if machine.node is not None and self.life[machine.id].now is ProcessState.STOPPED:
             machine.node.parts.membership.on_quorum_change(partial(self._record_quorum, machine))
-            machine.node.parts.membership.roster.subscribe(lambda _: self._record_penalty(machine))
         if machine.node is None and machine.id in self._restarting:
             self._restarting.remove(machine.id)
             self.restarts.add((now, machine.id))
@@ -266,7 +265,7 @@ class Recording(WorldObserver):
                     self._set_confirmed_live(machine, point, False)
         self._record_quorum(machine)
 
-    def _record_penalty(self, machine: Machine) -> None:
+    def roster_changed(self, machine: Machine, change: Change) -> None:
         for system in machine.config.me.systems if machine.node is not None else ():
             penalty = advertised_penalty(machine, system)
             if penalty != self._advertised[machine.id, system]:
@@ -275,12 +274,12 @@ class Recording(WorldObserver):
                 self._network_changes = -1
 
     def _record_quorum(self, machine: Machine) -> None:
-        in_touch = machine.node is not None and machine.node.parts.membership.has_quorum
-        self.has_quorum[machine.id].set(self._world.now, in_touch)
+        has_quorum = machine.node is not None and machine.beliefs.has_quorum
+        self.has_quorum[machine.id].set(self._world.now, has_quorum)
 
     def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:
         self.views.append(View(self._world.now, machine.id, member, before, after))
-        confirmed = len(_confirmed(machine))
+        confirmed = len(machine.beliefs.confirmed_down)
         if confirmed != self._confirmed[machine.id]:
             self._confirmed[machine.id] = confirmed
             self._network_changes = -1
@@ -372,7 +371,7 @@ class Recording(WorldObserver):
             for machine in machines
             if len(
                 {other.id for other in machines if self._mutual(machine, other)}
-                | _confirmed(machine)
+                | machine.beliefs.confirmed_down
             )
             >= self._world.needed(machine.id)
         ]
@@ -411,11 +410,6 @@ class Recording(WorldObserver):
         if any(a.node is not None and b.node is not None for a, b in pairs):
             return Sharing.APART
         return Sharing.LEFTOVER
-
-
-def _confirmed(machine: Machine) -> Set[str]:
-    """Return the nodes that this machine's node knows an operator has confirmed down."""
-    return machine.running_node.parts.membership.roster.confirmed
 
 
 def _life(machine: Machine) -> ProcessState:

@@ -1,0 +1,251 @@
+"""A read-only view of what a simulated node believes, which may be wrong.
+
+The invariants and reports look inside a node only through this module. Everything else that they
+read is a fact of the simulated world: what machines serve, the hooks that ran, and the faults.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator, Mapping, Set
+
+from flip.membership.roster import State
+from flip.node import Node
+from flip.reconciler.resource_table import Holding
+from flip.simulation.placement import Point
+from flip.wire.claims import Phase
+from flip.wire.eligibility import EligibilityState, eligibility_state
+from flip.wire.messages import Record
+
+
+class Beliefs:
+    """One node's view of itself and of its peers."""
+
+    __slots__ = ("_node", "_parts")
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._parts = node.parts
+
+    # What the node publishes.
+
+    @property
+    def record(self) -> Record:
+        """The membership record that the node gossips."""
+        return self._parts.membership.own.record
+
+    @property
+    def claims(self) -> Mapping[str, Mapping[str, Phase]]:
+        """The claims that the node gossips, by system and data point."""
+        return self._parts.membership.own.claims
+
+    def claim(self, point: Point) -> Phase | None:
+        """Return the phase of the node's claim on a data point, or None without a claim."""
+        return self.claims.get(point[0], {}).get(point[1])
+
+    # Its view of the membership.
+
+    @property
+    def has_quorum(self) -> bool:
+        return self._parts.membership.has_quorum
+
+    @property
+    def ready(self) -> bool:
+        return self._parts.membership.ready
+
+    @property
+    def probe_multiplier(self) -> int:
+        """The factor by which the node's local health score lengthens its probes."""
+        return self._parts.membership.health.multiplier
+
+    @property
+    def digest(self) -> object:
+        """A value that is equal on nodes whose rosters agree."""
+        return self._parts.membership.roster.digest
+
+    @property
+    def peers(self) -> Iterable[str]:
+        return self._parts.membership.roster.others
+
+    @property
+    def confirmed_down(self) -> Set[str]:
+        """The peers for which an operator's `flip confirm-down` still counts."""
+        return self._parts.membership.roster.confirmed
+
+    @property
+    def voted_down_incarnation(self) -> int:
+        """The node's last incarnation that it knows a quorum to have voted down."""
+        return self._parts.membership.roster.voted_down_incarnation
+
+    def state(self, member: str) -> State:
+        """Return a member's state; one that the node does not list has left."""
+        roster = self._parts.membership.roster
+        return roster.state(member) if member in roster else State.LEFT
+
+    def incarnation_of(self, peer: str) -> int:
+        """Return the highest incarnation of a peer that the node has heard of."""
+        return self._parts.membership.roster[peer].reported_incarnation
+
+    def reaches(self, peer: str) -> bool:
+        """Return whether a peer is present, and has not missed the node's last probe."""
+        membership = self._parts.membership
+        missed = membership.quorum_tracker.reachable.get(peer) is False
+        return membership.roster.present(peer) and not missed
+
+    def knows_claim(self, member: str, point: Point) -> bool:
+        """Return whether the node knows of a member's claim, even if that member is down."""
+        roster = self._parts.membership.roster
+        return member in roster and point[1] in (roster[member].claims or {}).get(point[0], {})
+
+    # Its view of the placement.
+
+    @property
+    def may_act(self) -> bool:
+        """True if R1 lets the node acquire and hand over."""
+        return self._parts.reconciler.readiness.open
+
+    def manages(self, system: str) -> bool:
+        """Return whether the node runs a system, even one that it is removing."""
+        return system in self._parts.reconciler.systems
+
+    def placement_is_current(self, system: str) -> bool:
+        """Return whether the node runs a system, and no newer placement waits for its `delay`."""
+        reconciler = self._parts.reconciler.systems.get(system)
+        return reconciler is not None and not reconciler.placement.waiting
+
+    def eligibility_states(self, system: str) -> set[EligibilityState]:
+        """Return the states that the present servers of a system advertise."""
+        return set(self._parts.reconciler.cluster_view.eligibility_states(system).values())
+
+    def next_owner(self, point: Point) -> str | None:
+        """Return the node that the placement selects for a data point."""
+        return self._parts.reconciler.systems[point[0]].owners.get(point[1])
+
+    def rival_claims(self, point: Point) -> Mapping[str, Phase | None]:
+        """Return the claims of the peers that are neither down nor left."""
+        return self._parts.reconciler.cluster_view.claims(*point)
+
+    def awaited_holders(self, point: Point) -> Iterable[str]:
+        """Return the peers that may still hold a data point from before it became exclusive."""
+        return self._parts.reconciler.former_holders.awaited(*point)
+
+    # Its own resources. The next three methods require a data point whose hook is starting.
+
+    def _holding(self, point: Point) -> Holding:
+        return self._parts.reconciler.systems[point[0]].holdings[point[1]]
+
+    def is_held(self, point: Point) -> bool:
+        """Return whether the node has finished acquiring a data point."""
+        return self._holding(point).phase is Phase.HELD
+
+    def is_retry(self, point: Point) -> bool:
+        """Return whether the previous attempt failed, even one that started no hook."""
+        return self._holding(point).error is not None
+
+    def is_adopted(self, point: Point) -> bool:
+        """Return whether this run has held a data point ever since a graceful restart."""
+        return self._holding(point).inherited
+
+    def is_handing_over(self, point: Point) -> bool:
+        """Return whether this is the first attempt to release in a system that stays."""
+        reconciler = self._parts.reconciler.systems.get(point[0])
+        if reconciler is None or reconciler.ending or point[1] not in reconciler.holdings:
+            return False
+        holding = self._holding(point)
+        return holding.phase is Phase.RELEASING and not holding.failures
+
+    def is_voluntary_handover(self, point: Point) -> bool:
+        """Return `is_handing_over`, unless a configuration change or a lease forces the release."""
+        return (
+            self.is_handing_over(point)
+            and self._holding(point).outdated is None
+            and point[1] in self._parts.reconciler.systems[point[0]].points
+            and not self.lease_expired(point)
+        )
+
+    def is_running_hook(self, point: Point, event: str | None = None) -> bool:
+        """Return whether the node awaits the result of a hook, or of this hook."""
+        reconciler = self._parts.reconciler.systems.get(point[0])
+        holding = None if reconciler is None else reconciler.holdings.get(point[1])
+        running = None if holding is None else holding.running
+        return running is not None and event in (None, running)
+
+    def awaits_retry(self, datum: str) -> bool:
+        """Return whether a hook of a data point, in any system, is waiting for its backoff."""
+        reconcilers = self._parts.reconciler.systems.values()
+        return any(datum in one.holdings and one.holdings[datum].retry for one in reconcilers)
+
+    def has_failures(self, system: str) -> bool:
+        """Return whether the node reports a failed hook for any data point of a system."""
+        return bool(self._parts.reconciler.systems[system].failures())
+
+    @property
+    def adopted_resources(self) -> bool:
+        """True if this run took over the resources of a graceful restart."""
+        return bool(self._parts.adopted)
+
+    @property
+    def journal_was_complete(self) -> bool:
+        """True if the state database listed everything that the previous run held."""
+        return self._node.journal.clean
+
+    # Leases.
+
+    def lease_expired(self, point: Point) -> bool:
+        """Return whether the node's lease on a data point has run out."""
+        permit = self._parts.lease_client.rights.get(point[0])
+        return permit is not None and permit.lapsed(point[1])
+
+    @property
+    def can_grant(self) -> bool:
+        """False while the node, as a lease voter, is in hold-down or refuses all requests."""
+        return not (self._parts.hold_down.alarm or self._parts.lease_server.voter.barred())
+
+    # Summaries.
+
+    def pending_actions(self) -> Iterator[str]:
+        """Describe everything that the node will still do without an operator."""
+        parts, id = self._parts, self._node.config.id
+        systems = parts.reconciler.systems
+        quarantined = {name for name, one in systems.items() if one.quarantine.indefinite}
+        yield from self._pending_eligibility(quarantined)
+        for name, reconciler in systems.items():
+            for datum, error in reconciler.failures().items():
+                if name not in quarantined or datum in reconciler.holdings:
+                    yield f"{id}: {datum}: {error}"
+            for datum, holding in reconciler.holdings.items():
+                if holding.running is not None:
+                    yield f"{id} is running {holding.running} for {datum}"
+        if parts.reconciler.orphaned.busy:
+            yield f"{id} is releasing resources of an earlier configuration"
+        if not parts.state_hooks.idle:
+            yield f"{id} has state hooks to run"
+        if parts.hold_down.alarm:
+            yield f"{id}: {parts.hold_down.alarm}"
+
+    def _pending_eligibility(self, quarantined: Set[str]) -> Iterator[str]:
+        config, eligibility = self._node.config, self._parts.reconciler.eligibility
+        for system in eligibility.ineligible:
+            state, settings = eligibility_state(self.record, system), config.systems.get(system)
+            manual_failback = settings is not None and settings.failback == math.inf
+            if manual_failback and state is EligibilityState.RETURNED:
+                continue
+            if system in quarantined and state is EligibilityState.FAILING:
+                continue
+            yield f"{config.id} is ineligible for {system}: {eligibility.reasons(system)}"
+        for system in config.me.systems:
+            if eligibility_state(self.record, system) is not eligibility.state(system):
+                yield f"{config.id} has not yet advertised its eligibility state for {system}"
+
+    def __str__(self) -> str:
+        roster, systems = self._parts.membership.roster, self._parts.reconciler.systems
+        states = {member.id: roster.state(member.id).value for member in roster}
+        wanted = {name: sorted(system.wanted) for name, system in systems.items()}
+        claims = {
+            name: {datum: phase.name for datum, phase in phases.items()}
+            for name, phases in self.claims.items()
+        }
+        return (
+            f"has quorum {self.has_quorum}, ready {self.ready}, {states},"
+            f" wanted {wanted}, claims {claims}"
+        )
