@@ -9,9 +9,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from flip.addresses.managed import with_addresses
-from flip.addresses.on_demand import address_service
-from flip.addresses.provider import HookDispatcher
+from flip.addresses.on_demand import OnDemandAddresses
 from flip.alarms import AlarmCode
 from flip.checks.health import HealthChecks
 from flip.checks.prober import Prober
@@ -176,10 +174,6 @@ class Node(OrderedService):
             addresses = parts.addresses
             return {**remembering(membership), **(addresses.remembering() if addresses else {})}
 
-        def stop_addresses() -> None:
-            if parts.addresses is not None:
-                parts.addresses.stop()
-
         def start_guard() -> None:
             self._supervisor.start(self._guard)
 
@@ -198,7 +192,7 @@ class Node(OrderedService):
                 start=lambda: maintenance.start(RETRY, now=False),
                 stop=maintenance.stop,
             ),
-            Component("addresses", start=self._start_addresses, stop=stop_addresses),
+            Component("addresses", start=self._start_addresses, stop=self._addresses.stop),
             Component("guard", start=start_guard, stop=self._supervisor.stop, switch=start_guard),
             Component(
                 "voter hold-down",
@@ -324,18 +318,17 @@ class Node(OrderedService):
             barred=(lambda: False) if consensus is None else consensus.acceptor_set.has_lost_vote,
             unleased=lambda point: reconciler.former_holders.awaited(*point),
         )
-        given = reactor, self._kernel, rng, journal, log.warn, log.note, self._alarms.set
-        self._addresses = partial(address_service, *given)
-        addresses = self._addresses(config, self._hooks)
-        self._dispatcher = HookDispatcher(self._runner, addresses.provider if addresses else None)
+        self._addresses = addresses = OnDemandAddresses(
+            reactor, self._kernel, rng, journal, self._runner, events=log, alarm=self._alarms.set
+        )
+        guards = guards_of(config, self._guard, addresses.prepare(config, self._hooks))
         self._transport = transport = LeaseTransport(
             config.id, membership.protocol, config.max_packet - seal.overhead
         )
-        guards = guards_of(config, self._guard, addresses.guard if addresses else None)
         leases = LeaseClient(
             config, reactor, rng, transport, numbers, guards, wall=self._wall, note=log.warn
         )
-        acting = self._dispatcher, self._hooks, leases
+        acting = addresses.dispatcher, self._hooks, leases
         reconciler = Reconciler(config, reactor, membership, journal, *acting, self._is_local)
         self.shutdown = Shutdown(reactor, membership, reconciler)
         view, eligibility = reconciler.cluster_view, reconciler.eligibility
@@ -359,7 +352,7 @@ class Node(OrderedService):
             lease_server=LeaseServer(reactor, transport, voter, journal.grant),
             hold_down=hold_down,
             guard=self._guard,
-            addresses=addresses,
+            addresses=addresses.service,
             health=HealthChecks(config, reactor, self._prober, eligibility, journal.note_event),
             consensus=consensus,
             adopted=self._ticket is not None and (journal.clean or not config.me.systems),
@@ -367,10 +360,9 @@ class Node(OrderedService):
         )
 
     def _start_addresses(self) -> None:
-        parts, peers = self.parts, self.parts.membership
-        if parts.addresses is not None:
-            parts.addresses.resume(self._ticket.anchors if self._ticket else {}, self._muted)
-            parts.addresses.start(self.config, parts.reconciler, peers.roster, peers.protocol)
+        parts, anchors = self.parts, self._ticket.anchors if self._ticket else {}
+        self._addresses.start(self.config, parts.reconciler, parts.membership, anchors, self._muted)
+        parts.addresses = self._addresses.service
 
     def _switch_voter(self) -> None:
         config, parts = self.config, self.parts
@@ -383,23 +375,14 @@ class Node(OrderedService):
         A system that was removed or replaced stays until its resources are released. The
         reconciler then calls this method again.
         """
-        parts, peers = self.parts, self.parts.membership
+        parts, addresses = self.parts, self._addresses
         config, hooks = parts.reconciler.prepare(self.config, self._hooks)
-        addresses = parts.addresses
-        if addresses is not None:
-            addresses.switch(config, with_addresses(config, hooks))
-        else:
-            addresses = self._addresses(config, hooks)
-            self._dispatcher.provider = addresses.provider if addresses else None
         parts.lease_client.switch(
-            config, guards_of(config, self._guard, addresses.guard if addresses else None)
+            config, guards_of(config, self._guard, addresses.prepare(config, hooks))
         )
         parts.reconciler.switch(config, hooks, self._switch_systems)
-        if addresses is not None and addresses is parts.addresses:
-            addresses.switched()
-        elif addresses is not None:
-            addresses.start(config, parts.reconciler, peers.roster, peers.protocol)
-        parts.config, parts.guard, parts.addresses = self.config, self._guard, addresses
+        addresses.switched(config, parts.reconciler, parts.membership)
+        parts.config, parts.guard, parts.addresses = self.config, self._guard, addresses.service
         self._supervisor.switch(self.config)
 
     def _publish(self) -> None:

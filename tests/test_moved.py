@@ -12,7 +12,7 @@ from pkgutil import resolve_name
 from hamcrest import assert_that, contains_string, empty, equal_to, instance_of, same_instance
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.moved import ARGUMENTS, MOVED, RENAMED, REPLACED, WRAPPED
+from flip.moved import ARGUMENTS, MOVED, RENAMED, REPLACED, SIGNATURES, WRAPPED
 
 ROOT = Path(__file__).parent.parent
 RELEASED = (Path(__file__).parent / "released_modules.txt").read_text().split()
@@ -40,8 +40,11 @@ class MovedTests(SynchronousTestCase):
 
     def test_released_keywords_map_to_existing_parameters(self) -> None:
         for path, keywords in ARGUMENTS.items():
-            parameters = inspect.signature(resolve_name(path)).parameters
-            assert_that(set(keywords.values()) - set(parameters), empty(), path)
+            function = resolve_name(path)
+            parameters = {*inspect.signature(function).parameters}
+            if adapter := SIGNATURES.get(f"{function.__module__}.{function.__qualname__}"):
+                parameters.update(inspect.signature(resolve_name(adapter)).parameters)
+            assert_that(set(keywords.values()) - parameters, empty(), path)
 
     def test_released_names_work_in_every_form_of_import(self) -> None:
         program = """

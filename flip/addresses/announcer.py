@@ -9,23 +9,27 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from heapq import heapify, heappop, heappush
 from random import Random
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import LoopingCall
 from twisted.python.failure import Failure
 
 from flip.addresses.gate import Transmitter
-from flip.addresses.managed import ManagedPoint
+from flip.addresses.managed import ManagedAddresses, ManagedPoint
 from flip.config import System
 from flip.kernel.interface import Address, AnnouncementKind
 from flip.log import Logger
+from flip.membership.repeat import repeating
+from flip.timers import Timers
 
 # Late repeats, in seconds after an address is added; they outlast any switch's forwarding delay.
 LATE = (10.0, 15.0, 20.0, 25.0, 30.0, 35.0, 45.0, 60.0)
 PAUSE, AT_ONCE = 0.2, 10  # seconds, and packets per pause: half a strict switch's rate limit
 LARGE, NEXT_BATCH = 100, 0.1  # addresses in a large batch, and seconds to wait for another
-QUIET = 60.0  # minimum seconds between two logged send failures
+LOG_INTERVAL = 60.0  # minimum seconds between two logged send failures
 
 _log = Logger()
 
@@ -52,7 +56,7 @@ class Announcer:
     """Announces the addresses that this node holds.
 
     :param systems: the systems that use this provider, by name.
-    :param kept: returns whether this node still holds an address.
+    :param holds: returns whether this node still holds an address.
     :param disputed: returns whether a peer also claims an address, for example after a network
         partition. Repeats are then suppressed, so that they cannot override the remaining owner's
         re-announcement (R6).
@@ -63,23 +67,22 @@ class Announcer:
         clock: IReactorTime,
         kernel: Transmitter,
         systems: Mapping[str, System],
-        kept: Callable[[Address], bool],
+        holds: Callable[[Address], bool],
         disputed: Callable[[Address], bool],
     ) -> None:
         self._clock = clock
         self._kernel = kernel
         self._times = _schedules(systems)
-        self._kept = kept
+        self._holds = holds
         self._disputed = disputed
         self._latest: dict[Address, _Series] = {}
         self._waiting: list[tuple[float, int, _Series]] = []  # a heap, by time of the next round
         self._active: deque[_Series] = deque()  # series with a round in progress, round-robin
         self._rounds = 0
-        self._call: IDelayedCall | None = None
+        self._timers = Timers(clock)
         self._incomplete: list[Address] = []  # announced with only one kind of packet so far
-        self._completion: IDelayedCall | None = None
         self._last_sent = -PAUSE
-        self._reported = -QUIET
+        self._reported = -LOG_INTERVAL
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; the remaining rounds of a series follow its new schedule."""
@@ -93,17 +96,15 @@ class Announcer:
         if waiting:
             self._waiting = [one for one in self._waiting if one[2].system not in changed]
             heapify(self._waiting)
-            if self._call is not None:
-                self._call.cancel()
-                self._call = None
+            self._timers.cancel(self._send_burst)
             for series in waiting:
                 self._wait(series)
             self._rearm()
 
-    def tell(self, kept: Iterable[ManagedPoint]) -> None:
+    def announce(self, points: Iterable[ManagedPoint]) -> None:
         """Start announcing these data points, with one series per system on its schedule."""
         addresses: dict[str, list[Address]] = {}
-        for one in kept:
+        for one in points:
             addresses.setdefault(one.point[0], []).extend(one.assignment.addresses)
         for system, some in addresses.items():
             self.begin(some, self._times[system], system)
@@ -120,16 +121,12 @@ class Announcer:
         if 0.0 in times and len(announced) >= LARGE:
             self._announce(announced, AnnouncementKind.REQUEST)
             self._incomplete += announced
-            if self._completion is None:
-                self._completion = self._clock.callLater(NEXT_BATCH, self._complete)
-            else:
-                self._completion.reset(NEXT_BATCH)
+            self._timers.start(NEXT_BATCH, self._complete)
         elif 0.0 in times:
             self._announce(announced)
         self._plan(announced, [after for after in times if after], system)
 
     def _complete(self) -> None:
-        self._completion = None
         addresses, self._incomplete = self._incomplete, []
         undisputed = [address for address in addresses if not self._disputed(address)]
         for notice in AnnouncementKind:
@@ -142,9 +139,7 @@ class Announcer:
 
     def stop(self) -> None:
         """Cancel all scheduled announcements."""
-        for call in filter(None, (self._call, self._completion)):
-            call.cancel()
-        self._call = self._completion = None
+        self._timers.stop()
         self._incomplete.clear()
         self._waiting.clear()
         self._active.clear()
@@ -179,15 +174,10 @@ class Announcer:
         due = self._last_sent + PAUSE
         if not self._active:
             due = max(due, self._waiting[0][0])
-        if self._call is not None:
-            if self._call.getTime() <= due:
-                return
-            self._call.cancel()
-        self._call = self._clock.callLater(max(0.0, due - self._clock.seconds()), self._send_burst)
+        self._timers.by(due, self._send_burst)
 
     def _send_burst(self) -> None:
         """Send one burst of packets, shared round-robin among the active series."""
-        self._call = None
         self._last_sent = now = self._clock.seconds()
         while self._waiting and self._waiting[0][0] <= now:
             _, number, series = heappop(self._waiting)
@@ -216,26 +206,70 @@ class Announcer:
         """Return the addresses of a series that are still held and are not in a newer series."""
         own = [address for address in series.addresses if self._latest.get(address) is series]
         for address in own:
-            if not self._kept(address):
+            if not self._holds(address):
                 del self._latest[address]
         return [address for address in own if address in self._latest]
 
     def _announce(
         self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
     ) -> None:
-        here = [address for address in addresses if self._kept(address)]
+        here = [address for address in addresses if self._holds(address)]
         if here:
             self._kernel.announce(here, notice).addErrback(self._failed)
 
     def _failed(self, failure: Failure) -> None:
         now = self._clock.seconds()
-        if now - self._reported >= QUIET:
+        if now - self._reported >= LOG_INTERVAL:
             self._reported = now
             _log.error(
                 "cannot announce addresses, so neighbours may keep sending to the previous owner:"
                 " {error}",
                 error=failure.getErrorMessage(),
             )
+
+
+class Reminders:
+    """Announces the held addresses of each system that sets `repeat`, at that interval."""
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        announcer: Announcer,
+        managed: ManagedAddresses,
+        systems: Mapping[str, System],
+    ) -> None:
+        self._clock = clock
+        self._announcer = announcer
+        self._managed = managed
+        self._loops: list[tuple[float, LoopingCall]] = []
+        self.switch(systems)
+
+    def switch(self, systems: Mapping[str, System]) -> None:
+        """Apply a new configuration; the caller must then call `start`."""
+        self.stop()
+        self._loops = [
+            (
+                one.addressing.repeat,
+                repeating(self._clock, partial(self._remind, name), "announcing"),
+            )
+            for name, one in systems.items()
+            if one.addressing is not None and one.addressing.repeat
+        ]
+
+    def start(self) -> None:
+        """Start the intervals."""
+        for seconds, loop in self._loops:
+            loop.start(seconds, now=False)
+
+    def stop(self) -> None:
+        """Stop announcing."""
+        for _, loop in self._loops:
+            if loop.running:
+                loop.stop()
+
+    def _remind(self, system: str) -> None:
+        each = (one.assignment for one in self._managed if one.point[0] == system)
+        self._announcer.remind([address for one in each for address in one.addresses])
 
 
 def _round(addresses: Sequence[Address], rng: Random) -> Iterator[tuple[AnnouncementKind, Address]]:

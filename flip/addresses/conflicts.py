@@ -11,11 +11,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import islice
+from typing import Protocol
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.addresses.conflict_memory import ConflictsMemory, OpenConflict
 from flip.addresses.gate import Transmitter
 from flip.addresses.managed import assignment
 from flip.config import System
@@ -24,17 +24,43 @@ from flip.guard.interface import Point
 from flip.kernel.interface import Address
 from flip.log import Logger, few
 from flip.membership.roster import Change, Roster, State
+from flip.process.memories import Memory
+from flip.timers import Timers
 
-DOUBTED = (State.PROBABLY_DOWN, State.DOWN)
+SUSPECTED = (State.PROBABLY_DOWN, State.DOWN)
 FRESH = 5.0  # seconds for which a probe result is valid
-AGAIN = 1.0  # seconds between probes while waiting for a conflict to clear
-AFTERWARDS = 3.0  # seconds between acquiring an address and probing it
+WAIT_INTERVAL = 1.0  # seconds between probes while waiting for a conflict to clear
+PROBE_DELAY = 3.0  # seconds between acquiring an address and probing it
 PAUSE, AT_ONCE = 0.2, 10  # seconds, and data points probed per pause
-OFTEN = 3.0  # minimum seconds between probes of a held address that has a conflict
-STILL = 30.0  # seconds between re-announcements of a held address that has a conflict
-TOGETHER = 0.3  # seconds over which findings are combined into one event
+HELD_INTERVAL = 3.0  # minimum seconds between probes of a held address that has a conflict
+REMIND_INTERVAL = 30.0  # seconds between re-announcements of a held address that has a conflict
+REPORT_DELAY = 0.3  # seconds over which findings are combined into one event
+
+Duplicates = Mapping[str, Mapping[str, list[str]]]  # held IPs, by system and the other host's MAC
 
 _log = Logger()
+
+
+class OpenConflict(Memory, frozen=True):
+    """A data point for which another host answered the last probe.
+
+    :ivar duplicate: whether this node held it then.
+    :ivar owner: its suspected or down owner.
+    :ivar announced: when this node last announced it against the other host.
+    """
+
+    point: tuple[str, str]
+    address: Address
+    mac: str
+    duplicate: bool = False
+    owner: str | None = None
+    announced: float | None = None
+
+
+class ConflictsMemory(Memory, frozen=True):
+    """The state of `flip.addresses.conflicts.ConflictDetector`."""
+
+    conflicts: tuple[OpenConflict, ...] = ()
 
 
 @dataclass(slots=True, eq=False)
@@ -50,22 +76,50 @@ class _Probe:
     found: tuple[Address, str] | None = None
 
 
+class WantedPoints(Protocol):
+    """The reconciler's view of the data points that this node should hold."""
+
+    def inherited(self, system: str, member: str) -> Iterable[str]:
+        """Return the data points that fail over to this node if a peer is down."""
+
+    def pending(self, system: str, datum: str) -> bool:
+        """Return whether this node wants a data point but does not hold it yet."""
+
+    def configured(self, system: str, datum: str) -> tuple[tuple[str, ...], str]:
+        """Return a data point's members, and its config as JSON, with an interface."""
+
+    def mark(self, system: str, datum: str) -> None:
+        """Schedule reconciliation of a data point that may have become acquirable."""
+
+
+class HeldPoints(Protocol):
+    """The data points whose addresses this node has added."""
+
+    def holds(self, point: Point) -> bool:
+        """Return whether this node holds a data point."""
+
+    def remind(self, point: Point) -> None:
+        """Announce a data point once, because another host also answers for it."""
+
+    def reclaim(self, point: Point) -> None:
+        """Restart a data point's announcements, because another host has stopped claiming it."""
+
+
+class ConditionLog(Protocol):
+    """Records events for operators."""
+
+    def warn(self, kind: str, text: str, /) -> None:
+        """Record a problem."""
+
+    def note(self, kind: str, text: str, /) -> None:
+        """Record the end of a problem."""
+
+
 class ConflictDetector:
     """Tracks which other hosts answer for this node's current and prospective VIPs.
 
     :param systems: the systems that use this provider, by name.
-    :param inherited: returns the data points of a system that fail over to this node if a given
-        peer is down.
-    :param pending: returns whether this node wants a data point but does not hold it yet.
-    :param configured: returns a data point's members and its config as JSON.
-    :param mark: schedules reconciliation of a data point that may have become acquirable.
-    :param held: returns whether this node holds a data point.
-    :param remind: re-announces a held data point that another host also answers for.
-    :param note: records an event for operators, given its kind and message.
-    :param ended: records the end of such a condition, with the same arguments.
-    :param reclaim: announces a held data point again, after another host has stopped claiming it.
-    :param duplicated: called with the held IPs that other hosts answer for, by system and MAC
-        address, when they have changed.
+    :ivar ready: whether the kernel is available; nothing is probed before that.
     :ivar answered: the address and the responder's MAC for each data point whose last probe got a
         reply.
     """
@@ -77,68 +131,58 @@ class ConflictDetector:
         roster: Roster,
         systems: Mapping[str, System],
         *,
-        inherited: Callable[[str, str], Iterable[str]],
-        pending: Callable[[str, str], bool],
-        configured: Callable[[str, str], tuple[tuple[str, ...], str]],
-        mark: Callable[[str, str], None],
-        note: Callable[[str, str], None],
-        ended: Callable[[str, str], None],
-        held: Callable[[Point], bool],
-        remind: Callable[[Point], None],
-        reclaim: Callable[[Point], None] = lambda point: None,
-        duplicated: Callable[[Mapping[str, Mapping[str, list[str]]]], None] = lambda found: None,
+        wanted: WantedPoints,
+        held: HeldPoints,
+        events: ConditionLog,
     ) -> None:
         self.answered: dict[Point, tuple[Address, str]] = {}
         self._clock = clock
         self._kernel = kernel
         self._roster = roster
-        self._inherited = inherited
-        self._pending = pending
-        self._configured = configured
-        self._mark = mark
-        self._note = note
-        self._ended = ended
+        self._wanted = wanted
         self._held = held
-        self._remind = remind
-        self._reclaim = reclaim
-        self._duplicated = duplicated
+        self._events = events
+        self._observers: list[Callable[[Duplicates], None]] = []
         self._duplicates: dict[Point, tuple[Address, str]] = {}  # answered while held
         self._claimed: set[Point] = set()  # held, and announced by another host
-        self._taken: dict[Point, None] = {}  # acquired data points, in the order to probe them
-        self._sweep: IDelayedCall | None = None
+        self._unprobed: dict[Point, None] = {}  # acquired data points, in the order to probe them
+        self._timers = Timers(clock)
         self._probes: dict[Point, _Probe] = {}
         self._probed_at: dict[Point, float] = {}  # when the last probe completed
         self._owners: dict[Point, str] = {}  # the suspected or down owner of each data point
         self._unreported: list[Point] = []
         self._announced_at: dict[Point, float] = {}  # the last announcement of each open conflict
         self._resolved: list[Point] = []
-        self._calls: dict[Point | None, IDelayedCall] = {}
         self.ready = False
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration, and forget the data points that it removes."""
         self._systems = systems
-        for point in {*self._owners, *self._probes, *self._probed_at, *self._taken}:
+        for point in {*self._owners, *self._probes, *self._probed_at, *self._unprobed}:
             name, datum = point
             if name not in systems or datum not in systems[name].points:
                 self._forget(point)
-                self._taken.pop(point, None)
+                self._unprobed.pop(point, None)
         self._waiting_systems = {
             name
             for name, system in systems.items()
             if system.addressing is not None and system.addressing.on_conflict == "wait"
         }
 
+    def on_duplicates(self, observer: Callable[[Duplicates], None]) -> None:
+        """Call `observer` with the held IPs that other hosts answer for, when they have changed."""
+        self._observers.append(observer)
+
     def learn(self, change: Change) -> None:
         """Probe a peer's addresses when it is suspected, and report conflicts once it is down."""
         member = change.member
         if member == self._roster.me or not self.ready:
             return
-        suspected = change.state in DOUBTED
-        if suspected and change.state_before not in DOUBTED:
+        suspected = change.state in SUSPECTED
+        if suspected and change.state_before not in SUSPECTED:
             for name in self._systems:
-                inherited = [(name, datum) for datum in self._inherited(name, member)]
+                inherited = [(name, datum) for datum in self._wanted.inherited(name, member)]
                 self._owners.update(dict.fromkeys(inherited, member))
                 # Unless acquisition waits for the replies, do not delay the failover with thousands
                 # of probes. Every address is probed after it is acquired.
@@ -169,7 +213,7 @@ class ConflictDetector:
         if (
             system not in self._waiting_systems
             or not self.ready
-            or not self._pending(system, datum)
+            or not self._wanted.pending(system, datum)
         ):
             return None
         if point in self.answered:
@@ -179,26 +223,26 @@ class ConflictDetector:
             self._probe(point)
         return "probing for an address conflict" if point in self._probes else None
 
-    def taken(self, points: Iterable[Point]) -> None:
+    def acquired(self, points: Iterable[Point]) -> None:
         """Schedule a probe of newly acquired data points, to detect duplicates."""
         for point in points:
-            self._taken[point] = None
+            self._unprobed[point] = None
             if self.ready and point in self.answered and point not in self._announced_at:
                 self._probe(point)  # the earlier reply may be from an owner that has released it
-        if self._taken and self._sweep is None and self.ready:
-            self._sweep = self._clock.callLater(AFTERWARDS, self._probe_acquired)
+        if self._unprobed and self.ready:
+            self._timers.ensure(PROBE_DELAY, self._probe_acquired)
 
     def suspect(self, point: Point, *, claimed: bool) -> None:
         """Schedule a probe of a held data point that a neighbour has asked for or claimed."""
         if claimed:
             self._claimed.add(point)
-        self.taken((point,))
+        self.acquired((point,))
 
     def verify(self, points: Iterable[Point]) -> None:
         """Probe held data points now, unless they are already waiting for a probe."""
         for point in points:
-            scheduled = point in self._taken or point in self._announced_at
-            if self.ready and self._held(point) and not scheduled:
+            scheduled = point in self._unprobed or point in self._announced_at
+            if self.ready and self._held.holds(point) and not scheduled:
                 self._probe(point)
 
     def memory(self) -> ConflictsMemory:
@@ -226,25 +270,19 @@ class ConflictDetector:
                 self._announced_at[point] = one.announced
                 self._schedule_held_check(point)
             elif name in self._waiting_systems:
-                self._calls[point] = self._clock.callLater(AGAIN, self._recheck, point)
+                self._timers.start(WAIT_INTERVAL, self._recheck, point)
         self._report_duplicates()
 
     def stop(self) -> None:
         """Stop probing, and cancel all timers."""
         self.ready = False
-        if self._sweep is not None:
-            self._sweep.cancel()
-            self._sweep = None
-        for call in self._calls.values():
-            call.cancel()
-        self._calls.clear()
+        self._timers.stop()
         self._probes.clear()  # late replies are ignored
 
     def _probe_acquired(self) -> None:
-        self._sweep = None
-        for point in list(islice(self._taken, AT_ONCE)):
-            del self._taken[point]
-            if not self._held(point):
+        for point in list(islice(self._unprobed, AT_ONCE)):
+            del self._unprobed[point]
+            if not self._held.holds(point):
                 self._claimed.discard(point)
                 continue  # `obstacle` probes it if it is wanted again
             if point in self._announced_at:
@@ -253,8 +291,8 @@ class ConflictDetector:
                 self._schedule_held_check(point)
             else:
                 self._probe(point)
-        if self._taken:
-            self._sweep = self._clock.callLater(PAUSE, self._probe_acquired)
+        if self._unprobed:
+            self._timers.start(PAUSE, self._probe_acquired)
 
     def _is_stale(self, point: Point) -> bool:
         return self._clock.seconds() - self._probed_at.get(point, -FRESH) >= FRESH
@@ -263,11 +301,11 @@ class ConflictDetector:
         if point in self._probes:
             return
         try:
-            addresses = assignment(*self._configured(*point)).probed
+            addresses = assignment(*self._wanted.configured(*point)).probed
         except HookFailed as error:
             _log.warn("{error}", error=error)
             return
-        probe = self._probes[point] = _Probe(len(addresses), self._held(point))
+        probe = self._probes[point] = _Probe(len(addresses), self._held.holds(point))
         for address in addresses:
             self._kernel.probe(address).addErrback(self._refused).addCallback(
                 self._completed, point, address, probe
@@ -288,7 +326,9 @@ class ConflictDetector:
         if probe.left:
             return
         del self._probes[point]
-        if probe.held and not self._held(point):  # handed over, so the next owner may have replied
+        if probe.held and not self._held.holds(
+            point
+        ):  # handed over, so the next owner may have replied
             self._released(point)
             return
         self._probed_at[point] = self._clock.seconds()
@@ -312,7 +352,7 @@ class ConflictDetector:
         self._cancel_timer(point)
         self._recheck(point)  # this node may want it again
         if point[0] in self._waiting_systems:
-            self._mark(*point)
+            self._wanted.mark(*point)
 
     def _record(self, point: Point, found: tuple[Address, str] | None) -> None:
         before = self.answered.pop(point, None)
@@ -320,15 +360,15 @@ class ConflictDetector:
             self.answered[point] = found
             if before is None and self._owner_state(point) in (None, State.DOWN):
                 self._report(point)
-            if self._held(point):
+            if self._held.holds(point):
                 self._schedule_held_check(point)
             elif point[0] in self._waiting_systems:
                 self._cancel_timer(point)  # a second owner may have failed in the meantime
-                self._calls[point] = self._clock.callLater(AGAIN, self._recheck, point)
+                self._timers.start(WAIT_INTERVAL, self._recheck, point)
         else:
             self._end_conflict(point)
-        if point[0] in self._waiting_systems and not self._held(point):
-            self._mark(*point)
+        if point[0] in self._waiting_systems and not self._held.holds(point):
+            self._wanted.mark(*point)
 
     def _end_conflict(self, point: Point) -> None:
         """Win back the neighbours from a host that has answered or claimed, and is now silent."""
@@ -337,8 +377,8 @@ class ConflictDetector:
             self._cancel_timer(point)
             self._resolved.append(point)
             self._report_soon()
-        if (was_open or point in self._claimed) and self._held(point):
-            self._reclaim(point)
+        if (was_open or point in self._claimed) and self._held.holds(point):
+            self._held.reclaim(point)
         self._claimed.discard(point)
 
     def _owner_state(self, point: Point) -> State | None:
@@ -347,9 +387,8 @@ class ConflictDetector:
         return self._roster.state(owner) if owner is not None and owner in self._roster else None
 
     def _recheck(self, point: Point) -> None:
-        self._calls.pop(point, None)
         suspected = self._owner_state(point) is State.PROBABLY_DOWN
-        if suspected or self._pending(*point):
+        if suspected or self._wanted.pending(*point):
             self._probe(point)
         else:
             self.answered.pop(point, None)
@@ -358,19 +397,18 @@ class ConflictDetector:
     def _schedule_held_check(self, point: Point) -> None:
         self._cancel_timer(point)
         self._announced_at.setdefault(point, self._clock.seconds())
-        interval = max(OFTEN, len(self._announced_at) * PAUSE / AT_ONCE)
-        self._calls[point] = self._clock.callLater(interval, self._check_held, point)
+        interval = max(HELD_INTERVAL, len(self._announced_at) * PAUSE / AT_ONCE)
+        self._timers.start(interval, self._check_held, point)
 
     def _check_held(self, point: Point) -> None:
         """Probe a held conflict again, and periodically re-announce to win back the neighbours."""
-        del self._calls[point]
-        if not self._held(point):
+        if not self._held.holds(point):
             self._released(point)
             return
         now = self._clock.seconds()
-        if now - self._announced_at[point] >= STILL:
+        if now - self._announced_at[point] >= REMIND_INTERVAL:
             self._announced_at[point] = now
-            self._remind(point)
+            self._held.remind(point)
         self._probe(point)
 
     def _of(self, member: str) -> list[Point]:
@@ -383,17 +421,15 @@ class ConflictDetector:
             self._report_soon()
 
     def _report_soon(self) -> None:
-        if None not in self._calls:
-            self._calls[None] = self._clock.callLater(TOGETHER, self._report_all)
+        self._timers.ensure(REPORT_DELAY, self._report_all)
 
     def _report_all(self) -> None:
-        del self._calls[None]
         unreported, self._unreported = self._unreported, []
         found: dict[tuple[str, str, str | None, bool], list[str]] = {}
         for point in unreported:
             if point in self.answered:
                 (address, mac), owner = self.answered[point], self._owners.get(point)
-                both = owner is None and self._held(point)
+                both = owner is None and self._held.holds(point)
                 found.setdefault((point[0], mac, owner, both), []).append(address.ip)
         for (system, mac, owner, both), ips in found.items():
             whose = f" although {owner} is down" if owner is not None else ""
@@ -401,18 +437,20 @@ class ConflictDetector:
             if both:
                 done = "also holds it, so neighbours may reach either host"
             text = f"{system}: {mac} answers for {few(ips)}{whose}"
-            self._note("address-conflict", f"{text}; this node {done}")
+            self._events.warn("address-conflict", f"{text}; this node {done}")
         resolved, self._resolved = self._resolved, []
         for system in dict.fromkeys(system for system, _ in resolved):
             data = few([datum for name, datum in resolved if name == system])
-            self._ended("address-conflict", f"{system}: no other host answers for {data} any more")
+            text = f"{system}: no other host answers for {data} any more"
+            self._events.note("address-conflict", text)
         self._report_duplicates()
 
     def _report_duplicates(self) -> None:
         duplicated: dict[str, dict[str, list[str]]] = {}
         for (system, _), (address, mac) in self._duplicates.items():
             duplicated.setdefault(system, {}).setdefault(mac, []).append(address.ip)
-        self._duplicated(duplicated)
+        for observer in self._observers:
+            observer(duplicated)
 
     def _forget(self, point: Point) -> None:
         self._owners.pop(point, None)
@@ -425,6 +463,5 @@ class ConflictDetector:
         self._cancel_timer(point)
 
     def _cancel_timer(self, point: Point) -> None:
-        call = self._calls.pop(point, None)
-        if call is not None:
-            call.cancel()
+        self._timers.cancel(self._recheck, point)
+        self._timers.cancel(self._check_held, point)

@@ -13,7 +13,7 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import NamedTuple
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.managed import ManagedAddresses, placed
 from flip.alarms import AlarmCode, ReportAlarm
@@ -27,6 +27,7 @@ from flip.log import Logger, few
 from flip.process.memories import Memory
 from flip.programs.call import HookCall
 from flip.reconciler.eligibility import Eligibility
+from flip.timers import Timers
 from flip.wire.eligibility import ExclusionCause
 
 GRACE = 2.0  # seconds for which a subnet may be missing, as while DHCP or networkd reconfigures it
@@ -132,7 +133,6 @@ class InterfaceDetector:
     ) -> None:
         self.systems: Mapping[str, System] = {}
         self.problems: Mapping[str, str] = {}
-        self._clock = clock
         self._kernel = kernel
         self._managed = managed
         self._changed = changed
@@ -141,13 +141,11 @@ class InterfaceDetector:
         self._relied_on: set[str] = set()  # detected interfaces that have been up
         self._named: dict[Point, str] = {}  # what the last change gave held, detected data points
         self._configured: Mapping[str, System] = {}
-        self._check: IDelayedCall | None = None
-        self._grace: IDelayedCall | None = None
-        self._recheck: IDelayedCall | None = None
+        self._timers = Timers(clock)
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
-        """Apply a new configuration; the caller must call `look` afterwards."""
+        """Apply a new configuration; the caller must call `evaluate` afterwards."""
         self._named = {
             (name, point.id): now.config["interface"]
             for name in self._configured.keys() & systems.keys()
@@ -158,15 +156,13 @@ class InterfaceDetector:
         self._vips = vips_of(systems.values())
         self._adopt(None if self._subnets is None else self._current())
 
-    def look(self) -> None:
+    def evaluate(self) -> None:
         """Detect the interfaces now; call only once the kernel is available."""
         self._update(patient=False)
 
     def stop(self) -> None:
         """Cancel the timers."""
-        for call in (self._check, self._grace, self._recheck):
-            if call is not None and call.active():
-                call.cancel()
+        self._timers.stop()
 
     def config_of(self, call: HookCall) -> str:
         """Return the config of a provider call, with an interface.
@@ -212,12 +208,15 @@ class InterfaceDetector:
         return bool(self._subnets and self._subnets.shared) and address.ip in self._vips
 
     def _interface(self, point: Point) -> str | None:
-        kept = self._managed.by_point.get(point)
-        return self._detected.get(point) if kept is None else kept.assignment.interface
+        held = self._managed.by_point.get(point)
+        return self._detected.get(point) if held is None else held.assignment.interface
 
     def _check_soon(self) -> None:
-        if self._vips and self._subnets is not None and not (self._check and self._check.active()):
-            self._check = self._clock.callLater(0, self._update, patient=True)
+        if self._vips and self._subnets is not None:
+            self._timers.ensure(0, self._check)
+
+    def _check(self) -> None:
+        self._update(patient=True)
 
     def _current(self) -> Subnets:
         if not self._vips:
@@ -231,22 +230,21 @@ class InterfaceDetector:
         subnets = self._current()
         same = subnets == self._subnets
         if patient and not same and self._has_new_problem(subnets):
-            if not (self._grace and self._grace.active()):
-                self._grace = self._clock.callLater(GRACE, self._update, patient=False)
+            self._timers.ensure(GRACE, self.evaluate)
             return
-        self.stop()
+        self._timers.clear()
         if subnets.diverted:
-            self._recheck = self._clock.callLater(RECHECK, self._check_soon)
+            self._timers.start(RECHECK, self._check_soon)
         if not same:
             self._adopt(subnets)
         if not (same and patient):
             wanted, self._named = self._detected | self._named, {}
-            held = (at for at in wanted if at in self._managed)
-            self._changed([at for at in held if wanted[at] != self._interface(at)])
+            holding = (at for at in wanted if at in self._managed)
+            self._changed([at for at in holding if wanted[at] != self._interface(at)])
 
     def _has_new_problem(self, subnets: Subnets) -> bool:
-        sound = (one for name, one in self._configured.items() if name not in self.problems)
-        return any(detect(system, subnets).problem for system in sound)
+        unaffected = (one for name, one in self._configured.items() if name not in self.problems)
+        return any(detect(system, subnets).problem for system in unaffected)
 
     def _adopt(self, subnets: Subnets | None) -> None:
         before, self._detected, self._subnets = self._detected, {}, subnets

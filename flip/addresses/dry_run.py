@@ -12,8 +12,8 @@ from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress
 
 # Test addresses that no neighbour resolves: ARP ignores the loopback network, and 100::/64 is the
 # discard prefix (RFC 6666).
-STAND_INS = {4: Address("", "127.241.102.108", 32), 6: Address("", "100::f11b", 128)}
-STAND_IN_MAC = b"\x02flip\x00"  # a locally administered address
+TEST_ADDRESSES = {4: Address("", "127.241.102.108", 32), 6: Address("", "100::f11b", 128)}
+TEST_MAC = b"\x02flip\x00"  # a locally administered address
 VALID = 1  # seconds of valid lifetime, in case this process dies before removing them
 
 
@@ -38,12 +38,16 @@ class AddressDryRun:
         return Deferred.fromCoroutine(self._run(system, datum))
 
     async def _run(self, system: str, datum: str) -> None:
-        what = assignment(*self._configured(system, datum))
-        macvlan = what.macvlan and what.macvlan._replace(mac=STAND_IN_MAC)
-        interface = what.interface if macvlan is None else macvlan.name
-        places = {STAND_INS[one.version]._replace(interface=interface) for one in what.addresses}
-        puts = [AddAddress(place, VALID, macvlan=macvlan) for place in sorted(places)]
-        errors = await self._kernel.apply([*puts, *(RemoveAddress(put.address) for put in puts)])
-        for error in errors[: len(puts)]:
+        parsed = assignment(*self._configured(system, datum))
+        macvlan = parsed.macvlan and parsed.macvlan._replace(mac=TEST_MAC)
+        interface = parsed.interface if macvlan is None else macvlan.name
+        places = {
+            TEST_ADDRESSES[one.version]._replace(interface=interface) for one in parsed.addresses
+        }
+        additions = [AddAddress(place, VALID, macvlan=macvlan) for place in sorted(places)]
+        errors = await self._kernel.apply(
+            [*additions, *(RemoveAddress(addition.address) for addition in additions)]
+        )
+        for error in errors[: len(additions)]:
             if error is not None:
                 raise HookFailed(f"address: {error}")

@@ -7,14 +7,16 @@ traffic. A sweep at a constant rate finds the duplicates that stay silent.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from itertools import islice
 
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
-from flip.addresses.conflicts import AT_ONCE, ConflictDetector
+from flip.addresses.conflicts import AT_ONCE, ConflictDetector, Duplicates
+from flip.addresses.gate import AnnouncementGate
 from flip.addresses.managed import ManagedAddresses
+from flip.addresses.peer_probes import PeerProbes
 from flip.addresses.unmanaged import data_of
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.allocation.topology import TOPOLOGIES
@@ -23,6 +25,7 @@ from flip.errors import AddressError
 from flip.guard.interface import Point
 from flip.kernel.interface import Kernel
 from flip.log import Logger, few
+from flip.timers import Timers
 
 SWEEP = 5.0  # seconds between two steps of the sweep
 NAMED = 3  # hosts that an alarm names
@@ -31,13 +34,12 @@ _log = Logger()
 
 
 class DuplicateWatch:
-    """Decides when `conflicts` probes the data points that this node holds, and raises the alarm.
+    """Decides when `detector` probes the data points that this node holds, and raises the alarm.
 
     :param systems: the systems that use this provider, by name.
-    :param conflicts: returns the detector, which reports its findings to `report`.
-    :param heard: also receives what the kernel overhears.
-    :param swept: called at each step of the sweep.
-    :param expected: returns whether this node has just had a peer ask for an IP.
+    :param detector: must report its findings to `report`.
+    :param gate: also receives what the kernel overhears.
+    :param probes: take a step with each step of the sweep, which saves a timer.
     """
 
     def __init__(
@@ -47,24 +49,21 @@ class DuplicateWatch:
         config: Config,
         systems: Mapping[str, System],
         managed: ManagedAddresses,
-        conflicts: Callable[[], ConflictDetector],
-        alarm: ReportAlarm,
-        heard: Callable[[str, str, bool], None] = lambda interface, ip, claimed: None,
         *,
-        swept: Callable[[], None] = lambda: None,
-        expected: Callable[[str], bool] = lambda ip: False,
+        detector: ConflictDetector,
+        gate: AnnouncementGate,
+        probes: PeerProbes,
+        alarm: ReportAlarm,
     ) -> None:
-        self._forward = heard
-        self._swept = swept
-        self._expected = expected
-        self._clock = clock
         self._kernel = kernel
         self._managed = managed
-        self._conflicts = conflicts
+        self._detector = detector
+        self._gate = gate
+        self._probes = probes
         self._alarm = alarm
         self._unswept: Iterator[Point] = iter(())
-        self._call: IDelayedCall | None = None
-        self._found: Mapping[str, Mapping[str, list[str]]] = {}
+        self._timers = Timers(clock)
+        self._found: Duplicates = {}
         self._alarmed: set[str] = set()
         self._own_ips: dict[str, list[str]] = {}  # of the other hosts, by MAC address
         self.switch(config, systems)
@@ -78,16 +77,13 @@ class DuplicateWatch:
 
     def sweep_soon(self) -> None:
         """Start the sweep; it ends by itself when this node holds nothing."""
-        if self._call is None:
-            self._call = self._clock.callLater(SWEEP, self._sweep)
+        self._timers.ensure(SWEEP, self._sweep)
 
     def stop(self) -> None:
         """Stop the sweep."""
-        if self._call is not None:
-            self._call.cancel()
-            self._call = None
+        self._timers.stop()
 
-    def report(self, found: Mapping[str, Mapping[str, list[str]]]) -> None:
+    def report(self, found: Duplicates) -> None:
         """Raise or clear the alarms, given the duplicated IPs by system and MAC address."""
         self._found = found
         macs = dict.fromkeys(mac for by_mac in found.values() for mac in by_mac)
@@ -97,24 +93,23 @@ class DuplicateWatch:
         )
 
     def _heard(self, interface: str, ip: str, claimed: bool) -> None:
-        self._forward(interface, ip, claimed)
-        if not claimed and self._expected(ip):
+        self._gate.heard(interface, ip, claimed)
+        if not claimed and self._probes.expects(ip):
             return
         for address in self._kernel.places(ip):
-            kept = self._managed.owner(address)
-            if kept and kept.assignment.interface == interface and kept.point[0] in self._watched:
-                self._conflicts().suspect(kept.point, claimed=claimed)
+            held = self._managed.owner(address)
+            if held and held.assignment.interface == interface and held.point[0] in self._watched:
+                self._detector.suspect(held.point, claimed=claimed)
 
     def _sweep(self) -> None:
-        self._call = None
         points = list(islice(self._unswept, AT_ONCE))
         if not points:
             self._unswept = iter([one for one in self._managed.by_point if one[0] in self._watched])
             points = list(islice(self._unswept, AT_ONCE))
         if points:
-            self._conflicts().verify(points)
+            self._detector.verify(points)
             self.sweep_soon()
-            self._swept()
+            self._probes.sweep()
 
     async def _identify(self, macs: list[str]) -> None:
         for mac in macs:

@@ -12,11 +12,10 @@ from random import Random
 from typing import Protocol
 
 from twisted.internet.defer import Deferred, succeed
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
-from flip.addresses.neighbours import NeighbourCheck
-from flip.addresses.passive_link import PassiveLink
-from flip.addresses.unmanaged import Named, data_of, listed_as, listings
+from flip.addresses.passive_link import NeighbourCheck, PassiveLink
+from flip.addresses.unmanaged import ConfiguredVip, data_of, listed_as, listings
 from flip.config import Config, System
 from flip.errors import AddressError
 from flip.kernel.interface import (
@@ -32,6 +31,7 @@ from flip.kernel.interface import (
 )
 from flip.log import Logger
 from flip.reconciler.restart_ticket import MutedVips
+from flip.timers import Timers
 from flip.wire.messages import RESTART_GRACE
 
 RETRY = 2.0  # seconds between attempts to mute
@@ -70,20 +70,19 @@ class AnnouncementGate:
         self._has_quorum = has_quorum
         self._links: dict[str, PassiveLink] = {}  # empty while this node has quorum
         self._peers: list[str] = []
-        self._muting: IDelayedCall | None = None
+        self._timers = Timers(clock)
         self._muted: tuple[list[Address], list[Address]] = [], []
         self._refusal: str | None = None
-        self._stopped = False
-        self._link_local: Mapping[str, list[Named]] = {}
+        self._link_local: Mapping[str, list[ConfiguredVip]] = {}
         self.vips: Collection[str] = ()
 
     def switch(self, config: Config, systems: Mapping[str, System]) -> None:
-        """Apply a new configuration; call `look` afterwards."""
+        """Apply a new configuration; call `evaluate` afterwards."""
         self._peers = [server.ip for id, server in config.servers.items() if id != config.id]
         self.vips = {ip for system in systems.values() for ip, _ in data_of(system)}
         self._link_local = listings(systems.values(), is_link_local)
 
-    def look(self) -> None:
+    def evaluate(self) -> None:
         """Start or stop checking links, after a change of quorum or configuration."""
         if self._has_quorum():
             self._discard_links()  # R6 announces what this node keeps
@@ -94,9 +93,8 @@ class AnnouncementGate:
 
     def stop(self) -> None:
         """Stop checking; stopping the kernel ends the muting."""
-        self._stopped = True
+        self._timers.stop()
         self._discard_links()
-        self._cancel_muting()
 
     @property
     def muted(self) -> set[str]:
@@ -104,7 +102,7 @@ class AnnouncementGate:
         return {address.ip for address in self._muted[0]}
 
     @property
-    def trouble(self) -> str | None:
+    def problem(self) -> str | None:
         """Why the kernel answers for a VIP that another host has, or None if it does not."""
         if self._refusal is None or not (contested := self._wanted()[0]):
             return None
@@ -129,7 +127,7 @@ class AnnouncementGate:
 
     def resume(self, left: MutedVips) -> None:
         """Take over the previous run's muting without a gap, once the kernel has started."""
-        self.look()
+        self.evaluate()
         for name, link in self._links.items():
             if name in left.deaf:
                 link.deafen()
@@ -220,7 +218,7 @@ class AnnouncementGate:
         """Return the checks of an address's link, or None if that link cannot be probed."""
         links = self._kernel.links()
         name = parent_of(address.interface, links)
-        if name not in self._links and not self._stopped and can_probe(links.get(name)):
+        if name not in self._links and not self._timers.stopped and can_probe(links.get(name)):
             kernel, vips = self._kernel, partial(self._present, name)
             neighbours = NeighbourCheck(
                 kernel, name, lambda: self._peers, lambda ip: ip in self.vips
@@ -236,17 +234,8 @@ class AnnouncementGate:
         self._links.clear()
 
     def _mute_soon(self) -> None:
-        if self._stopped or not (self._links or any(self._muted)):
-            return
-        if self._muting is None:
-            self._muting = self._clock.callLater(0, self._mute)
-        else:
-            self._muting.reset(0)
-
-    def _cancel_muting(self) -> None:
-        if self._muting is not None and self._muting.active():
-            self._muting.cancel()
-        self._muting = None
+        if self._links or any(self._muted):
+            self._timers.start(0, self._mute)
 
     def _wanted(self) -> tuple[list[Address], list[Address]]:
         """Return the addresses to mute entirely, and those whose requests to mute."""
@@ -257,7 +246,7 @@ class AnnouncementGate:
         return entirely, requests
 
     def _mute(self) -> None:
-        self._cancel_muting()
+        self._timers.cancel(self._mute)
         entirely, requests = self._wanted()
         if not (entirely or requests or any(self._muted)):
             return
@@ -266,7 +255,7 @@ class AnnouncementGate:
         except AddressError as error:
             self._muted = [], []
             self._report_refusal(str(error))
-            self._muting = self._clock.callLater(RETRY, self._mute)
+            self._timers.start(RETRY, self._mute)
             return
         if entirely and not self._muted[0]:
             _log.warn(

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import maybeDeferred
 from twisted.internet.error import CannotListenError
-from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.protocol import Factory
 from twisted.protocols.basic import LineOnlyReceiver
 from twisted.python.failure import Failure
@@ -26,6 +25,7 @@ from flip.log import Logger
 from flip.programs.hooks import is_own
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
+from flip.timers import Timers
 
 if TYPE_CHECKING:
     from flip.addresses.gate import AnnouncementGate
@@ -83,7 +83,7 @@ class HookedAddresses:
         self._reconciler: Reconciler | None = None
         self._port: Any = None
         self._closing = self._refused = False
-        self._starting: IDelayedCall | None = None
+        self._timers = Timers(reactor)
         self._kernel: Kernel | None = None
         self.gate: AnnouncementGate | None = None
         self._waiting: dict[Address, None] = {}  # requests that arrived before the gate existed
@@ -92,35 +92,29 @@ class HookedAddresses:
         """Follow the node's quorum; only Linux has probes and abstract sockets."""
         if sys.platform == "linux":
             self._reconciler = reconciler
-            self._starting = self._reactor.callLater(STARTUP, self._started)
-            reconciler.readiness.on_quorum(self._look)
-            self._look()
+            self._timers.start(STARTUP, self._evaluate)
+            reconciler.readiness.on_quorum(self._evaluate)
+            self._evaluate()
             if self._left_muted is not None:
                 self._open()
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration, after the reconciler has."""
         self._config = config
-        self._look()
+        self._evaluate()
 
     def stop(self) -> None:
         """Close the socket and the connection to the kernel."""
         self._reconciler = None
-        if self._starting is not None:
-            self._starting.cancel()
-            self._starting = None
-        self._look()
-
-    def _started(self) -> None:
-        self._starting = None
-        self._look()
+        self._timers.stop()
+        self._evaluate()
 
     def _systems(self) -> Mapping[str, System]:
         """Return the systems whose `alive` is `ip_up`."""
         systems = self._reconciler.systems if self._reconciler is not None else {}
         return {name: one.system for name, one in systems.items() if is_own(one.hooks["alive"])}
 
-    def _look(self) -> None:
+    def _evaluate(self) -> None:
         if self._reconciler is None or self._reconciler.readiness.has_quorum:
             self._refused = False
             self._close()
@@ -131,8 +125,8 @@ class HookedAddresses:
         if self.gate is not None and self._kernel is not None:
             self.gate.switch(self._config, self._systems())
             self._kernel.overhear(self.gate.vips, self.gate.heard)
-            self.gate.look()
-        elif self._starting is None and self._systems():
+            self.gate.evaluate()
+        elif not self._timers.pending(self._evaluate) and self._systems():  # `STARTUP` has passed
             self._open()
 
     def _listen(self) -> None:
@@ -165,7 +159,7 @@ class HookedAddresses:
             # This gate ends when quorum returns, so it never lets an announcement pass unchecked.
             gate = self.gate = AnnouncementGate(self._reactor, kernel, self._rng, lambda: False)
             kernel.observe(gate)
-            self._look()
+            self._evaluate()
             left, self._left_muted = self._left_muted, None
             if left is not None:
                 gate.resume(left)
@@ -202,4 +196,4 @@ class HookedAddresses:
 
     def _closed(self, _: object) -> None:
         self._closing = False
-        self._look()
+        self._evaluate()

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config, System
 from flip.config.kernel_expiry import lateness
 from flip.config.sections.address_settings import sweep
 from flip.membership.roster import Change, Roster, State
 from flip.process.memories import Memory
+from flip.timers import Timers
 
 
 class LeaseWaitMemory(Memory, frozen=True):
@@ -42,7 +43,7 @@ class LeaseWait:
         self._roster = roster
         self._mark = mark
         self._down: dict[str, float] = {}  # when the wait starts, by node
-        self._calls: dict[tuple[str, str], IDelayedCall] = {}
+        self._timers = Timers(clock)
         self.switch(config, systems)
 
     def switch(self, config: Config, systems: Mapping[str, System]) -> None:
@@ -54,7 +55,7 @@ class LeaseWait:
                 self._waits[name] = addressing.kernel_lease + lateness(addressing.kernel_lease)
         self._servers = {name: frozenset(config.servers_of(name)) for name in self._waits}
         self._down = {id: since for id, since in self._down.items() if id in self._roster}
-        self.stop()
+        self._timers.clear()
         for member in self._down:
             self._schedule(member)
 
@@ -88,7 +89,7 @@ class LeaseWait:
         for name, wait in self._waits.items():
             left = self._down[member] + wait - self._clock.seconds()
             if left > 0 and member in self._servers[name]:
-                self._calls[member, name] = self._clock.callLater(left, self._over, member, name)
+                self._timers.start(left, self._over, member, name)
 
     def concerns(self, system: str) -> bool:
         """Return whether a system's data points may currently have to wait."""
@@ -100,7 +101,8 @@ class LeaseWait:
         if wait is None:
             return None
         for member, since in self._down.items():
-            if (member, system) in self._calls and self._may_have(member, system, datum):
+            waiting = self._timers.pending(self._over, member, system)
+            if waiting and self._may_have(member, system, datum):
                 left = max(0.0, since + wait - self._clock.seconds())
                 return (
                     f"{member} is down, and its kernel may keep the address for"
@@ -110,19 +112,16 @@ class LeaseWait:
 
     def stop(self) -> None:
         """Cancel all timers."""
-        for call in self._calls.values():
-            call.cancel()
-        self._calls.clear()
+        self._timers.stop()
 
     def _may_have(self, member: str, system: str, datum: str) -> bool:
         claims = self._roster[member].claims
         return claims is None or datum in claims.get(system, {})
 
     def _over(self, member: str, system: str) -> None:
-        del self._calls[member, system]
         self._mark(system)
 
     def _forget(self, member: str) -> None:
         self._down.pop(member, None)
-        for key in [key for key in self._calls if key[0] == member]:
-            self._calls.pop(key).cancel()
+        for name in self._waits:
+            self._timers.cancel(self._over, member, name)

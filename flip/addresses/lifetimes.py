@@ -42,7 +42,9 @@ class Lifetimes:
         self.anchors: dict[str, str] = {}
         self.unshared: set[str] = set()
         self.until = -math.inf
-        self._parted: set[str] = set()  # systems whose anchor cannot be renewed: see `look`
+        self._expiring: set[str] = (
+            set()
+        )  # systems whose anchor cannot be renewed; see `update_sharing`
         self._deadlines: defaultdict[str, dict[str, float]] = defaultdict(dict)
         self._distinct: dict[str, list[float]] = {}  # cache of sorted distinct deadlines
         self.switch(systems)
@@ -54,10 +56,10 @@ class Lifetimes:
             for name, system in systems.items()
             if system.addressing is not None
         }
-        self._pauses = {name: lease / RENEWALS for name, lease in self._leases.items()}
+        self._intervals = {name: lease / RENEWALS for name, lease in self._leases.items()}
         for name, system in systems.items():
             if system.exclusive:
-                self._pauses[name] = (system.lease - lateness(system.lease)) / GRANTED
+                self._intervals[name] = (system.lease - lateness(system.lease)) / GRANTED
         self._exclusive = {name: one.lease for name, one in systems.items() if one.exclusive}
         self.anchors = {
             name: self.anchors.get(name) or str(ANCHORS[self._rng.randrange(ANCHORS.num_addresses)])
@@ -80,23 +82,23 @@ class Lifetimes:
         """The number of data points that have a deadline."""
         return sum(map(len, self._deadlines.values()))
 
-    def look(self, now: float) -> None:
+    def update_sharing(self, now: float) -> None:
         """Decide which systems can share a lifetime; call before sending lifetimes to the kernel.
 
         An anchor cannot be renewed while the grants of one of its addresses end within a second.
         Each address then gets its own lifetime, so that the others do not expire with it.
         """
-        self._parted = {
+        self._expiring = {
             system
             for system in self.anchors
             if min(self.ends(system), default=math.inf) - now < SHORTEST
         }
 
-    def _is_apart(self, system: str) -> bool:
-        return system in self._parted or system in self.unshared
+    def _is_unshared(self, system: str) -> bool:
+        return system in self._expiring or system in self.unshared
 
     def _anchor(self, system: str) -> str | None:
-        return None if self._is_apart(system) else self.anchors.get(system)
+        return None if self._is_unshared(system) else self.anchors.get(system)
 
     def ends(self, system: str) -> set[float]:
         """Return the distinct times by which an exclusive system's addresses must expire."""
@@ -119,9 +121,9 @@ class Lifetimes:
     def _sweep(self, system: str) -> float:
         return sweep(len(self._deadlines[system]))
 
-    def pause(self, system: str) -> float:
+    def interval(self, system: str) -> float:
         """Return a system's renewal interval in seconds, or 0 if its lifetimes are infinite."""
-        return self._pauses.get(system, 0.0)
+        return self._intervals.get(system, 0.0)
 
     def exclusive(self, system: str) -> bool:
         """Return whether a system's lifetimes are derived from its grants."""
@@ -155,7 +157,7 @@ class Lifetimes:
 
     def first(self, system: str, points: Iterator[Point]) -> Point | None:
         """Return the data point whose deadline bounds a joint renewal; None: renew separately."""
-        if self._is_apart(system):
+        if self._is_unshared(system):
             return None
         if system in self.anchors or len(self._in_order(system)) <= 1:
             return next(points)

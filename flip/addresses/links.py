@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.addresses.conflicts import ConditionLog
 from flip.addresses.managed import assignment
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
@@ -45,8 +46,6 @@ class LinkMonitor:
     :param systems: the systems that use this provider, by name.
     :param recovered: called with a system whose interface has recovered, so that failures during
         the outage no longer count.
-    :param note: records an interface problem for operators, given the event kind and message.
-    :param ended: records the end of such a problem, with the same arguments.
     :param alarm: raises and clears the alarms about a bridge or bond port, and a host setting.
     """
 
@@ -58,9 +57,8 @@ class LinkMonitor:
         eligibility: Eligibility,
         recovered: Callable[[str], None],
         *,
-        note: Callable[[str, str], None],
-        ended: Callable[[str, str], None],
-        alarm: ReportAlarm = lambda code, message, subject="": None,
+        events: ConditionLog,
+        alarm: ReportAlarm,
     ) -> None:
         self._alarm = alarm
         self._systems = systems
@@ -70,8 +68,7 @@ class LinkMonitor:
         self._interfaces = {name: interfaces(system) for name, system in systems.items()}
         self._eligibility = eligibility
         self._recovered = recovered
-        self._note = note
-        self._ended = ended
+        self._events = events
         self._known: dict[str, Link] = {}
         self._initialized = False
         self._causes: dict[tuple[str, str], str] = {}  # by system and interface
@@ -108,7 +105,7 @@ class LinkMonitor:
         )
 
     def resume(self, memory: LinksMemory) -> None:
-        """Stay ineligible until the first `look`, or peers would see this node recover."""
+        """Stay ineligible until the first `evaluate`, or peers would see this node recover."""
         if self._initialized:
             return
         self._problems = {name: (problem, since) for name, problem, since in memory.problems}
@@ -119,7 +116,7 @@ class LinkMonitor:
             if system in self._systems:
                 self._update_obstacle(system, obstacle)
 
-    def look(self) -> None:
+    def evaluate(self) -> None:
         """Evaluate all interfaces from the initial snapshot and the changes reported since.
 
         The kernel's current state is not used: after a brief link flap observers get no
@@ -174,13 +171,13 @@ class LinkMonitor:
             return
         if obstacle is not None:
             self._obstacles[system] = obstacle
-            self._note("link", f"{system}: {obstacle}")
+            self._events.warn("link", f"{system}: {obstacle}")
             self._eligibility.add(ExclusionCause.SETTING, (system,), message=obstacle)
         else:
             del self._obstacles[system]
             self._eligibility.remove(ExclusionCause.SETTING, system)
             if system in self._systems:
-                self._ended("link", f"{system}: the host's settings suit its VIPs again")
+                self._events.note("link", f"{system}: the host's settings suit its VIPs again")
                 self._recovered(system)
 
     def _is_used(self, name: str) -> bool:
@@ -212,10 +209,10 @@ class LinkMonitor:
             if before is not None:
                 del self._problems[name]
                 seconds = self._clock.seconds() - since
-                self._ended("link", f"link up again: {name}, after {seconds:.1f} s")
+                self._events.note("link", f"link up again: {name}, after {seconds:.1f} s")
         elif problem != before:
             self._problems[name] = problem, since
-            self._note("link", problem)
+            self._events.warn("link", problem)
 
     def _update_eligibility(self, key: tuple[str, str], problem: str | None) -> None:
         system, interface = key
@@ -249,6 +246,6 @@ def vips_by_interface(system: System) -> list[InterfaceVips]:
     for members, config in ((plain, system.config), *groups):
         with suppress(HookFailed):  # the acquisition reports it
             if members and "interface" in config:
-                what = assignment(members, as_json(config))
-                found.setdefault((what.interface, what.macvlan), []).extend(what.addresses)
+                parsed = assignment(members, as_json(config))
+                found.setdefault((parsed.interface, parsed.macvlan), []).extend(parsed.addresses)
     return [InterfaceVips(*place, addresses) for place, addresses in found.items()]

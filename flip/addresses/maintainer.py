@@ -5,9 +5,10 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Sequence
 from errno import ETIME
+from typing import Protocol
 
 from twisted.internet.defer import Deferred, succeed
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.addresses.lifetimes import Lifetimes
@@ -16,6 +17,7 @@ from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Point
 from flip.kernel.interface import Kernel, RemoveAddress, Renewal
 from flip.log import LISTED, Logger
+from flip.timers import Timers
 
 RETRY = 0.5  # seconds before a failed renewal is retried
 EARLY = 0.05  # seconds by which the kernel may expire an address early
@@ -24,100 +26,104 @@ _RENEWAL_ERROR = "addresses: unexpected error while processing renewal results"
 _log = Logger()
 
 
+class PointObserver(Protocol):
+    """Receives what happens to the addresses of held data points."""
+
+    def announce(self, points: Sequence[ManagedPoint]) -> None:
+        """Announce data points whose addresses were added, or whose link has come up."""
+
+    def lost(self, points: Sequence[Point]) -> None:
+        """Handle data points that expired during a stall; the reconciler may acquire them again."""
+
+    def vanished(self, point: Point) -> None:
+        """Handle a data point with an address that was removed, or cannot be added again."""
+
+
 class AddressMaintainer:
     """Renews and restores the addresses that this node holds.
 
-    :param restored: called with data points whose addresses are back and must be announced.
-    :param lost: called with data points whose lifetime expired while this process was stalled. The
-        reconciler decides whether to acquire them again.
-    :param trouble: called with a description of failing renewals, or None when there are none.
-    :param refused: called with each data point that has a missing address which the kernel refuses
-        to add again.
+    :param alarm: called with a description of failing renewals, or None when there are none.
     """
 
     def __init__(
         self,
         clock: IReactorTime,
         kernel: Kernel,
-        keeping: ManagedAddresses,
+        managed: ManagedAddresses,
         lifetimes: Lifetimes,
         *,
-        restored: Callable[[Sequence[ManagedPoint]], None],
-        lost: Callable[[Sequence[Point]], None],
-        trouble: Callable[[str | None], None],
-        refused: Callable[[Point], None] = lambda point: None,
+        observer: PointObserver,
+        alarm: Callable[[str | None], None],
     ) -> None:
         self._clock = clock
         self._kernel = kernel
-        self._managed = keeping
+        self._managed = managed
         self._lifetimes = lifetimes
-        self._restored = restored
-        self._lost = lost
-        self._trouble = trouble
-        self._refused = refused
+        self._observer = observer
+        self._alarm = alarm
         self._failing: dict[Point, str] = {}
-        self._retry: IDelayedCall | None = None
+        self._timers = Timers(clock)
 
     def stop(self) -> None:
         """Cancel the pending retry."""
-        if self._retry is not None and self._retry.active():
-            self._retry.cancel()
-        self._retry = None
+        self._timers.stop()
 
     def renew(self, points: Iterable[Point]) -> Deferred[None]:
         """Renew data points in one batch, which also restores their missing addresses."""
         now = self._clock.seconds()
-        self._lifetimes.look(now)
+        self._lifetimes.update_sharing(now)
         renewed: list[tuple[ManagedPoint, int | None]] = []
         lost: list[Point] = []
         for point in points:
-            kept = self._managed.by_point.get(point)
-            if kept is None:
+            held = self._managed.by_point.get(point)
+            if held is None:
                 continue
-            if self.has_run_out(kept, now) and not self._lifetimes.exclusive(point[0]):
+            if self.has_expired(held, now) and not self._lifetimes.exclusive(point[0]):
                 lost.append(point)  # an exclusive one may be restored while its grants last
                 continue
             try:
-                renewed.append((kept, self._lifetimes.valid(point, now)))
+                renewed.append((held, self._lifetimes.valid(point, now)))
             except HookFailed:
                 continue  # too late: the kernel expires it, and the reconciler releases it
         self.expire(lost)
-        for kept, valid in renewed:
-            self._managed.part(kept)
-            kept.term = LifetimeTerm(kept.term.ends, -math.inf if valid is None else now + valid)
-        puts = [
-            kept.assignment.puts(valid, *self._lifetimes.bounds(kept.point))
-            for kept, valid in renewed
+        for held, valid in renewed:
+            self._managed.ungroup(held)
+            held.term = LifetimeTerm(held.term.ends, -math.inf if valid is None else now + valid)
+        additions = [
+            held.assignment.additions(valid, *self._lifetimes.bounds(held.point))
+            for held, valid in renewed
         ]
-        if not puts:
+        if not additions:
             return succeed(None)
-        applied = self._kernel.apply([put for some in puts for put in some])
+        applied = self._kernel.apply([addition for some in additions for addition in some])
         return applied.addCallbacks(
             lambda errors: self._renewed(errors, renewed, now),
-            lambda failure: self._broken(renewed, failure),
+            lambda failure: self._batch_failed(renewed, failure),
         ).addErrback(lambda failure: _log.failure(_RENEWAL_ERROR, failure))
 
-    def renew_together(self, kept: LifetimeGroup, first: Point) -> None:
+    def renew_group(self, group: LifetimeGroup, first: Point) -> None:
         """Renew a group of data points that share a lifetime, in one batch.
 
         :param first: the data point with the earliest deadline.
         """
         now = self._clock.seconds()
         valid, (by, anchor) = self._lifetimes.valid(first, now), self._lifetimes.bounds(first)
-        ends, term = None if valid is None else now + valid, kept.term
-        renewal = kept.renewal = kept.renewal or Renewal(
-            put for one in kept.each for put in one.assignment.puts(valid, by, anchor)
+        ends, term = None if valid is None else now + valid, group.term
+        renewal = group.renewal = group.renewal or Renewal(
+            addition
+            for one in group.each
+            for addition in one.assignment.additions(valid, by, anchor)
         )
         renewal.valid, renewal.by = valid, by
         term.asked = -math.inf if ends is None else ends
 
         def renewed(errors: Sequence[AddressError | None]) -> None:
             if any(errors):
-                for one in kept.each:
+                for one in group.each:
                     if one.term is term:
-                        self._managed.part(one)
+                        self._managed.ungroup(one)
                         one.term = LifetimeTerm(term.ends)
-                self._renewed(errors, [(one, valid) for one in kept.each], now)
+                self._renewed(errors, [(one, valid) for one in group.each], now)
             else:
                 term.ends, term.asked = ends, -math.inf
 
@@ -125,10 +131,10 @@ class AddressMaintainer:
             lambda failure: _log.failure(_RENEWAL_ERROR, failure)
         )
 
-    def is_well(self, kept: ManagedPoint, now: float) -> bool:
+    def is_intact(self, held: ManagedPoint, now: float) -> bool:
         """Return whether a data point is intact and idle, so that it can join a group renewal."""
-        idle = kept.term.asked == -math.inf and kept.point not in self._failing
-        return idle and not kept.missing and not self.has_run_out(kept, now)
+        idle = held.term.asked == -math.inf and held.point not in self._failing
+        return idle and not held.missing and not self.has_expired(held, now)
 
     def expire(self, points: Iterable[Point]) -> None:
         """Handle expired data points: ordinary ones are lost, exclusive ones wait for grants."""
@@ -136,11 +142,11 @@ class AddressMaintainer:
         for point in lost:
             self._managed.forget(point)
         if lost:
-            self._lost(lost)
+            self._observer.lost(lost)
 
-    def has_run_out(self, kept: ManagedPoint | LifetimeGroup, now: float) -> bool:
+    def has_expired(self, held: ManagedPoint | LifetimeGroup, now: float) -> bool:
         """Return whether the kernel may have expired a lifetime that was not renewed in time."""
-        return kept.term.ends is not None and now >= kept.term.ends - EARLY
+        return held.term.ends is not None and now >= held.term.ends - EARLY
 
     def _renewed(
         self,
@@ -149,67 +155,68 @@ class AddressMaintainer:
         sent_at: float,
     ) -> None:
         at = 0
-        back: list[ManagedPoint] = []
-        for kept, valid in renewed:
-            addresses = kept.assignment.addresses
+        restored: list[ManagedPoint] = []
+        for held, valid in renewed:
+            addresses = held.assignment.addresses
             own, at = errors[at : at + len(addresses)], at + len(addresses)
-            if self._managed.by_point.get(kept.point) is not kept:
+            if self._managed.by_point.get(held.point) is not held:
                 # Released in the meantime; the removal was queued behind this batch.
                 continue
-            kept.term.asked = -math.inf
+            held.term.asked = -math.inf
             if any(error and error.errno == ETIME for error in own):
-                self._roll_back(kept)
+                self._roll_back(held)
                 continue
             refused = {one: error for one, error in zip(addresses, own, strict=True) if error}
             if not refused:  # otherwise the failed address keeps its previous expiry
-                kept.term.ends = None if valid is None else sent_at + valid
-            if kept.missing - refused.keys():
-                back.append(kept)
-            self._managed.miss(kept, kept.missing & refused.keys())
+                held.term.ends = None if valid is None else sent_at + valid
+            if held.missing - refused.keys():
+                restored.append(held)
+            self._managed.set_missing(held, held.missing & refused.keys())
             if refused:
                 address, error = next(iter(refused.items()))
-                self._failing[kept.point] = f"{address}: {error}"
-                if kept.missing:
-                    self._refused(kept.point)
+                self._failing[held.point] = f"{address}: {error}"
+                if held.missing:
+                    self._observer.vanished(held.point)
             else:
-                self._failing.pop(kept.point, None)
+                self._failing.pop(held.point, None)
         self._report()
-        if back:
-            self._restored(back)
+        if restored:
+            self._observer.announce(restored)
 
-    def _roll_back(self, kept: ManagedPoint) -> None:
+    def _roll_back(self, held: ManagedPoint) -> None:
         """Remove addresses whose renewal was sent too late and may exceed the deadline.
 
         They are added again when the lease voters next extend the grants.
         """
-        self._failing.pop(kept.point, None)
-        kept.term.ends = self._clock.seconds()
-        self._managed.miss(kept, kept.assignment.addresses)
+        self._failing.pop(held.point, None)
+        held.term.ends = self._clock.seconds()
+        self._managed.set_missing(held, held.assignment.addresses)
         self._kernel.apply(
-            [RemoveAddress(address) for address in kept.assignment.addresses]
+            [RemoveAddress(address) for address in held.assignment.addresses]
         ).addErrback(
             lambda failure: _log.failure("unexpected error while rolling back addresses", failure)
         )
 
-    def _broken(self, renewed: Sequence[tuple[ManagedPoint, int | None]], failure: Failure) -> None:
-        for kept, _ in renewed:
-            kept.term.asked = -math.inf
-            self._failing[kept.point] = failure.getErrorMessage()
+    def _batch_failed(
+        self, renewed: Sequence[tuple[ManagedPoint, int | None]], failure: Failure
+    ) -> None:
+        for held, _ in renewed:
+            held.term.asked = -math.inf
+            self._failing[held.point] = failure.getErrorMessage()
         self._report()
 
     def _report(self) -> None:
         for point in [point for point in self._failing if point not in self._managed]:
             del self._failing[point]
         if not self._failing:
-            self._trouble(None)
+            self._alarm(None)
             return
         few = [f"{datum}: {why}" for (_, datum), why in list(self._failing.items())[:LISTED]]
         more = (
             f"; and {len(self._failing) - len(few)} more" if len(self._failing) > len(few) else ""
         )
-        self._trouble(f"cannot renew {'; '.join(few)}{more}")
-        if self._retry is None or not self._retry.active():
-            self._retry = self._clock.callLater(RETRY, self._try_again)
+        self._alarm(f"cannot renew {'; '.join(few)}{more}")
+        self._timers.ensure(RETRY, self._try_again)
 
     def _try_again(self) -> None:
         self.renew(list(self._failing))

@@ -28,7 +28,7 @@ from flip.kernel.interface import (
     room_for_label,
 )
 
-REMEMBERED = 10_000  # cached assignments; parsing one takes longer than applying it
+CACHE_SIZE = 10_000  # cached assignments; parsing one takes longer than applying it
 _BYTE = "(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
 _PLAIN = re.compile(r"\.".join([_BYTE] * 4))  # an IPv4 address in canonical form
 
@@ -62,7 +62,7 @@ class ManagedPoint:
 class LifetimeGroup:
     """Held data points of one system that share a lifetime and are renewed together.
 
-    :ivar whole: whether all of them are still held, and none is in `ManagedAddresses.apart`.
+    :ivar whole: whether all of them are still held, and none is in `ManagedAddresses.ungrouped`.
     :ivar renewal: the last renewal, for reuse.
     """
 
@@ -75,14 +75,14 @@ class LifetimeGroup:
 class ManagedAddresses:
     """All held data points. Each address belongs to only one: the one acquired last.
 
-    :ivar together: the groups of data points that share a lifetime, by system.
-    :ivar apart: the data points that are renewed individually, by system.
+    :ivar groups: the groups of data points that share a lifetime, by system.
+    :ivar ungrouped: the data points that are renewed individually, by system.
     :ivar incomplete: the data points that have a missing address.
     """
 
     def __init__(self) -> None:
-        self.together: defaultdict[str, list[LifetimeGroup]] = defaultdict(list)
-        self.apart: defaultdict[str, dict[Point, None]] = defaultdict(dict)
+        self.groups: defaultdict[str, list[LifetimeGroup]] = defaultdict(list)
+        self.ungrouped: defaultdict[str, dict[Point, None]] = defaultdict(dict)
         self.incomplete: set[Point] = set()
         self._points: dict[Point, ManagedPoint] = {}
         self._owners: dict[Address, Point] = {}
@@ -104,94 +104,95 @@ class ManagedAddresses:
         """The held data points, keyed by system and name."""
         return self._points
 
-    def keep(self, kept: ManagedPoint) -> None:
+    def add(self, held: ManagedPoint) -> None:
         """Track a data point as held, replacing any earlier record of it."""
-        if kept.point in self._points:
-            self.forget(kept.point)
-        self.apart[kept.point[0]][kept.point] = None
-        self._points[kept.point] = kept
-        for address in kept.assignment.addresses:
-            self._owners[address] = kept.point
+        if held.point in self._points:
+            self.forget(held.point)
+        self.ungrouped[held.point[0]][held.point] = None
+        self._points[held.point] = held
+        for address in held.assignment.addresses:
+            self._owners[address] = held.point
 
     def forget(self, point: Point) -> None:
         """Stop tracking a data point."""
-        kept = self._points.pop(point, None)
-        if kept is not None:
-            self._leave(kept)
-            self.apart[point[0]].pop(point, None)
-            self.incomplete.discard(point)
-        for address in kept.assignment.addresses if kept is not None else ():
+        held = self._points.pop(point, None)
+        if held is None:
+            return
+        self._leave(held)
+        self.ungrouped[point[0]].pop(point, None)
+        self.incomplete.discard(point)
+        for address in held.assignment.addresses:
             if self._owners.get(address) == point:
                 del self._owners[address]
 
-    def miss(self, kept: ManagedPoint, addresses: Iterable[Address]) -> None:
+    def set_missing(self, held: ManagedPoint, addresses: Iterable[Address]) -> None:
         """Set which of a data point's addresses are missing."""
-        kept.missing = frozenset(addresses)
-        if kept.missing:
-            self.part(kept)
-            self.incomplete.add(kept.point)
+        held.missing = frozenset(addresses)
+        if held.missing:
+            self.ungroup(held)
+            self.incomplete.add(held.point)
         else:
-            self.incomplete.discard(kept.point)
+            self.incomplete.discard(held.point)
 
     def join(self, system: str, each: tuple[ManagedPoint, ...]) -> LifetimeGroup:
         """Group data points under one lifetime, the earliest of theirs."""
         ends = [one.term.ends for one in each if one.term.ends is not None]
-        joined = LifetimeGroup(each, LifetimeTerm(min(ends, default=None)))
+        group = LifetimeGroup(each, LifetimeTerm(min(ends, default=None)))
         for one in each:
             self._leave(one)
-            one.term = joined.term
-            self.apart[system].pop(one.point, None)
-        self.together[system].append(joined)
-        return joined
+            one.term = group.term
+            self.ungrouped[system].pop(one.point, None)
+        self.groups[system].append(group)
+        return group
 
     def merge(self, system: str) -> None:
         """Merge all groups of a system into one, with the earliest of their lifetimes."""
-        parts = self.together[system]
-        ends = [part.term.ends for part in parts if part.term.ends is not None]
+        groups = self.groups[system]
+        ends = [group.term.ends for group in groups if group.term.ends is not None]
         merged = LifetimeGroup(
-            tuple(chain(*(part.each for part in parts))), LifetimeTerm(min(ends, default=None))
+            tuple(chain(*(group.each for group in groups))), LifetimeTerm(min(ends, default=None))
         )
         for one in merged.each:
             one.term = merged.term
-        puts = [part.renewal.puts for part in parts if part.renewal is not None]
-        if len(puts) == len(parts):
-            merged.renewal = Renewal(chain(*puts))
-        self.together[system] = [merged]
+        additions = [group.renewal.puts for group in groups if group.renewal is not None]
+        if len(additions) == len(groups):
+            merged.renewal = Renewal(chain(*additions))
+        self.groups[system] = [merged]
 
-    def rest(self, joined: LifetimeGroup) -> LifetimeGroup | None:
+    def remainder(self, group: LifetimeGroup) -> LifetimeGroup | None:
         """Return a group without its released and separated data points, or None if empty."""
-        apart = self.apart[joined.each[0].point[0]]
-        each = (one for one in joined.each if self._points.get(one.point) is one)
-        left = tuple(one for one in each if one.point not in apart)
-        return LifetimeGroup(left, joined.term) if left else None
+        ungrouped = self.ungrouped[group.each[0].point[0]]
+        each = (one for one in group.each if self._points.get(one.point) is one)
+        left = tuple(one for one in each if one.point not in ungrouped)
+        return LifetimeGroup(left, group.term) if left else None
 
-    def part(self, kept: ManagedPoint) -> None:
+    def ungroup(self, held: ManagedPoint) -> None:
         """Take a data point out of its group, to be renewed individually."""
-        self._leave(kept)
-        self.apart[kept.point[0]][kept.point] = None
+        self._leave(held)
+        self.ungrouped[held.point[0]][held.point] = None
 
-    def _leave(self, kept: ManagedPoint) -> None:
-        for joined in self.together[kept.point[0]]:
-            if joined.term is kept.term:
-                joined.whole = False
+    def _leave(self, held: ManagedPoint) -> None:
+        for group in self.groups[held.point[0]]:
+            if group.term is held.term:
+                group.whole = False
 
     def owner(self, address: Address) -> ManagedPoint | None:
         """Return the held data point that an address belongs to, or None."""
         point = self._owners.get(address)
         return None if point is None else self._points.get(point)
 
-    def amiss(self, there: Mapping[Address, Assigned]) -> set[Point]:
+    def unusable(self, there: Mapping[Address, Assigned]) -> set[Point]:
         """Return the data points that have an address which is absent or does not answer."""
         found = zip(self._owners.values(), map(there.get, self._owners), strict=True)
         return {point for point, assigned in found if assigned is None or not assigned.serving}
 
-    def lasts(self, address: Address, now: float) -> bool:
+    def is_valid(self, address: Address, now: float) -> bool:
         """Return whether an address is held and cannot have expired by `now`.
 
         After a stall of this process, a peer may long since have taken the address over.
         """
-        kept = self.owner(address)
-        return kept is not None and (kept.term.ends is None or now < kept.term.ends)
+        held = self.owner(address)
+        return held is not None and (held.term.ends is None or now < held.term.ends)
 
 
 class Assignment(NamedTuple):
@@ -217,7 +218,9 @@ class Assignment(NamedTuple):
         """The addresses to probe: on the parent, because a frame from a macvlan moves its MAC."""
         return [address._replace(interface=self.interface) for address in self.addresses]
 
-    def puts(self, valid: int | None, by: float | None, anchor: str | None) -> list[AddAddress]:
+    def additions(
+        self, valid: int | None, by: float | None, anchor: str | None
+    ) -> list[AddAddress]:
         """Return the changes that add or renew all addresses, to expire no later than `by`."""
         return [
             AddAddress(
@@ -241,7 +244,7 @@ class _Place(NamedTuple):
     macvlan: Macvlan | None
 
 
-@lru_cache(maxsize=REMEMBERED)
+@lru_cache(maxsize=CACHE_SIZE)
 def assignment(members: tuple[str, ...], config: str) -> Assignment:
     """Parse a data point's members and config into an `Assignment`.
 

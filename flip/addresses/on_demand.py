@@ -3,49 +3,165 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.managed import with_addresses
 from flip.alarms import ReportAlarm
 from flip.config import Config
+from flip.errors import HookFailed
+from flip.guard.interface import Guard
 from flip.journal.journal import Journal
 from flip.kernel.interface import Kernel
+from flip.membership.service import Membership
+from flip.programs.call import HookCall, HookResult, no_executable
 from flip.programs.hooks import Hook
+from flip.programs.runner import HookProcesses, Provider
+from flip.reconciler.reconciler import Reconciler
+from flip.reconciler.restart_ticket import MutedVips
 
 if TYPE_CHECKING:
+    from flip.addresses.conflicts import ConditionLog
+    from flip.addresses.host import HostAddresses
+    from flip.addresses.provider import Results
     from flip.addresses.service import AddressService
 
 
-def address_service(
-    clock: IReactorTime,
-    kernel: Callable[[], Kernel] | None,
-    rng: random.Random,
-    journal: Journal,
-    note: Callable[[str, str], None],
-    ended: Callable[[str, str], None],
-    trouble: ReportAlarm,
-    config: Config,
-    hooks: Mapping[str, Mapping[str, Hook]],
-) -> AddressService | None:
-    """Return the provider, or None if no system uses it and no previous run has left addresses."""
-    held, systems = journal.held(), with_addresses(config, hooks)
-    provided = {one.config for one in held if Hook.of_record(one.down).provided}
-    if kernel is None or not (systems or provided):
-        return None
-    from flip.addresses.service import AddressService
+class OnDemandAddresses:
+    """The address provider of a node, from the first configuration that needs one.
 
-    return AddressService(
-        clock,
-        kernel(),
-        systems,
-        {(one.system, one.datum) for one in held},
-        rng=rng,
-        together=journal.batch,
-        note=note,
-        ended=ended,
-        trouble=trouble,
-        configs=provided,
-    )
+    The reconciler and the provider call each other, so the provider has two halves. `prepare`
+    builds the one that the reconciler calls, and `start` or `switched` the one that calls it.
+
+    :param kernel: connects to the host's network stack; None if this node cannot manage addresses.
+    :param processes: runs the hooks that are programs.
+    :ivar dispatcher: runs all hooks, for the reconciler.
+    :ivar service: None until a configuration has needed the provider.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        kernel: Callable[[], Kernel] | None,
+        rng: random.Random,
+        journal: Journal,
+        processes: HookProcesses,
+        *,
+        events: ConditionLog,
+        alarm: ReportAlarm,
+    ) -> None:
+        self.dispatcher = HookDispatcher(processes)
+        self.service: AddressService | None = None
+        self._clock = clock
+        self._kernel = kernel
+        self._rng = rng
+        self._journal = journal
+        self._events = events
+        self._alarm = alarm
+        self._host: HostAddresses | None = None
+        self._configs: set[str] = set()  # of the addresses that the journal records
+
+    def prepare(self, config: Config, hooks: Mapping[str, Mapping[str, Hook]]) -> Guard | None:
+        """Apply a configuration before the reconciler does, and return the guard for VIPs, if any.
+
+        The provider is needed if a system uses it, or if a previous run has left addresses.
+        """
+        systems = with_addresses(config, hooks)
+        if self.service is not None:
+            self.service.switch(config, systems)
+            return self.service.guard
+        held = self._journal.held()
+        self._configs = {one.config for one in held if Hook.of_record(one.down).provided}
+        if self._kernel is None or not (systems or self._configs):
+            return None
+        from flip.addresses.host import HostAddresses
+
+        self._host = HostAddresses(
+            self._clock,
+            self._kernel(),
+            systems,
+            {(one.system, one.datum) for one in held},
+            rng=self._rng,
+            batch=self._journal.batch,
+            alarm=self._alarm,
+        )
+        self.dispatcher.provider = self._host.provider
+        return self._host.guard
+
+    def start(
+        self,
+        config: Config,
+        reconciler: Reconciler,
+        membership: Membership,
+        anchors: Mapping[str, str],
+        muted: MutedVips | None,
+    ) -> None:
+        """Start the provider, if `prepare` has found it needed; see `AddressService.resume`."""
+        if self._host is None:
+            return
+        from flip.addresses.service import AddressService
+
+        self.service = AddressService(
+            self._clock,
+            self._host,
+            config,
+            reconciler,
+            membership.roster,
+            protocol=membership.protocol,
+            rng=self._rng,
+            events=self._events,
+            alarm=self._alarm,
+            configs=self._configs,
+        )
+        self.service.resume(anchors, muted)
+        self.service.start()
+
+    def switched(self, config: Config, reconciler: Reconciler, membership: Membership) -> None:
+        """Finish a configuration change, after the reconciler has applied it."""
+        if self.service is None:
+            self.start(config, reconciler, membership, {}, None)
+        else:
+            self.service.switched()
+
+    def stop(self) -> None:
+        """Stop the provider, if there is one."""
+        if self.service is not None:
+            self.service.stop()
+
+
+class HookDispatcher:
+    """A `flip.programs.runner.HookProcesses` that routes provider calls to a provider.
+
+    :ivar provider: None while no system of this node needs one.
+    """
+
+    def __init__(self, processes: HookProcesses, provider: Provider | None = None) -> None:
+        self.provider = provider
+        self._processes = processes
+
+    def run(self, call: HookCall) -> Deferred[HookResult]:
+        """Run a call with the provider or as a process; fail with `HookFailed`."""
+        if call.hook.provided and self.provider is not None:
+            return self.provider.run(call)
+        return self._processes.run(call)
+
+    def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:
+        """Run several calls with the provider."""
+        if self.provider is None:
+            return succeed([HookFailed(no_executable(call), clean=True) for call in calls])
+        return self.provider.run_all(calls)
+
+    def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
+        """Return the provider's data points that may be missing."""
+        return list(data) if self.provider is None else self.provider.doubtful(system, data)
+
+    def end_former(self) -> None:
+        """Kill the hook processes that a previous run left behind."""
+        self._processes.end_former()
+
+    def end_all(self) -> Deferred[None]:
+        """Terminate running hook processes; the provider starts none."""
+        return self._processes.end_all()

@@ -13,16 +13,17 @@ from itertools import islice
 from random import Random
 
 from twisted.internet.defer import Deferred, FirstError, gatherResults
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.addresses.neighbours import NeighbourCheck
 from flip.errors import AddressError
 from flip.kernel.interface import Address, AnnouncementKind, Kernel, Macvlan, is_macvlan
 from flip.log import Logger
+from flip.timers import Timers
 
 ROUNDS = 2  # probes per address and check
 AT_ONCE, ROUTINE = 20, 5  # addresses per check, and the share of those that nothing waits for
+NEIGHBOURS = 8  # asked together
 PAUSE = 0.2  # minimum seconds between two checks
 # Seconds between routine checks. The variation separates two owners that have both muted an
 # address: the first to find it unanswered resumes, and the other then finds that owner.
@@ -30,9 +31,72 @@ IDLE = (1.0, 2.0)
 FRESH = 1.0  # seconds after which a round proves nothing, because this process has stalled
 SILENT = 3  # consecutive checks that another owner must miss, because packets get lost
 DEAF = 2  # consecutive checks without a neighbour's answer before the kernel's requests are muted
-QUIET = 60.0  # minimum seconds between two logged failures
+LOG_INTERVAL = 60.0  # minimum seconds between two logged failures
 
 _log = Logger()
+
+
+class NeighbourCheck:
+    """Tests whether a link works in both directions, by asking neighbours for their own addresses.
+
+    The neighbours are its gateways, the peers, and the hosts in the kernel's cache.
+
+    :param peers: returns the IPs of the other servers.
+    :param is_vip: returns whether an IP is a VIP, which must not appear as a request's source.
+    """
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        interface: str,
+        peers: Callable[[], Collection[str]],
+        is_vip: Callable[[str], bool],
+    ) -> None:
+        self._kernel = kernel
+        self._interface = interface
+        self._peers = peers
+        self._is_vip = is_vip
+        self._responder: str | None = None
+        self._asked: dict[str, None] = {}  # in the order in which they were last asked
+
+    async def ask(self) -> bool:
+        """Return whether a neighbour answers now; the last one that did is asked alone.
+
+        :raises AddressError: the neighbours cannot be listed or asked.
+        """
+        responder, self._responder = self._responder, None
+        ips = await self._next() if responder is None else [responder]
+        sources = self._sources()
+        asked = {ip: self._request(ip, sources) for ip in ips if ":" not in ip or 6 in sources}
+        macs = await gatherResults(list(asked.values()), consumeErrors=True)
+        self._responder = next((ip for ip, mac in zip(asked, macs, strict=True) if mac), None)
+        return self._responder is not None
+
+    async def _next(self) -> list[str]:
+        """Return the neighbours that have not been asked for the longest time, new ones first."""
+        known = dict.fromkeys([*await self._kernel.neighbours_on(self._interface), *self._peers()])
+        new = [ip for ip in known if ip not in self._asked and not self._kernel.places(ip)]
+        order = [*new, *(ip for ip in self._asked if ip in known)]
+        self._asked = dict.fromkeys([*order[NEIGHBOURS:], *order[:NEIGHBOURS]])
+        return order[:NEIGHBOURS]
+
+    def _sources(self) -> dict[int, str]:
+        """Return one of the host's own IPs on the link for each IP version, link-local if any."""
+        own = [
+            address
+            for address, assigned in self._kernel.addresses().items()
+            if address.interface == self._interface
+            and assigned.serving
+            and not (assigned.marked or self._is_vip(address.ip))
+        ]
+        own.sort(key=lambda address: not address.ip.startswith("fe80:"))
+        return {address.version: address.ip for address in reversed(own)}
+
+    def _request(self, ip: str, sources: dict[int, str]) -> Deferred[str | None]:
+        # A neighbour that is just configuring its address takes a request without a source for a
+        # conflict. IPv6 always has a link-local source; for IPv4, there may be no alternative.
+        neighbour = Address(self._interface, ip, 128 if ":" in ip else 32)
+        return self._kernel.probe(neighbour, sources.get(neighbour.version))
 
 
 class PassiveLink:
@@ -68,12 +132,12 @@ class PassiveLink:
         self._urgent: dict[Address, None] = {}
         self._routine: dict[Address, None] = {}  # the rest of the current pass over all addresses
         self._answered: set[Address] = set()  # by another host, since the check began
-        self._calm = 0  # consecutive checks of contested addresses without any answer
+        self._unanswered_checks = 0  # consecutive checks of contested addresses without any answer
         self._unheard = 0  # consecutive checks without a neighbour's answer
         self._earliest = clock.seconds()  # start of the next check
-        self._reported = -QUIET
-        self._stopped = False
-        self._call: IDelayedCall | None = clock.callLater(0, self._begin)  # None during a check
+        self._reported = -LOG_INTERVAL
+        self._timers = Timers(clock)
+        self._timers.start(0, self._begin)
 
     def announce(self, address: Address, kinds: Iterable[AnnouncementKind]) -> None:
         """Announce an address as soon as a check allows it."""
@@ -87,11 +151,11 @@ class PassiveLink:
 
     def contest(self, address: Address) -> None:
         """Record that another host has answered for an address, or has announced it."""
-        if self._stopped:
+        if self._timers.stopped:
             return
         first, new = not self.contested, address not in self.contested
         self._answered.add(address)
-        self.contested[address] = self._calm = 0
+        self.contested[address] = self._unanswered_checks = 0
         if first:  # a host that took over one address has probably taken over the others
             self.hasten(one for one in self._vips() if one != address)
         if new:
@@ -104,25 +168,21 @@ class PassiveLink:
     def hasten(self, addresses: Iterable[Address]) -> None:
         """Check these addresses before the others."""
         self._urgent.update(dict.fromkeys(addresses))
-        if self._urgent and self._call is not None and self._call.getTime() > self._earliest:
-            self._call.reset(max(0.0, self._earliest - self._clock.seconds()))
+        if self._urgent and self._timers.pending(self._begin):  # no check is running
+            self._timers.by(self._earliest, self._begin)
 
     def stop(self) -> None:
         """Stop checking, and discard what is waiting."""
-        self._stopped = True
-        if self._call is not None:
-            self._call.cancel()
-            self._call = None
+        self._timers.stop()
 
     def _begin(self) -> None:
-        self._call = None
         Deferred.fromCoroutine(self._check()).addErrback(
             lambda failure: _log.failure("unexpected error while probing without quorum", failure)
         ).addCallback(lambda _: self._schedule())
 
     def _schedule(self) -> None:
-        if not self._stopped:
-            self._call = self._clock.callLater(self._rng.uniform(*IDLE), self._begin)
+        if not self._timers.stopped:
+            self._timers.start(self._rng.uniform(*IDLE), self._begin)
             self.hasten(())
 
     async def _check(self) -> None:
@@ -136,12 +196,12 @@ class PassiveLink:
         heard = True
         for _ in range(ROUNDS if batch else 0):
             heard &= await self._round([one for one in batch if one not in self._answered])
-            if self._stopped:
+            if self._timers.stopped:
                 return
         if batch:
             self._set_unheard(0 if heard else self._unheard + 1)
             silent = [one for one in batch if one not in self._answered]
-            self._count_silence(silent)
+            self._count_misses(silent)
             self._send(silent if heard else ())
         for address in batch:
             self._refreshes.pop(address, None)
@@ -187,22 +247,24 @@ class PassiveLink:
             self.deaf = not self.deaf
             self._changed()
 
-    def _count_silence(self, silent: Iterable[Address]) -> None:
+    def _count_misses(self, silent: Iterable[Address]) -> None:
         """End the contests whose other owner has been silent for long enough."""
         missed = [address for address in silent if address in self.contested]
         if missed and not self._answered:
-            self._calm += 1
+            self._unanswered_checks += 1
         for address in missed:
             self.contested[address] += 1
         # If no host answers for any address, the first few checks count for all the others.
-        ended = [one for one in missed if max(self.contested[one], self._calm) >= SILENT]
+        ended = [
+            one for one in missed if max(self.contested[one], self._unanswered_checks) >= SILENT
+        ]
         for address in ended:
             del self.contested[address]
             self._announcements[address] = set(AnnouncementKind)  # neighbours still use that host
         self._urgent = dict.fromkeys(one for one in missed if one in self.contested) | self._urgent
         if ended:
             self._changed()
-            if self._calm == SILENT:
+            if self._unanswered_checks == SILENT:
                 self.hasten(self.contested)
             if not self.contested:
                 self.hasten(self._announcements)
@@ -231,7 +293,7 @@ class PassiveLink:
             failure = failure.value.subFailure
         failure.trap(AddressError)
         now = self._clock.seconds()
-        if not self._stopped and now - self._reported >= QUIET:
+        if not self._timers.stopped and now - self._reported >= LOG_INTERVAL:
             self._reported = now
             _log.error(
                 "cannot probe or announce on {interface}, so neighbours may not find this node's"

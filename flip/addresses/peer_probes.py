@@ -7,17 +7,23 @@ which link. `flip.addresses.verifier` is the peer's side, and `flip.addresses.re
 from __future__ import annotations
 
 from collections import Counter, OrderedDict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
 from itertools import count, islice
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
-from flip.addresses.conflicts import AFTERWARDS, AT_ONCE
+from flip.addresses.conflicts import AT_ONCE, PROBE_DELAY
 from flip.addresses.managed import ManagedAddresses
-from flip.addresses.probe_rounds import Question, Round, Vip
-from flip.addresses.resolution import MISSES, Evidence, RoundOutcome, control_for, source_for
+from flip.addresses.resolution import (
+    MISSES,
+    Evidence,
+    RoundOutcome,
+    control_for,
+    outcome,
+    source_for,
+)
 from flip.addresses.verifier import OwnAddresses, Verifier, is_probed
 from flip.config import Config, System
 from flip.guard.interface import Point
@@ -26,13 +32,92 @@ from flip.kernel.netlink.rtnetlink import pack
 from flip.membership.datagram import GossipProtocol
 from flip.membership.roster import NO_CLAIMS, Change, Roster, State
 from flip.process.memories import Memory
+from flip.timers import Timers
 from flip.wire.claims import Phase, differing
 from flip.wire.messages import PEER_PROBES, ProbeReport, ProbeRequest
 
 STEPS = 6  # steps of the sweep from the start of one pass to the next, at least
 REMEMBERED = 100  # findings of each kind that survive a restart; the others are found again
+LIMIT = 0.5  # seconds for a round: the request, the peer's probes of 0.2 s, and its report
 Findings = dict[Point, dict[Address, float]]
 T = TypeVar("T")
+
+
+class Vip(NamedTuple):
+    """One address of a held data point."""
+
+    point: Point
+    address: Address
+
+
+class Question(NamedTuple):
+    """What one peer is asked to probe.
+
+    :ivar interface: the owner's link; the parent if the VIPs have a virtual MAC.
+    :ivar control: one of the owner's own IPs on that link, if it has any.
+    """
+
+    peer: str
+    interface: str
+    vips: tuple[Vip, ...]
+    control: str | None
+
+
+class Round:
+    """Collects the reports, and the requests that the owner's host receives meanwhile.
+
+    A hypervisor or a router can answer for the control without the owner's host being involved. The
+    control therefore counts only if the peer's request has arrived on the owner's link.
+
+    :param questions: by nonce.
+    """
+
+    def __init__(self, kernel: Kernel, questions: Mapping[int, Question]) -> None:
+        self.questions = questions
+        self._kernel = kernel
+        self._reports: dict[int, ProbeReport] = {}
+        self._arrived: set[tuple[str, bytes, bytes]] = set()
+        kernel.hear_requests(lambda interface, mac, ip: self._arrived.add((interface, mac, ip)))
+
+    def stop(self) -> None:
+        """Stop listening."""
+        self._kernel.hear_requests(None)
+
+    def report(self, peer: str, report: ProbeReport) -> bool:
+        """Store a report if it answers a question, and return whether it was the last one."""
+        asked = self.questions.get(report.nonce)
+        if (
+            asked
+            and asked.peer == peer
+            and len(report.macs) == len(asked.vips) + bool(asked.control)
+        ):
+            self._reports[report.nonce] = report
+            return len(self._reports) == len(self.questions)
+        return False
+
+    def outcomes(self) -> Iterator[tuple[Question, Vip, RoundOutcome]]:
+        """Yield what the round shows about each VIP."""
+        for nonce, asked in self.questions.items():
+            report = self._reports.get(nonce)
+            for at, vip in enumerate(asked.vips):
+                if report is None:
+                    yield asked, vip, RoundOutcome.UNKNOWN
+                    continue
+                own = self._macs((asked.interface, vip.address.interface))
+                controlled = self._controlled(asked, vip.address, report)
+                yield asked, vip, outcome(report.macs[at], own, controlled=controlled)
+
+    def _controlled(self, asked: Question, vip: Address, report: ProbeReport) -> bool:
+        if asked.control is None or report.macs[-1] not in self._macs(self._kernel.links()):
+            return False
+        # A control of the other IP version does not show that the link carries such a request.
+        alike = (":" in asked.control) == (vip.version == 6)
+        ips = (asked.control,) if alike else (asked.control, vip.ip)
+        return all((asked.interface, report.asker, pack(ip)) in self._arrived for ip in ips)
+
+    def _macs(self, interfaces: Iterable[str]) -> set[bytes]:
+        links = self._kernel.links()
+        return {links[name].mac for name in interfaces if name in links} - {b""}
 
 
 class PeerProbesMemory(Memory, frozen=True):
@@ -56,7 +141,11 @@ class PeerProbes:
         clock: IReactorTime,
         kernel: Kernel,
         roster: Roster,
+        protocol: GossipProtocol,
+        config: Config,
+        systems: Mapping[str, System],
         managed: ManagedAddresses,
+        *,
         configured: Callable[[str, str], tuple[tuple[str, ...], str]],
         serves: Callable[[Address], bool],
     ) -> None:
@@ -70,29 +159,29 @@ class PeerProbes:
         self._managed = managed
         self._configured = configured
         self._serves = serves
-        self._protocol: GossipProtocol | None = None  # None while not running
+        self._protocol = protocol
         self._evidence: dict[Point, dict[Address, Evidence]] = {}
         self._due: OrderedDict[Point, None] = OrderedDict()  # in the order in which to probe them
         self._again: list[Vip] = []  # first in the next round
         self._unswept: Iterator[Point] = iter(())
         self._steps = 0  # since the pass began
-        self._turns: Counter[tuple[str, str]] = Counter()  # picks the peer, by system and link
+        self._rotation: Counter[tuple[str, str]] = Counter()  # picks the peer, by system and link
         self._round: Round | None = None
-        self._call: IDelayedCall | None = None
+        self._timers = Timers(clock)
+        self.switch(config, systems)
 
-    def start(self, protocol: GossipProtocol) -> None:
-        """Start asking and answering; call `switch` first."""
-        self._protocol = protocol
-        verifier = Verifier(
-            self._kernel, lambda: self._systems, self._configured, self._own_on, protocol.send
-        )
-        protocol.answers |= {ProbeRequest: verifier.requested, ProbeReport: self._report}
+    def start(self) -> None:
+        """Start asking and answering."""
+        self._protocol.answers |= {ProbeRequest: self._requested, ProbeReport: self._report}
         self._roster.subscribe(self._changed)
 
     def switch(self, config: Config, systems: Mapping[str, System]) -> None:
         """Apply a new configuration, and forget what it no longer has verified."""
         self._own = OwnAddresses(self._kernel, config)
         self._systems = {name: one for name, one in systems.items() if is_probed(one)}
+        self._verifier = Verifier(
+            self._kernel, self._systems, self._configured, self._own, self._protocol.send
+        )
         self._peers = {}
         for name in self._systems.keys() & config.systems.keys():
             # Each owner starts with its successor, which spreads the work.
@@ -105,14 +194,12 @@ class PeerProbes:
 
     def stop(self) -> None:
         """Stop asking and answering."""
-        if self._protocol is not None:
-            del self._protocol.answers[ProbeRequest], self._protocol.answers[ProbeReport]
-            self._protocol = None
+        self._timers.stop()
+        for kind in (ProbeRequest, ProbeReport):
+            self._protocol.answers.pop(kind, None)
         if self._round is not None:
             self._round.stop()
             self._round = None
-        if self._call is not None and self._call.active():
-            self._call.cancel()
 
     def memory(self) -> PeerProbesMemory:
         """Return the findings."""
@@ -151,8 +238,8 @@ class PeerProbes:
         self._due.update(dict.fromkeys(points))
         self._ask()
 
-    def _own_on(self, interface: str) -> list[Address]:
-        return self._own.on(interface)
+    def _requested(self, owner: str, request: ProbeRequest) -> None:
+        self._verifier.requested(owner, request)
 
     def _phase(self, point: Point) -> Phase | None:
         claims = self._roster[self._roster.me].claims or NO_CLAIMS
@@ -162,7 +249,7 @@ class PeerProbes:
         """Forget what this node releases, and schedule what it has acquired."""
         if change.member != self._roster.me or change.claims is change.claims_before:
             return
-        if change.claims is None or self._protocol is None:
+        if change.claims is None or self._timers.stopped:
             return
         for name in self._peers:
             now = change.claims.get(name, {})
@@ -172,8 +259,8 @@ class PeerProbes:
                     self._due[name, datum] = None
                 elif phase in (None, Phase.RELEASING):
                     self._forget((name, datum))
-        if self._due and self._round is None and not (self._call and self._call.active()):
-            self._call = self._clock.callLater(AFTERWARDS, self._ask)
+        if self._due and self._round is None:
+            self._timers.ensure(PROBE_DELAY, self._ask)
 
     def _forget(self, point: Point) -> None:
         for known in (self.verified, self.unanswered, self._evidence, self._due):
@@ -181,27 +268,27 @@ class PeerProbes:
 
     def _prune(self, point: Point) -> None:
         """Forget a data point whose addresses have moved, or whose link no longer has ARP."""
-        kept = self._managed.by_point.get(point)
-        if kept is None:
+        held = self._managed.by_point.get(point)
+        if held is None:
             return  # it is being added again, or its claim is about to end
-        link = self._kernel.links().get(kept.assignment.interface)
+        link = self._kernel.links().get(held.assignment.interface)
         known = (*self.verified.get(point, ()), *self._evidence.get(point, ()))
-        if not can_probe(link) or any(one not in kept.assignment.addresses for one in known):
+        if not can_probe(link) or any(one not in held.assignment.addresses for one in known):
             self._forget(point)
 
     def _should_answer(self, vip: Vip) -> bool:
         point, address = vip
-        kept = self._managed.owner(address)
-        if kept is None or kept.point != point or address in kept.missing:
+        held = self._managed.owner(address)
+        if held is None or held.point != point or address in held.missing:
             return False
-        link = self._kernel.links().get(kept.assignment.interface)
+        link = self._kernel.links().get(held.assignment.interface)
         return (
             point[0] in self._peers
             and self._phase(point) is Phase.HELD
             and link is not None
             and link.up
             and can_probe(link)
-            and self._managed.lasts(address, self._clock.seconds())
+            and self._managed.is_valid(address, self._clock.seconds())
             and self._serves(address)
         )
 
@@ -214,7 +301,7 @@ class PeerProbes:
             and (record := self._roster[id].record) is not None
             and record.features & PEER_PROBES
         ]
-        return able[self._turns[system, interface] % len(able)] if able else None
+        return able[self._rotation[system, interface] % len(able)] if able else None
 
     def _next(self) -> Iterator[Vip]:
         """Yield the addresses to probe, and take them off the queue."""
@@ -224,15 +311,15 @@ class PeerProbes:
                 continue
             point, _ = self._due.popitem(last=False)
             self._prune(point)
-            if (kept := self._managed.by_point.get(point)) is not None:
-                self._again = [Vip(point, address) for address in kept.assignment.addresses]
+            if (held := self._managed.by_point.get(point)) is not None:
+                self._again = [Vip(point, address) for address in held.assignment.addresses]
 
     def _questions(self) -> Iterator[Question]:
-        own, peer_for = cache(self._own_on), cache(self._peer)
+        own, peer_for = cache(self._own.on), cache(self._peer)
         alike: dict[tuple[str, str, str | None, object], dict[Vip, None]] = {}
         for vip in self._next():
-            system, kept = vip.point[0], self._managed.by_point.get(vip.point)
-            interface = "" if kept is None else kept.assignment.interface
+            system, held = vip.point[0], self._managed.by_point.get(vip.point)
+            interface = "" if held is None else held.assignment.interface
             if (peer := peer_for(system, interface)) is not None and self._should_answer(vip):
                 control = control_for(vip.address.ip, own(interface))
                 # The peer asks for all VIPs of one question from the same source.
@@ -245,12 +332,13 @@ class PeerProbes:
             yield Question(peer, interface, tuple(vips), control)
 
     def _ask(self) -> None:
-        if self._round is not None or self._protocol is None:
+        if self._round is not None or self._timers.stopped:
             return
         questions = {next(self._nonces): asked for asked in self._questions()}
         if not questions:
             return
-        self._round = Round(self._clock, self._kernel, questions, self._reported, self._end)
+        self._timers.start(LIMIT, self._end)
+        self._round = Round(self._kernel, questions)
         for nonce, asked in questions.items():
             name, datum = asked.vips[0].point
             if datum in self._systems[name].points:  # otherwise it is about to be released
@@ -261,23 +349,19 @@ class PeerProbes:
                 self._protocol.send(asked.peer, request)
 
     def _report(self, peer: str, report: ProbeReport) -> None:
-        if self._round is not None:
-            self._round.report(peer, report)
-
-    def _reported(self) -> None:
-        """End the round now if all is well; otherwise its timer paces the next one."""
-        outcomes = () if self._round is None else self._round.outcomes()
-        if not (self._due or self._again) and all(
-            one is RoundOutcome.ANSWERED for *_, one in outcomes
-        ):
+        """Store a report, and end the round if all is well; otherwise its timer paces the next."""
+        if self._round is None or not self._round.report(peer, report) or self._due or self._again:
+            return
+        if all(one is RoundOutcome.ANSWERED for *_, one in self._round.outcomes()):
             self._end()
 
     def _end(self) -> None:
         ended, self._round = self._round, None
         if ended is None:
             return
+        self._timers.cancel(self._end)
         ended.stop()
-        again, turns = [], set()
+        again, rotated = [], set()
         for asked, vip, found in ended.outcomes():
             if not self._should_answer(vip):
                 continue
@@ -286,8 +370,8 @@ class PeerProbes:
                 again.append(vip)
             # Halfway to the alarm, a second peer takes over, in case the fault is the first one's.
             if found is RoundOutcome.UNKNOWN or evidence == Evidence(MISSES // 2):
-                turns.add((vip.point[0], asked.interface))
-        self._turns.update(turns)
+                rotated.add((vip.point[0], asked.interface))
+        self._rotation.update(rotated)
         self._again[:0] = again
         self._ask()
 

@@ -11,13 +11,13 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from errno import ENODEV, ETIME
+from typing import Protocol
 
-from twisted.internet.defer import Deferred, succeed
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
-from flip.addresses.announcer import Announcer
 from flip.addresses.detection import NOWHERE
 from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.managed import (
@@ -33,12 +33,16 @@ from flip.guard.interface import Point
 from flip.kernel.capabilities import marks
 from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress, is_copy, is_link_local
 from flip.log import Logger
-from flip.programs.call import HookCall, HookResult, no_executable
-from flip.programs.runner import HookProcesses, Provider
+from flip.programs.call import HookCall, HookResult
+from flip.timers import Timers
 
 Results = list[HookResult | HookFailed]
 
 _log = Logger()
+
+
+class _Announcer(Protocol):
+    def announce(self, points: Sequence[ManagedPoint]) -> None: ...
 
 
 class _Batch:
@@ -78,8 +82,8 @@ class AddressProvider:
     """A `flip.programs.runner.Provider` that adds and removes the addresses of data points.
 
     :param recorded: the data points that the previous run held, according to the journal.
-    :param together: returns a context in which the journal writes of many results become one.
-    :param taken: called with newly acquired data points.
+    :param batch: returns a context in which the journal writes of many results become one.
+    :param acquired: called with newly acquired data points.
     :param config_of: returns the config of a call, with the detected interface if it names none.
     :ivar ready: whether the kernel is available. Calls are queued until `open`.
     :ivar cohosts: `flip.reconciler.cohosts.Cohosts.configs`.
@@ -89,31 +93,31 @@ class AddressProvider:
         self,
         clock: IReactorTime,
         kernel: Kernel,
-        keeping: ManagedAddresses,
+        managed: ManagedAddresses,
         lifetimes: Lifetimes,
-        announcer: Announcer,
+        announcer: _Announcer,
         recorded: Collection[Point],
         *,
-        together: Callable[[], AbstractContextManager[None]],
-        taken: Callable[[Sequence[Point]], None] = lambda points: None,
+        batch: Callable[[], AbstractContextManager[None]],
+        acquired: Callable[[Sequence[Point]], None] = lambda points: None,
         config_of: Callable[[HookCall], str] = lambda call: call.config,
     ) -> None:
         self.ready = False
         self.cohosts: Callable[[str, str], Mapping[str, object]] = lambda system, datum: {}
-        self._taken = taken
+        self._acquired = acquired
         self._config_of = config_of
         self._clock = clock
         self._kernel = kernel
-        self._managed = keeping
+        self._managed = managed
         self._lifetimes = lifetimes
         self._announcer = announcer
         self._ours = set(recorded)
         self._added: set[Address] = set()  # by this run; there is no mark before Linux 5.18
         self._link_local: dict[Address, Point] = {}  # every one that this run has added
-        self._together = together
+        self._journal_batch = batch
         self._refusal: str | None = None
         self._jobs: list[_Job] = []
-        self._flushing: IDelayedCall | None = None
+        self._timers = Timers(clock)
 
     def open(self, refusal: str | None = None) -> None:
         """Start processing calls; if `refusal` is given, fail them with that reason."""
@@ -123,9 +127,7 @@ class AddressProvider:
     def stop(self) -> None:
         """Stop, and fail the queued calls."""
         self.ready, self._refusal = False, "address: flip is shutting down"
-        if self._flushing is not None:
-            self._flushing.cancel()
-            self._flushing = None
+        self._timers.clear()  # not `stop`: later calls must be refused too
         self._flush()
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
@@ -140,12 +142,12 @@ class AddressProvider:
         batch, links = _Batch(len(calls), self._clock.seconds()), self._kernel.links()
         for place, call in enumerate(calls):
             try:
-                what = self._assignment(call)
+                parsed = self._assignment(call)
             except HookFailed as error:
                 batch.end(place, _invalid_call_result(call, error))
                 continue
-            job = _Job(call, (call.system, call.datum), what, batch, place)
-            if what.interface not in links and self._waits_for_interface(job):
+            job = _Job(call, (call.system, call.datum), parsed, batch, place)
+            if parsed.interface not in links and self._waits_for_interface(job):
                 batch.end(place, HookResult(0.0))
             else:
                 self._jobs.append(job)
@@ -155,8 +157,8 @@ class AddressProvider:
 
     def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
         """Return the data points that are not held, or have a missing or unusable address."""
-        amiss, kept = self._managed.amiss(self._kernel.addresses()), self._managed.by_point
-        return [one for one in data if (system, one) not in kept or (system, one) in amiss]
+        unusable, held = self._managed.unusable(self._kernel.addresses()), self._managed.by_point
+        return [one for one in data if (system, one) not in held or (system, one) in unusable]
 
     def cancel(self, point: Point) -> None:
         """Fail an `alive` that has not been sent to the kernel yet."""
@@ -189,17 +191,16 @@ class AddressProvider:
         return HookResult(0.0)
 
     def _flush_soon(self) -> None:
-        if self._jobs and self._flushing is None:
-            self._flushing = self._clock.callLater(0, self._flush)
+        if self._jobs:
+            self._timers.ensure(0, self._flush)
 
     def _flush(self) -> None:
-        self._flushing = None
         jobs, self._jobs = self._jobs, []
         if self._refusal is not None:
             self._refuse(jobs, self._refusal)
             return
         now, there = self._clock.seconds(), self._kernel.addresses()
-        self._lifetimes.look(now)
+        self._lifetimes.update_sharing(now)
         prepared = []
         for job in jobs:
             try:
@@ -212,7 +213,7 @@ class AddressProvider:
         if prepared:
             self._kernel.apply(changes).addCallbacks(
                 lambda errors: self._applied(prepared, errors),
-                lambda failure: self._broken(prepared, failure),
+                lambda failure: self._batch_failed(prepared, failure),
             ).addErrback(
                 lambda failure: _log.failure(
                     "addresses: unexpected error while processing results", failure
@@ -221,12 +222,12 @@ class AddressProvider:
 
     def _refuse(self, jobs: list[_Job], reason: str) -> None:
         """Fail jobs, except releases of absent addresses, which need no kernel change."""
-        over = [job for job in jobs if job.call.event == "down" and self._is_gone(job)]
-        with self._together():
-            for job in over:
+        absent = [job for job in jobs if job.call.event == "down" and self._is_gone(job)]
+        with self._journal_batch():
+            for job in absent:
                 self._managed.forget(job.point)
                 job.batch.end(job.place, HookResult(0.0))
-        self._fail_all([job for job in jobs if job not in over], reason)
+        self._fail_all([job for job in jobs if job not in absent], reason)
 
     def _is_gone(self, job: _Job) -> bool:
         if not self._kernel.links():  # not even the loopback: the dump never succeeded
@@ -244,8 +245,8 @@ class AddressProvider:
             job.ends = None if valid is None else now + valid
             if job.call.undo is not None:
                 job.before = [one for one in addresses if one in there]
-            puts = job.assignment.puts(valid, *self._lifetimes.bounds(job.point))
-            job.changes = [*self._labelled(job), *puts, *self._stale_copies(job)]
+            additions = job.assignment.additions(valid, *self._lifetimes.bounds(job.point))
+            job.changes = [*self._labelled(job), *additions, *self._stale_copies(job)]
             self._ours.add(job.point)
             self._link_local |= {one: job.point for one in addresses if is_link_local(one.ip)}
             return
@@ -273,18 +274,18 @@ class AddressProvider:
 
     def _is_marked(self, job: _Job, address: Address) -> bool:
         """Return whether a present address has flip's mark or label, or is known to be flip's."""
-        found, what = self._kernel.addresses()[address], job.assignment
-        label = what.label or default_label(address.interface)
+        found, parsed = self._kernel.addresses()[address], job.assignment
+        label = parsed.label or default_label(address.interface)
         if found.marked or address in self._added or (found.label and found.label == label):
             return True
         # The state database has no detected interface, so a previous run may have used any.
-        recorded = job.point in self._ours and address._replace(interface=NOWHERE) in what.probed
+        recorded = job.point in self._ours and address._replace(interface=NOWHERE) in parsed.probed
         return recorded and address.interface != "lo" and not marks()
 
     def _labelled(self, job: _Job) -> list[RemoveAddress]:
         """Return removals for addresses with an unwanted label, which Linux cannot take off."""
-        there, what = self._kernel.addresses(), job.assignment
-        unlabelled = what.addresses if what.label is None else ()
+        there, parsed = self._kernel.addresses(), job.assignment
+        unlabelled = parsed.addresses if parsed.label is None else ()
         return [RemoveAddress(one) for one in unlabelled if one in there and there[one].label]
 
     def _stale_copies(self, job: _Job) -> list[RemoveAddress]:
@@ -317,9 +318,9 @@ class AddressProvider:
 
     def _applied(self, jobs: list[_Job], errors: list[AddressError | None]) -> None:
         now, at = self._clock.seconds(), 0
-        taken: list[ManagedPoint] = []
+        acquired: list[ManagedPoint] = []
         done: list[_Job] = []
-        with self._together():
+        with self._journal_batch():
             for job in jobs:
                 own, at = errors[at : at + len(job.changes)], at + len(job.changes)
                 self._note_added(job.changes, own)
@@ -328,13 +329,13 @@ class AddressProvider:
                 if job.call.event == "down":
                     self._ours.discard(job.point)
                 else:
-                    taken.append(ManagedPoint(job.point, job.assignment, LifetimeTerm(job.ends)))
-                    self._managed.keep(taken[-1])
+                    acquired.append(ManagedPoint(job.point, job.assignment, LifetimeTerm(job.ends)))
+                    self._managed.add(acquired[-1])
                 done.append(job)
-            self._announcer.tell(taken)  # first, because the outage lasts until then
+            self._announcer.announce(acquired)  # first, because the outage lasts until then
             for job in done:
                 job.batch.end(job.place, HookResult(now - job.batch.began))
-        self._taken([kept.point for kept in taken])
+        self._acquired([held.point for held in acquired])
 
     def _note_added(
         self, changes: Sequence[AddAddress | RemoveAddress], errors: Sequence[AddressError | None]
@@ -373,11 +374,11 @@ class AddressProvider:
                 )
             )
 
-    def _broken(self, jobs: list[_Job], failure: Failure) -> None:
+    def _batch_failed(self, jobs: list[_Job], failure: Failure) -> None:
         self._fail_all(jobs, f"address: {failure.getErrorMessage()}")
 
     def _fail_all(self, jobs: list[_Job], reason: str) -> None:
-        with self._together():
+        with self._journal_batch():
             for job in jobs:
                 job.fail(reason)
 
@@ -412,38 +413,3 @@ def _describe(address: Address, error: AddressError) -> str:
     """Return an error's details, prefixed with the address unless they already start with it."""
     details = error.details
     return details if details.startswith(str(address)) else f"{address}: {details}"
-
-
-class HookDispatcher:
-    """A `flip.programs.runner.HookProcesses` that routes provider calls to a provider.
-
-    :ivar provider: None while no system of this node needs one.
-    """
-
-    def __init__(self, processes: HookProcesses, provider: Provider | None = None) -> None:
-        self.provider = provider
-        self._processes = processes
-
-    def run(self, call: HookCall) -> Deferred[HookResult]:
-        """Run a call with the provider or as a process; fail with `HookFailed`."""
-        if call.hook.provided and self.provider is not None:
-            return self.provider.run(call)
-        return self._processes.run(call)
-
-    def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:
-        """Run several calls with the provider."""
-        if self.provider is None:
-            return succeed([HookFailed(no_executable(call), clean=True) for call in calls])
-        return self.provider.run_all(calls)
-
-    def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
-        """Return the provider's data points that may be missing."""
-        return list(data) if self.provider is None else self.provider.doubtful(system, data)
-
-    def end_former(self) -> None:
-        """Kill the hook processes that a previous run left behind."""
-        self._processes.end_former()
-
-    def end_all(self) -> Deferred[None]:
-        """Terminate running hook processes; the provider starts none."""
-        return self._processes.end_all()

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Collection, Iterable
+from functools import partial
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import LoopingCall
 
 from flip.addresses.lifetimes import Lifetimes
@@ -15,8 +16,9 @@ from flip.addresses.managed import LifetimeGroup, ManagedAddresses, ManagedPoint
 from flip.errors import HookFailed
 from flip.guard.interface import Point
 from flip.membership.repeat import repeating
+from flip.timers import Timers
 
-WORTH = 0.25  # minimum seconds by which a renewal must extend a lifetime
+MIN_GAIN = 0.25  # minimum seconds by which a renewal must extend a lifetime
 
 
 class RenewalScheduler:
@@ -32,29 +34,30 @@ class RenewalScheduler:
         self,
         clock: IReactorTime,
         systems: Iterable[str],
-        keeping: ManagedAddresses,
+        managed: ManagedAddresses,
         lifetimes: Lifetimes,
         maintainer: AddressMaintainer,
     ) -> None:
         self._clock = clock
-        self._managed = keeping
+        self._managed = managed
         self._lifetimes = lifetimes
         self._maintainer = maintainer
         self._loops: dict[str, LoopingCall] = {}
-        self._exact: dict[str, IDelayedCall] = {}  # one extra renewal timer per system
+        self._timers = Timers(clock)
         self._deadlines: defaultdict[str, set[float]] = defaultdict(set)  # as of the last renewal
         self._started = False
         self.switch(systems)
 
     def switch(self, systems: Iterable[str]) -> None:
         """Apply a new configuration; call after `Lifetimes.switch`."""
-        for kept in [one for each in self._managed.together.values() for one in each]:
-            self._break_up(kept)
+        for group in [one for each in self._managed.groups.values() for one in each]:
+            self._break_up(group)
         loops, self._loops = self._loops, {}
-        for name in filter(self._lifetimes.pause, systems):
+        for name in filter(self._lifetimes.interval, systems):
             title = f"renewing the addresses of {name}"
+            renew = partial(self._renew, name, MIN_GAIN)
             known = loops.pop(name) if name in loops else None
-            self._loops[name] = known or repeating(self._clock, self._renewing(name), title)
+            self._loops[name] = known or repeating(self._clock, renew, title)
         for loop in loops.values():
             _stop(loop)
         if self._started:
@@ -64,40 +67,35 @@ class RenewalScheduler:
         """Start the renewal loops."""
         self._started = True
         for name, loop in self._loops.items():
-            pause = self._lifetimes.pause(name)
-            if not loop.running or loop.interval != pause:
+            interval = self._lifetimes.interval(name)
+            if not loop.running or loop.interval != interval:
                 _stop(loop)
-                loop.start(pause, now=False)
+                loop.start(interval, now=False)
 
     def stop(self) -> None:
         """Stop all renewals."""
         self._started = False
         for loop in self._loops.values():
             _stop(loop)
-        for call in self._exact.values():
-            call.cancel()
-        self._exact.clear()
+        self._timers.clear()
 
     def extend(self, points: Collection[Point]) -> None:
         """Restore the missing addresses of data points whose grants were extended."""
         if self._managed.incomplete:
             self._maintainer.renew([point for point in points if point in self._managed.incomplete])
 
-    def _renewing(self, system: str) -> Callable[[], None]:
-        return lambda: self._renew(system, WORTH)
-
-    def _renew(self, system: str, worth: float) -> None:
-        now, keeping = self._clock.seconds(), self._managed
-        self._lifetimes.look(now)
+    def _renew(self, system: str, min_gain: float) -> None:
+        now, managed = self._clock.seconds(), self._managed
+        self._lifetimes.update_sharing(now)
         self._gather(system, now)
-        for kept in list(keeping.together[system]):
-            first = self._lifetimes.first(system, (one.point for one in kept.each))
-            if first is None or self._maintainer.has_run_out(kept, now):
-                self._break_up(kept)
-            elif self._gains(kept, first, now, worth):
-                self._maintainer.renew_together(kept, first)
-        each = [keeping[point] for point in keeping.apart[system]]
-        if gaining := [one.point for one in each if self._gains(one, one.point, now, worth)]:
+        for group in list(managed.groups[system]):
+            first = self._lifetimes.first(system, (one.point for one in group.each))
+            if first is None or self._maintainer.has_expired(group, now):
+                self._break_up(group)
+            elif self._gains(group, first, now, min_gain):
+                self._maintainer.renew_group(group, first)
+        each = [managed[point] for point in managed.ungrouped[system]]
+        if gaining := [one.point for one in each if self._gains(one, one.point, now, min_gain)]:
             self._maintainer.renew(gaining)
         if self._lifetimes.exclusive(system):
             self._schedule_exact(system, now)
@@ -109,40 +107,40 @@ class RenewalScheduler:
         more arrive, because packing a renewal takes longer than executing it, and a thousand data
         points may arrive per second.
         """
-        keeping = self._managed
-        left = (one if one.whole else keeping.rest(one) for one in keeping.together[system])
-        together = keeping.together[system] = [one for one in left if one is not None]
-        apart = [keeping[point] for point in keeping.apart[system]]
-        intact = tuple(one for one in apart if self._maintainer.is_well(one, now))
+        managed = self._managed
+        left = (one if one.whole else managed.remainder(one) for one in managed.groups[system])
+        groups = managed.groups[system] = [one for one in left if one is not None]
+        ungrouped = [managed[point] for point in managed.ungrouped[system]]
+        intact = tuple(one for one in ungrouped if self._maintainer.is_intact(one, now))
         if intact:
-            keeping.join(system, intact)
-        elif len(together) > 1 and all(
-            self._maintainer.is_well(one.each[0], now) for one in together
+            managed.join(system, intact)
+        elif len(groups) > 1 and all(
+            self._maintainer.is_intact(one.each[0], now) for one in groups
         ):
-            keeping.merge(system)
+            managed.merge(system)
 
-    def _break_up(self, kept: LifetimeGroup) -> None:
-        rest = self._managed.rest(kept)
-        for one in () if rest is None else rest.each:
-            self._managed.part(one)
-        self._managed.together[kept.each[0].point[0]].remove(kept)
+    def _break_up(self, group: LifetimeGroup) -> None:
+        remainder = self._managed.remainder(group)
+        for one in () if remainder is None else remainder.each:
+            self._managed.ungroup(one)
+        self._managed.groups[group.each[0].point[0]].remove(group)
 
     def _gains(
-        self, kept: ManagedPoint | LifetimeGroup, point: Point, now: float, worth: float
+        self, held: ManagedPoint | LifetimeGroup, point: Point, now: float, min_gain: float
     ) -> bool:
-        """Return whether a renewal would extend the lifetime by more than `worth` seconds.
+        """Return whether a renewal would extend the lifetime by more than `min_gain` seconds.
 
         Return False while a renewal is in flight. If the kernel took longer than the renewal
         interval, renewals would otherwise pile up and delay the releases queued behind them.
         """
-        if kept.term.asked > -math.inf:
+        if held.term.asked > -math.inf:
             return False
         try:
             valid = self._lifetimes.valid(point, now)
         except HookFailed:
             return False  # too late: the kernel expires it, and the reconciler releases it
-        ends = kept.term.ends
-        return valid is None or ends is None or now + valid > ends + worth
+        ends = held.term.ends
+        return valid is None or ends is None or now + valid > ends + min_gain
 
     def _schedule_exact(self, system: str, now: float) -> None:
         """Schedule an extra renewal if the lease voters have stopped extending a deadline.
@@ -151,15 +149,11 @@ class RenewalScheduler:
         is timed for when a whole number of seconds is left.
         """
         deadlines = self._lifetimes.ends(system)
-        silent, self._deadlines[system] = deadlines & self._deadlines[system], deadlines
-        times = [self._lifetimes.exact(end, now) for end in silent]
+        unchanged, self._deadlines[system] = deadlines & self._deadlines[system], deadlines
+        times = [self._lifetimes.exact(end, now) for end in unchanged]
         first = min((time for time in times if time is not None), default=None)
-        if first is not None and system not in self._exact:
-            self._exact[system] = self._clock.callLater(first - now, self._renew_exact, system)
-
-    def _renew_exact(self, system: str) -> None:
-        del self._exact[system]
-        self._renew(system, EARLY)
+        if first is not None:
+            self._timers.ensure(first - now, self._renew, system, EARLY)
 
 
 def _stop(loop: LoopingCall) -> None:

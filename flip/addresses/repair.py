@@ -1,4 +1,4 @@
-"""Detects external removal of held addresses, and restores them."""
+"""Restores held addresses, and their order, after other programs have changed them."""
 
 from __future__ import annotations
 
@@ -6,87 +6,83 @@ import math
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
-from flip.addresses.maintainer import AddressMaintainer
+from flip.addresses.maintainer import AddressMaintainer, PointObserver
 from flip.addresses.managed import ManagedAddresses, ManagedPoint
+from flip.durations import backoff
 from flip.guard.interface import Point
 from flip.kernel.addressing.subnet_routes import has_route
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan
 from flip.log import few
+from flip.timers import Timers
 
 FIRST_PAUSE, LONGEST_PAUSE = 0.1, 10.0  # backoff in seconds for an address that keeps vanishing
-CALM = 10.0  # seconds that an address must stay for the backoff to reset
-STAYED = 1.0  # seconds that an address must stay for SHARE to apply
-SHARE = 0.1  # caps the backoff at this fraction of the time that the address stayed
-QUIET = 60.0  # minimum seconds between two events about one data point
+BACKOFF_RESET = 10.0  # seconds that an address must stay for the backoff to reset
+MIN_UPTIME = 1.0  # seconds that an address must stay for SHARE to apply
+UPTIME_SHARE = 0.1  # caps the backoff at this fraction of the time that the address stayed
+EVENT_INTERVAL = 60.0  # minimum seconds between two events about one data point
+RECHECK = 1.0  # seconds; an address that is still being acquired cannot be renewed yet
 
 
 class Repair:
     """A `flip.kernel.interface.AddressObserver` that restores removed addresses, with backoff.
 
-    :param restored: called with the intact data points on a link that came up, to announce them.
     :param note: records an event for operators, given its kind and message.
-    :param vanished: called with each data point that had an address removed.
     """
 
     def __init__(
         self,
         clock: IReactorTime,
         kernel: Kernel,
-        keeping: ManagedAddresses,
+        managed: ManagedAddresses,
         maintainer: AddressMaintainer,
         *,
-        restored: Callable[[Sequence[ManagedPoint]], None],
+        observer: PointObserver,
         note: Callable[[str, str], None],
-        vanished: Callable[[Point], None] = lambda point: None,
     ) -> None:
         self._clock = clock
         self._kernel = kernel
-        self._managed = keeping
+        self._managed = managed
         self._maintainer = maintainer
-        self._restored = restored
+        self._observer = observer
         self._note = note
-        self._on_vanished = vanished
         self._vanished: list[Address] = []
-        self._again: dict[Point, tuple[int, float]] = {}  # consecutive removals, restore time
+        self._removals: dict[Point, tuple[int, float]] = {}  # consecutive removals, restore time
         self._noted: dict[Point, float] = {}
-        self._calls: set[IDelayedCall] = set()
+        self._timers = Timers(clock)
 
     def stop(self) -> None:
         """Cancel all pending repairs."""
-        for call in self._calls:
-            call.cancel()
-        self._calls.clear()
+        self._timers.stop()
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
         """Mark a held address as present, regardless of what added it."""
-        kept = self._managed.owner(address)
-        if kept is not None and kept.missing:
-            self._managed.miss(kept, kept.missing - {address})
+        held = self._managed.owner(address)
+        if held is not None and held.missing:
+            self._managed.set_missing(held, held.missing - {address})
 
     def vanished(self, address: Address) -> None:
         """Mark a held address as missing; removals in one event-loop iteration form one event."""
-        kept = self._managed.owner(address)
-        if kept is None:
+        held = self._managed.owner(address)
+        if held is None:
             return
-        self._managed.miss(kept, kept.missing | {address})
+        self._managed.set_missing(held, held.missing | {address})
         self._vanished.append(address)
-        if len(self._vanished) == 1:
-            self._later(0.0, self._repair)
+        self._timers.ensure(0, self._repair)
 
     def link_changed(self, name: str, link: Link | None) -> None:
         """Restore the missing addresses of a link that is up, and announce the others."""
         if link is None or (is_macvlan(name) and self._repair_macvlan(link)) or not link.up:
             return
         here = self._on(name)
-        whole = [kept for kept in here if not kept.missing]
+        whole = [held for held in here if not held.missing]
         # With keep_addr_on_down, an IPv6 address outlives the route to its subnet.
         due = [
-            kept for kept in here if kept.missing or any(map(has_route, kept.assignment.addresses))
+            held for held in here if held.missing or any(map(has_route, held.assignment.addresses))
         ]
-        self._maintainer.renew([kept.point for kept in due])
-        self._restored(whole)
+        self._maintainer.renew([held.point for held in due])
+        self._observer.announce(whole)
 
     def _repair_macvlan(self, link: Link) -> bool:
         """Treat the addresses of a macvlan that was set down or given another MAC as removed.
@@ -94,23 +90,21 @@ class Repair:
         Return whether there are any.
         """
         broken = False
-        for kept in self._on(link.name):
-            macvlan, parent = (
-                kept.assignment.macvlan,
-                self._kernel.links().get(kept.assignment.interface),
-            )
+        for held in self._on(link.name):
+            macvlan = held.assignment.macvlan
+            parent = self._kernel.links().get(held.assignment.interface)
             if macvlan and parent and parent.up and not (link.up and link.mac == macvlan.mac):
                 broken = True
-                for address in sorted(set(kept.assignment.addresses) - kept.missing):
+                for address in sorted(set(held.assignment.addresses) - held.missing):
                     self.vanished(address)
         return broken
 
     def _on(self, name: str) -> list[ManagedPoint]:
         """Return the held data points that are on an interface, directly or through a macvlan."""
         return [
-            kept
-            for kept in self._managed
-            if name in (kept.assignment.interface, kept.assignment.addresses[0].interface)
+            held
+            for held in self._managed
+            if name in (held.assignment.interface, held.assignment.addresses[0].interface)
         ]
 
     def _repair(self) -> None:
@@ -120,24 +114,24 @@ class Repair:
         waits: dict[float, list[Point]] = {}
         unreported: list[Address] = []
         for address in vanished:
-            kept = self._managed.owner(address)
-            if kept is None or address not in kept.missing:
+            held = self._managed.owner(address)
+            if held is None or address not in held.missing:
                 continue
-            link = self._kernel.links().get(kept.assignment.interface)
-            if self._maintainer.has_run_out(kept, now):
-                expired.append(kept.point)
+            link = self._kernel.links().get(held.assignment.interface)
+            if self._maintainer.has_expired(held, now):
+                expired.append(held.point)
             elif link is not None and link.up:
-                pause = self._pause(kept.point, now)
-                waits.setdefault(pause, []).append(kept.point)
-                if now - self._noted.get(kept.point, -QUIET) >= QUIET:
-                    self._noted[kept.point] = now
+                pause = self._pause(held.point, now)
+                waits.setdefault(pause, []).append(held.point)
+                if now - self._noted.get(held.point, -EVENT_INTERVAL) >= EVENT_INTERVAL:
+                    self._noted[held.point] = now
                     unreported.append(address)
         self._report(unreported)
         self._maintainer.expire(expired)
         for pause, points in waits.items():
-            self._later(pause, partial(self._maintainer.renew, points))
+            self._timers.start(pause, partial(self._maintainer.renew, points))
             for point in dict.fromkeys(points):
-                self._on_vanished(point)
+                self._observer.vanished(point)
 
     def _pause(self, point: Point, now: float) -> float:
         """Return the delay before restoring: none at first, then exponential backoff.
@@ -145,13 +139,13 @@ class Repair:
         A program that removes the address immediately will keep doing so. If it is only removed
         occasionally, the delay is capped so that the address stays available most of the time.
         """
-        times, back = self._again.get(point, (0, -math.inf))
-        stayed = now - back
-        times = times + 1 if stayed < CALM else 1
-        pause = 0.0 if times <= 1 else min(LONGEST_PAUSE, FIRST_PAUSE * 2.0 ** (times - 2))
-        if stayed >= STAYED:
-            pause = min(pause, SHARE * stayed)
-        self._again[point] = times, now + pause
+        times, restored_at = self._removals.get(point, (0, -math.inf))
+        uptime = now - restored_at
+        times = times + 1 if uptime < BACKOFF_RESET else 1
+        pause = 0.0 if times <= 1 else backoff(times - 2, FIRST_PAUSE, LONGEST_PAUSE)
+        if uptime >= MIN_UPTIME:
+            pause = min(pause, UPTIME_SHARE * uptime)
+        self._removals[point] = times, now + pause
         return pause
 
     def _report(self, addresses: Sequence[Address]) -> None:
@@ -164,13 +158,47 @@ class Repair:
                 text = f"flip replaced the macvlan of {few(some)}, because {damage}; restoring"
             self._note(
                 "address-removed",
-                f"{text} (reported at most once every {QUIET:.0f} s per data point)",
+                f"{text} (reported at most once every {EVENT_INTERVAL:.0f} s per data point)",
             )
 
-    def _later(self, seconds: float, act: Callable[[], object]) -> None:
-        def go() -> None:
-            self._calls.discard(call)
-            act()
 
-        call = self._clock.callLater(seconds, go)
-        self._calls.add(call)
+class OrderRepair:
+    """Moves VIPs back behind the host's own address after the host reconfigures an interface.
+
+    Renewing a misplaced address replaces it; see `flip.kernel.addressing.order`.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        kernel: Kernel,
+        managed: ManagedAddresses,
+        maintainer: AddressMaintainer,
+    ) -> None:
+        self._kernel = kernel
+        self._managed = managed
+        self._maintainer = maintainer
+        self._timers = Timers(clock)
+        self._renewing = self._due = False
+
+    def schedule(self, delay: float = 0.0) -> None:
+        """Check the order after `delay` seconds, or when the running repair has finished."""
+        if self._renewing:
+            self._due = True
+        else:
+            self._timers.start(delay, self._repair)
+
+    def stop(self) -> None:
+        """Stop repairing."""
+        self._timers.stop()
+
+    def _repair(self) -> None:
+        if misplaced := self._kernel.misplaced():
+            owners = filter(None, map(self._managed.owner, misplaced))
+            self._renewing, self._due = True, False
+            renewed = self._maintainer.renew(dict.fromkeys(held.point for held in owners))
+            renewed.addCallback(lambda _: self._repaired())
+
+    def _repaired(self) -> None:
+        self._renewing = False
+        self.schedule(0.0 if self._due else RECHECK)

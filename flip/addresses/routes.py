@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from errno import EEXIST
 
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.virtual_macs import macvlan_to
 from flip.config import System
@@ -23,13 +23,14 @@ from flip.kernel.fib.route_plan import identity, installed_as, plan_changes, var
 from flip.kernel.fib.routing import Entry, Reroute, Route, Routing, RoutingState, Rule
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan, parent_of
 from flip.log import Logger, few
+from flip.timers import Timers
 
-AGAIN = 10.0  # seconds between checks, because Linux does not report every change
+CHECK_INTERVAL = 10.0  # seconds between checks, because Linux does not report every change
 PASSES = 3  # corrections in a row before an entry counts as failed
-SETTLED = 0.1  # seconds to wait before a check, in case an address is being re-added
+CHECK_DELAY = 0.1  # seconds to wait before a check, in case an address is being re-added
 RETRY = 1.0  # seconds before a failed change is retried
 PAUSE = 1.0  # minimum seconds between two repairs
-QUIET = 60.0  # minimum seconds between two repair events
+EVENT_INTERVAL = 60.0  # minimum seconds between two repair events
 
 _log = Logger()
 Spot = tuple[str, str]  # an interface name and an IP address on it
@@ -42,7 +43,7 @@ class Routes:
     :param configs: the JSON configs of the data points that the previous run held, from the
         journal.
     :param note: records an event for operators, given its kind and message.
-    :param trouble: called with a description of the failing entries, or None when there are none.
+    :param alarm: called with a description of the failing entries, or None when there are none.
     """
 
     def __init__(
@@ -53,12 +54,12 @@ class Routes:
         configs: Iterable[str],
         *,
         note: Callable[[str, str], None],
-        trouble: Callable[[str | None], None],
+        alarm: Callable[[str | None], None],
     ) -> None:
         self._clock = clock
         self._kernel = kernel
         self._note = note
-        self._trouble = trouble
+        self._alarm = alarm
         self._spots: dict[Entry, frozenset[Spot]] = {}  # in order of precedence
         self._configured: list[RouteOrRule] = []
         self._former = [one for config in configs for one in former(config)]
@@ -70,14 +71,14 @@ class Routes:
         self._refused: dict[Entry, Entry] = {}  # kernel entries, each with its configured entry
         self._changed: set[Spot | str] = set()  # addresses and interfaces, since the last check
         self._routing: Routing | None = None
-        self._call: IDelayedCall | None = None
-        self._observing = self._reconciling = self._due = self._stopped = False
+        self._timers = Timers(clock)
+        self._observing = self._reconciling = self._due = False
         self._recheck_at = math.inf  # when to check again, in seconds
-        self._repaired = self._noted = clock.seconds() - QUIET
+        self._repaired = self._noted = clock.seconds() - EVENT_INTERVAL
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
-        """Apply a new configuration; the caller must call `look` afterwards."""
+        """Apply a new configuration; the caller must call `evaluate` afterwards."""
         self._configured = [
             one
             for _, system in sorted(systems.items())
@@ -101,7 +102,7 @@ class Routes:
         entries: list[Entry] = [*routes, *rules]
         self._spots = {entry: spots[entry] for entry in entries}
 
-    def look(self) -> None:
+    def evaluate(self) -> None:
         """Schedule a reconciliation pass; call only once the kernel is available."""
         if self._has_entries():
             if not self._observing:
@@ -111,7 +112,7 @@ class Routes:
             self._wait()
 
     def _has_entries(self) -> bool:
-        return not self._stopped and bool(self._owned or self._configured or self._former)
+        return not self._timers.stopped and bool(self._owned or self._configured or self._former)
 
     def stop(self) -> None:
         """Stop reconciling; entries whose address is still present stay installed."""
@@ -120,9 +121,7 @@ class Routes:
             installed, wanted = self._installed(), self._forms(self._wanted())
             self._routing.change(plan_changes(installed, filter(wanted.__contains__, installed)))
             self._routing.close()
-        self._stopped = True
-        if self._call is not None and self._call.active():
-            self._call.cancel()
+        self._timers.stop()
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
         """Schedule a pass to install the address's routes and rules."""
@@ -144,21 +143,14 @@ class Routes:
 
     def _routing_changed(self) -> None:
         if self._verified or self._reconciling:
-            soon = max(self._clock.seconds() + SETTLED, self._repaired + PAUSE)
+            soon = max(self._clock.seconds() + CHECK_DELAY, self._repaired + PAUSE)
             self._recheck_at = min(self._recheck_at, soon)
             self._wait()
 
     def _wait(self) -> None:
         """Set the timer for the next pass, if one is due."""
-        now = self._clock.seconds()
-        at = now if self._due else self._recheck_at
-        if self._reconciling or self._stopped or at == math.inf:
-            return
-        if self._call is not None and self._call.active():
-            if self._call.getTime() <= at:
-                return
-            self._call.cancel()
-        self._call = self._clock.callLater(max(0.0, at - now), self._begin)
+        if not self._reconciling:
+            self._timers.by(self._clock.seconds() if self._due else self._recheck_at, self._begin)
 
     def _begin(self) -> None:
         self._reconciling = True
@@ -176,11 +168,11 @@ class Routes:
             failures = [f"routes and rules ({error.details})"]
         finally:
             self._reconciling = False
-        if self._stopped:
+        if self._timers.stopped:
             return
-        self._trouble(f"cannot apply {few(failures)}" if failures else None)
+        self._alarm(f"cannot apply {few(failures)}" if failures else None)
         if failures or self._verified:
-            again = self._clock.seconds() + (RETRY if failures else AGAIN)
+            again = self._clock.seconds() + (RETRY if failures else CHECK_INTERVAL)
             self._recheck_at = min(self._recheck_at, again)
         self._wait()
 
@@ -222,7 +214,7 @@ class Routes:
         await self._retry_refused(routing, wanted, failed)
         for passes_left in range(PASSES, -1, -1):
             self._state = await routing.read([one for one in routes if not one.metric])
-            if self._stopped:
+            if self._timers.stopped:
                 return []
             installed, forms = self._installed(), self._forms(wanted)
             self._detect_removals(forms)
@@ -304,12 +296,12 @@ class Routes:
 
     def _report(self, repaired: Sequence[Entry]) -> None:
         now = self._repaired = self._clock.seconds()
-        if now - self._noted >= QUIET:
+        if now - self._noted >= EVENT_INTERVAL:
             self._noted = now
             self._note(
                 "route-removed",
                 f"another process removed the {few(repaired)}; restoring (reported at most once"
-                f" every {QUIET:.0f} s)",
+                f" every {EVENT_INTERVAL:.0f} s)",
             )
 
 

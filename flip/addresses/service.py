@@ -1,37 +1,28 @@
-"""Wires together the components of one node's "address" provider."""
+"""Connects the addresses of this host to the reconciler, the peers and the operator."""
 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.addresses import findings
-from flip.addresses.announcer import Announcer
-from flip.addresses.cluster_parts import ClusterParts
-from flip.addresses.conflicts import ConflictDetector
+from flip.addresses.announcer import Announcer, Reminders
+from flip.addresses.conflicts import ConditionLog, ConflictDetector
 from flip.addresses.detection import DetectionReport, InterfaceDetector
 from flip.addresses.dry_run import AddressDryRun
 from flip.addresses.duplicates import DuplicateWatch
 from flip.addresses.gate import AnnouncementGate
-from flip.addresses.guard import KernelGuard
+from flip.addresses.host import HostAddresses, set_address_alarm
 from flip.addresses.lease_wait import LeaseWait
-from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.links import LinkMonitor
-from flip.addresses.maintainer import AddressMaintainer
-from flip.addresses.managed import ManagedAddresses
-from flip.addresses.ordering import OrderRepair
+from flip.addresses.managed import ManagedAddresses, ManagedPoint
 from flip.addresses.peer_probes import PeerProbes
-from flip.addresses.provider import AddressProvider
-from flip.addresses.reminders import Reminders
-from flip.addresses.renewals import RenewalScheduler
-from flip.addresses.repair import Repair
+from flip.addresses.repair import OrderRepair, Repair
 from flip.addresses.routes import Routes
 from flip.addresses.shared_lease import SharedLeaseCheck
 from flip.addresses.unmanaged import UnmanagedAddressCheck
@@ -40,7 +31,7 @@ from flip.alarms import AlarmCode, ReportAlarm
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.guard.interface import Point
-from flip.kernel.interface import Address, Kernel
+from flip.kernel.interface import Address
 from flip.log import Logger
 from flip.membership.datagram import GossipProtocol
 from flip.membership.roster import Roster
@@ -48,6 +39,7 @@ from flip.observers import isolated
 from flip.process.memories import Parts
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
+from flip.timers import Timers
 from flip.wire.eligibility import ExclusionCause
 from flip.wire.impairments import Defects
 
@@ -59,189 +51,111 @@ _log = Logger()
 class AddressService:
     """Manages the VIPs of this node's systems that use the "address" provider.
 
-    :param systems: this node's systems that use the provider, by name.
-    :param recorded: the data points that the previous run held, according to the journal.
-    :param together: returns a context in which the journal writes of many results become one.
-    :param note: records an event for operators, given its kind and message.
-    :param ended: records the end of such a condition, with the same arguments.
-    :param trouble: raises and clears alarms.
-    :param configs: the JSON configs of the data points in `recorded`.
-    :ivar guard: the guard for the exclusive systems.
+    It is a `flip.addresses.host.HostObserver`.
+
+    :param host: has the provider and the guard that `reconciler` was built with.
+    :param reconciler: notified of systems whose interface is down, of data points that expired
+        during a stall, and of data points that must not be acquired yet.
+    :param protocol: carries the peer probes.
+    :param configs: the JSON configs of the data points that the previous run held.
     :ivar gate: holds back announcements, and mutes VIPs, while this node has no quorum.
     """
 
     def __init__(
         self,
         clock: IReactorTime,
-        kernel: Kernel,
-        systems: Mapping[str, System],
-        recorded: Collection[Point],
-        *,
-        rng: random.Random,
-        together: Callable[[], AbstractContextManager[None]],
-        note: Callable[[str, str], None],
-        ended: Callable[[str, str], None],
-        trouble: ReportAlarm,
-        configs: Iterable[str] = (),
-    ) -> None:
-        self._clock = clock
-        self._kernel = kernel
-        self._systems = systems
-        self._trouble = trouble
-        self._again: IDelayedCall | None = None
-        self._stopped = False
-        self._left_muted: MutedVips | None = None
-        self._note = note = isolated(note)
-        self._ended = isolated(ended)
-        self._cluster: ClusterParts | None = None
-        self._managed = ManagedAddresses()
-        self._detector = InterfaceDetector(clock, kernel, systems, self._managed, self._detected)
-        self._lifetimes = Lifetimes(systems, rng)
-        self.gate = AnnouncementGate(clock, kernel, rng, self._has_quorum)
-        self._announcer = Announcer(
-            clock,
-            self.gate,
-            systems,
-            lambda address: self._managed.lasts(address, clock.seconds()),
-            self._disputed,
-        )
-        self._virtual_macs = VirtualMacRefresh(clock, self.gate, self._managed, self._disputed)
-        self.provider = AddressProvider(
-            clock,
-            kernel,
-            self._managed,
-            self._lifetimes,
-            self._announcer,
-            recorded,
-            together=together,
-            taken=self._taken,
-            config_of=self._detector.config_of,
-        )
-        self._maintainer = AddressMaintainer(
-            clock,
-            kernel,
-            self._managed,
-            self._lifetimes,
-            restored=self._announcer.tell,
-            lost=self._lost,
-            trouble=lambda text: self._set_alarm(AlarmCode.ADDRESS_NOT_RENEWED, text),
-            refused=self._vanished,
-        )
-        self._renewals = RenewalScheduler(
-            clock, systems, self._managed, self._lifetimes, self._maintainer
-        )
-        self._order = OrderRepair(clock, kernel, self._managed, self._maintainer)
-        self._repair = Repair(
-            clock,
-            kernel,
-            self._managed,
-            self._maintainer,
-            restored=self._announcer.tell,
-            note=note,
-            vanished=self._vanished,
-        )
-        self._unmanaged = UnmanagedAddressCheck(
-            clock,
-            kernel,
-            systems,
-            self._managed,
-            lambda text: self._set_alarm(AlarmCode.ADDRESS_UNMANAGED, text),
-        )
-        self._routes = Routes(
-            clock,
-            kernel,
-            systems,
-            configs,
-            note=note,
-            trouble=lambda text: self._set_alarm(AlarmCode.ROUTE_FAILED, text),
-        )
-        self._shared_lease = SharedLeaseCheck(clock, kernel, self._lifetimes, trouble)
-        self.guard = KernelGuard(self.provider, self._lifetimes, self._renewals)
-        self._reminders = Reminders(clock, self._announcer, self._managed, systems)
-
-    def start(
-        self,
+        host: HostAddresses,
         config: Config,
         reconciler: Reconciler,
         roster: Roster,
-        peers: GossipProtocol | None = None,
+        *,
+        protocol: GossipProtocol,
+        rng: random.Random,
+        events: ConditionLog,
+        alarm: ReportAlarm,
+        configs: Iterable[str] = (),
     ) -> None:
-        """Connect to the kernel; provider calls are queued until that succeeds or fails.
+        kernel, systems, managed = host.kernel, host.systems, host.managed
+        eligibility, recovered = reconciler.eligibility, reconciler.retry_if_here
+        events = _IsolatedLog(isolated(events.warn), isolated(events.note))
+        self.provider, self.guard = host.provider, host.guard
+        self._clock = clock
+        self._host = host
+        self._kernel = kernel
+        self._managed = managed
+        self._reconciler = reconciler
+        self._roster = roster
+        self._set_alarm = partial(set_address_alarm, alarm)
+        self._timers = Timers(clock)
+        self._left_muted: MutedVips | None = None
+        self._wanted = wanted = _WantedPoints(reconciler, host.detector)
 
-        :param reconciler: notified of systems whose interface is down, of data points that expired
-            during a stall, and of data points that must not be acquired yet.
-        :param peers: carries the peer probes.
-        """
-        links = LinkMonitor(
-            self._clock,
-            self._kernel,
-            self._systems,
-            reconciler.eligibility,
-            reconciler.retry_if_here,
-            note=self._note,
-            ended=self._ended,
-            alarm=self._trouble,
+        self.gate = gate = AnnouncementGate(clock, kernel, rng, reconciler.readiness.check_quorum)
+        gate.switch(config, systems)
+        self._announcer = announcer = Announcer(
+            clock, gate, systems, lambda one: managed.is_valid(one, clock.seconds()), self._disputed
         )
-        lease_wait = LeaseWait(
-            config,
-            self._clock,
+        self._reminders = Reminders(clock, announcer, managed, systems)
+        self._virtual_macs = VirtualMacRefresh(clock, gate, managed, self._disputed)
+
+        self._order = OrderRepair(clock, kernel, managed, host.maintainer)
+        self._repair = Repair(
+            clock, kernel, managed, host.maintainer, observer=self, note=events.warn
+        )
+        route_failed = partial(self._set_alarm, AlarmCode.ROUTE_FAILED)
+        self._routes = Routes(clock, kernel, systems, configs, note=events.warn, alarm=route_failed)
+
+        unmanaged = partial(self._set_alarm, AlarmCode.ADDRESS_UNMANAGED)
+        self._unmanaged = UnmanagedAddressCheck(clock, kernel, systems, managed, unmanaged)
+        self._shared_lease = SharedLeaseCheck(clock, kernel, host.lifetimes, alarm)
+        self._detection = DetectionReport(eligibility, recovered, alarm)
+        self._links = LinkMonitor(
+            clock, kernel, systems, eligibility, recovered, events=events, alarm=alarm
+        )
+
+        self._lease_wait = LeaseWait(config, clock, roster, systems, wanted.mark_all)
+        held = _HeldPoints(managed, announcer)
+        self._conflicts = ConflictDetector(
+            clock, gate, roster, systems, wanted=wanted, held=held, events=events
+        )
+        self._probes = PeerProbes(
+            clock,
+            kernel,
             roster,
-            self._systems,
-            lambda name: reconciler.systems[name].mark_all(),
-        )
-        configured = partial(self._configured, reconciler)
-        probes = PeerProbes(
-            self._clock, self._kernel, roster, self._managed, configured, self._serves
-        )
-        probes.switch(config, self._systems)
-        if peers is not None:
-            probes.start(peers)
-        duplicates: DuplicateWatch = DuplicateWatch(
-            self._clock,
-            self._kernel,
+            protocol,
             config,
-            self._systems,
-            self._managed,
-            lambda: conflicts,
-            self._trouble,
-            self.gate.heard,
-            swept=probes.sweep,
-            expected=probes.expects,
+            systems,
+            managed,
+            configured=wanted.configured,
+            serves=self._serves,
         )
-        conflicts = ConflictDetector(
-            self._clock,
-            self.gate,
-            roster,
-            self._systems,
-            inherited=lambda name, member: reconciler.systems[name].placement.inherited(member),
-            pending=lambda name, datum: reconciler.systems[name].pending(datum),
-            configured=configured,
-            mark=lambda name, datum: reconciler.systems[name].mark((datum,)),
-            note=self._note,
-            ended=self._ended,
-            held=self._managed.__contains__,
-            remind=lambda point: self._announcer.remind(self._managed[point].assignment.addresses),
-            reclaim=lambda point: self._announcer.tell([self._managed[point]]),
-            duplicated=duplicates.report,
+        self._duplicates = DuplicateWatch(
+            clock,
+            kernel,
+            config,
+            systems,
+            managed,
+            detector=self._conflicts,
+            gate=gate,
+            probes=self._probes,
+            alarm=alarm,
         )
-        report = DetectionReport(reconciler.eligibility, reconciler.retry_if_here, self._trouble)
-        self._cluster = ClusterParts(
-            reconciler, links, lease_wait, conflicts, duplicates, report, probes
-        )
-        self.provider.cohosts = reconciler.cluster_view.cohosts.configs
-        self._unmanaged.served_by_cohost = reconciler.cluster_view.cohosts.serve
-        roster.subscribe(lease_wait.learn)
-        roster.subscribe(conflicts.learn)
-        reconciler.cluster_view.add_obstacle(lease_wait.obstacle, lease_wait.concerns)
-        reconciler.cluster_view.add_obstacle(conflicts.obstacle, conflicts.concerns)
-        self.gate.switch(config, self._systems)
-        reconciler.readiness.on_quorum(self.gate.look)
-        self._kernel.observe(self.gate)
-        self._kernel.supervise_order(self._order.schedule)
-        self._kernel.observe(self._repair)
-        self._kernel.observe(self._detector)
-        self._kernel.observe(links)
-        self._kernel.observe(self._unmanaged)
+
+    def start(self) -> None:
+        """Connect to the kernel; provider calls are queued until that succeeds or fails."""
+        kernel, view = self._kernel, self._reconciler.cluster_view
+        self.provider.cohosts = view.cohosts.configs
+        self._unmanaged.served_by_cohost = view.cohosts.serve
+        self._host.observe(self)
+        self._probes.start()
+        self._conflicts.on_duplicates(self._duplicates.report)
+        for part in (self._lease_wait, self._conflicts):
+            self._roster.subscribe(part.learn)
+            view.add_obstacle(part.obstacle, part.concerns)
+        self._reconciler.readiness.on_quorum(self.gate.evaluate)
+        kernel.supervise_order(self._order.schedule)
+        for one in (self.gate, self._repair, self._host.detector, self._links, self._unmanaged):
+            kernel.observe(one)
         self._open()
 
     def switch(self, config: Config, systems: Mapping[str, System]) -> None:
@@ -252,34 +166,33 @@ class AddressService:
         :param systems: this node's systems by name, including removed ones that still hold
             resources.
         """
-        self._systems = systems
-        self._lifetimes.switch(systems)
         self._announcer.switch(systems)
         self.gate.switch(config, systems)
-        self._renewals.switch(systems)
-        self._detector.switch(systems)
+        self._host.switch(systems)
         self._switch_interfaces()
-        if self._cluster is not None:
-            self._cluster.switch(config, systems)
+        self._lease_wait.switch(config, systems)
+        self._conflicts.switch(systems)
+        self._duplicates.switch(config, systems)
+        self._probes.switch(config, systems)
         self._reminders.switch(systems)
 
     def switched(self) -> None:
         """Finish a configuration change, after the reconciler has added or re-created systems."""
         if self.provider.ready:
-            self._begin(self._systems)
+            self._begin()
             self._reminders.start()
 
     @property
     def anchors(self) -> dict[str, str]:
         """The anchor address of each system with `shared_lease`."""
-        return self._lifetimes.anchors
+        return self._host.lifetimes.anchors
 
     def extend(self, until: float) -> Deferred[None]:
         """Make the kernel leases of non-exclusive systems last until the given time."""
-        lifetimes = self._lifetimes
+        lifetimes = self._host.lifetimes
         lifetimes.until = until
-        points = [point for point in self._managed.by_point if lifetimes.pause(point[0])]
-        return self._maintainer.renew(points)
+        points = [point for point in self._managed.by_point if lifetimes.interval(point[0])]
+        return self._host.maintainer.renew(points)
 
     def resume(self, anchors: Mapping[str, str], muted: MutedVips | None = None) -> None:
         """Keep the previous run's muting, and its anchors: changing one would interrupt VIPs."""
@@ -288,17 +201,18 @@ class AddressService:
 
     def remembering(self) -> Parts:
         """Return the parts whose state survives a restart; they resume after `start`."""
-        return {} if self._cluster is None else self._cluster.remembering()
+        return {
+            "conflicts": self._conflicts,
+            "lease wait": self._lease_wait,
+            "links": self._links,
+            "interface detection": self._detection,
+            "peer probes": self._probes,
+        }
 
     def stop(self) -> None:
         """Stop all components; addresses stay until their valid lifetimes end, if they have any."""
-        self._stopped = True
-        if self._again is not None and self._again.active():
-            self._again.cancel()
-        self.provider.stop()
-        self._detector.stop()
-        self._renewals.stop()
-        self._maintainer.stop()
+        self._timers.stop()
+        self._host.stop()
         self._repair.stop()
         self._order.stop()
         self._announcer.stop()
@@ -307,22 +221,78 @@ class AddressService:
         self._unmanaged.stop()
         self._routes.stop()
         self._shared_lease.stop()
-        if self._cluster is not None:
-            self._cluster.stop()
+        self._lease_wait.stop()
+        self._conflicts.stop()
+        self._duplicates.stop()
+        self._probes.stop()
         self._reminders.stop()
         self._kernel.stop()
 
     def defects(self) -> Defects:
         """Return the data points that are missing, contested, unanswered or unmanaged."""
-        return findings.defects(self._managed, self._cluster)._replace(stray=self._unmanaged.points)
+        held = self._managed.by_point
+        return Defects(
+            missing=frozenset(point for point, one in held.items() if one.missing),
+            contested=frozenset(point for point in self._conflicts.duplicates if point in held),
+            unanswered=frozenset(self._probes.unanswered),
+            stray=self._unmanaged.points,
+        )
 
     def status(self, system: str, datum: str) -> dict[str, Any] | None:
         """Return a data point's address status, or None if it is neither held nor in conflict."""
-        return findings.status((system, datum), self._managed, self._cluster, self._clock.seconds())
+        point, now = (system, datum), self._clock.seconds()
+        held, conflict = self._managed.by_point.get(point), self._conflicts.answered.get(point)
+        if held is None and conflict is None:
+            return None
+        ends = None if held is None else held.term.ends
+        verified = self._probes.verified.get(point, {})
+        return {
+            "interface": None if held is None else held.assignment.addresses[0].interface,
+            "left": None if ends is None else round(ends - now, 1),
+            "missing": [] if held is None else sorted(address.ip for address in held.missing),
+            "conflict": None if conflict is None else conflict[1],
+            "verified": {address.ip: round(now - when, 1) for address, when in verified.items()},
+            "unanswered": sorted(address.ip for address in self._probes.unanswered.get(point, ())),
+        }
 
     def unanswered(self) -> dict[str, list[str]]:
         """Return the VIPs for which peers get no answer, by system."""
-        return findings.unanswered(self._cluster)
+        found: dict[str, list[str]] = {}
+        for (system, _), addresses in sorted(self._probes.unanswered.items()):
+            found.setdefault(system, []).extend(sorted(address.ip for address in addresses))
+        return found
+
+    def announce(self, points: Sequence[ManagedPoint]) -> None:
+        """Start announcing data points."""
+        self._announcer.announce(points)
+
+    def acquired(self, points: Sequence[Point]) -> None:
+        """Start refreshing the virtual MACs of data points, and checking for duplicates."""
+        self._virtual_macs.acquired(points)
+        self._conflicts.acquired(filter(self._has_one_owner, points))
+        self._duplicates.sweep_soon()
+
+    def lost(self, points: Sequence[Point]) -> None:
+        """Let the reconciler decide whether to acquire data points again."""
+        self._reconciler.lose(points)
+
+    def vanished(self, point: Point) -> None:
+        """Count the loss of an address against this node's eligibility."""
+        if point[0] in self._host.systems:
+            self._reconciler.systems[point[0]].quarantine.lost(point[1])
+
+    def detected(self, moved: Sequence[Point]) -> None:
+        """Follow the detected interfaces, and acquire the moved data points again there."""
+        # First, so that the node is not eligible in between.
+        self._detection.update(self._host.detector.problems)
+        self._switch_interfaces()
+        self._links.evaluate()
+        self._unmanaged.evaluate()
+        self._routes.evaluate()
+        for point in moved:
+            self._managed.forget(point)
+        if moved:
+            self.lost(moved)
 
     def _open(self) -> None:
         opened = self._kernel.start().addCallbacks(lambda _: self._opened(), self._refused)
@@ -331,99 +301,103 @@ class AddressService:
         )
 
     def _opened(self) -> None:
-        if self._stopped:
+        if self._timers.stopped:
             return
-        if self._cluster is not None:
-            self._cluster.conflicts.ready = True
-        self._begin(self._systems)
+        self._conflicts.ready = True
+        self._begin()
         if self._left_muted is not None:
             self.gate.resume(self._left_muted)
         self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, None)
-        self._renewals.start()
+        self._host.renewals.start()
         self._reminders.start()
         self.provider.open()
 
-    def _begin(self, systems: Iterable[str]) -> None:
-        """Enable systems and run the initial checks, once the kernel is available."""
-        if self._cluster is not None:
-            reconciler = self._cluster.reconciler
-            dry_run = AddressDryRun(self._kernel, partial(self._configured, reconciler))
-            for name in systems:
-                reconciler.eligibility.remove(ExclusionCause.KERNEL, name)
-                reconciler.systems[name].quarantine.set_dry_run(partial(dry_run.run, name))
-        self._detector.look()
-        self.gate.look()
-        self._shared_lease.watch(self._systems)
+    def _refused(self, failure: Failure) -> None:
+        if self._timers.stopped:
+            return
+        reason = failure.getErrorMessage()
+        if self._host.systems:
+            self._reconciler.eligibility.add(ExclusionCause.KERNEL, tuple(self._host.systems))
+        self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, f"this node cannot manage VIPs: {reason}")
+        self.provider.open(f"address: {reason}")
+        self._timers.start(RETRY, self._open)
 
-    def _configured(
-        self, reconciler: Reconciler, name: str, datum: str
-    ) -> tuple[tuple[str, ...], str]:
-        return self._detector.completed((name, datum), *reconciler.systems[name].configured(datum))
+    def _begin(self) -> None:
+        """Enable the systems and run the initial checks, once the kernel is available."""
+        dry_run = AddressDryRun(self._kernel, self._wanted.configured)
+        for name in self._host.systems:
+            self._reconciler.eligibility.remove(ExclusionCause.KERNEL, name)
+            self._reconciler.systems[name].quarantine.set_dry_run(partial(dry_run.run, name))
+        self._host.detector.evaluate()
+        self.gate.evaluate()
+        self._shared_lease.watch(self._host.systems)
 
     def _switch_interfaces(self) -> None:
         """Give the systems, with their detected interfaces, to the components that need those."""
-        systems = self._detector.systems
+        systems = self._host.detector.systems
         self._unmanaged.switch(systems)
         self._routes.switch(systems)
-        if self._cluster is not None:
-            self._cluster.links.switch(systems)
-
-    def _detected(self, moved: Sequence[Point]) -> None:
-        if self._cluster is not None:  # first, so that the node is not eligible in between
-            self._cluster.detection.update(self._detector.problems)
-        self._switch_interfaces()
-        if self._cluster is not None:
-            self._cluster.links.look()
-        self._unmanaged.look()
-        self._routes.look()
-        for point in moved:
-            self._managed.forget(point)
-        if moved:
-            self._lost(moved)  # so that they are acquired again, on the new interface
-
-    def _refused(self, failure: Failure) -> None:
-        if self._stopped:
-            return
-        reason = failure.getErrorMessage()
-        if self._cluster is not None and self._systems:
-            self._cluster.reconciler.eligibility.add(ExclusionCause.KERNEL, tuple(self._systems))
-        self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, f"this node cannot manage VIPs: {reason}")
-        self.provider.open(f"address: {reason}")
-        self._again = self._clock.callLater(RETRY, self._open)
-
-    def _lost(self, points: Sequence[Point]) -> None:
-        if self._cluster is not None:
-            self._cluster.reconciler.lose(points)
-
-    def _taken(self, points: Sequence[Point]) -> None:
-        self._virtual_macs.taken(points)
-        if self._cluster is not None:
-            self._cluster.conflicts.taken(point for point in points if self._has_one_owner(point))
-            self._cluster.duplicates.sweep_soon()
-
-    def _has_quorum(self) -> bool:
-        return self._cluster is not None and self._cluster.reconciler.readiness.check_quorum()
+        self._links.switch(systems)
 
     def _serves(self, address: Address) -> bool:
         # A second host's reply to a peer would draw traffic to that host.
-        kept, cluster = self._managed.owner(address), self._cluster
-        if kept is None or cluster is None or kept.point in cluster.conflicts.answered:
+        held = self._managed.owner(address)
+        if held is None or held.point in self._conflicts.answered:
             return False
-        return self._has_quorum() and not self._disputed(address)
+        return self._reconciler.readiness.check_quorum() and not self._disputed(address)
 
     def _disputed(self, address: Address) -> bool:
-        kept, cluster = self._managed.owner(address), self._cluster
-        if kept is None or cluster is None or not self._has_one_owner(kept.point):
+        held = self._managed.owner(address)
+        if held is None or not self._has_one_owner(held.point):
             return False
-        return cluster.reconciler.cluster_view.rivals(*kept.point).served
+        return self._reconciler.cluster_view.rivals(*held.point).served
 
     def _has_one_owner(self, point: Point) -> bool:
-        system = self._systems.get(point[0])
+        system = self._host.systems.get(point[0])
         return system is not None and TOPOLOGIES[system.type].single_owner
 
-    def _vanished(self, point: Point) -> None:
-        if self._cluster is not None and point[0] in self._systems:
-            self._cluster.reconciler.systems[point[0]].quarantine.lost(point[1])
 
-    def _set_alarm(self, code: AlarmCode, trouble: str | None) -> None:
-        self._trouble(code, trouble and f"addresses: {trouble}")
+class _WantedPoints(NamedTuple):
+    """The reconciler as a `flip.addresses.conflicts.WantedPoints`."""
+
+    reconciler: Reconciler
+    detector: InterfaceDetector
+
+    def inherited(self, system: str, member: str) -> Iterable[str]:
+        return self.reconciler.systems[system].placement.inherited(member)
+
+    def pending(self, system: str, datum: str) -> bool:
+        return self.reconciler.systems[system].pending(datum)
+
+    def configured(self, system: str, datum: str) -> tuple[tuple[str, ...], str]:
+        members, config = self.reconciler.systems[system].configured(datum)
+        return self.detector.completed((system, datum), members, config)
+
+    def mark(self, system: str, datum: str) -> None:
+        self.reconciler.systems[system].mark((datum,))
+
+    def mark_all(self, system: str) -> None:
+        self.reconciler.systems[system].mark_all()
+
+
+class _HeldPoints(NamedTuple):
+    """A `flip.addresses.conflicts.HeldPoints`."""
+
+    managed: ManagedAddresses
+    announcer: Announcer
+
+    def holds(self, point: Point) -> bool:
+        return point in self.managed
+
+    def remind(self, point: Point) -> None:
+        self.announcer.remind(self.managed[point].assignment.addresses)
+
+    def reclaim(self, point: Point) -> None:
+        self.announcer.announce([self.managed[point]])
+
+
+class _IsolatedLog(NamedTuple):
+    """A `ConditionLog` whose errors do not reach the components."""
+
+    warn: Callable[[str, str], None]
+    note: Callable[[str, str], None]

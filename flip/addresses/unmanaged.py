@@ -7,7 +7,7 @@ from contextlib import suppress
 from ipaddress import ip_address
 from typing import NamedTuple
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.managed import ManagedAddresses, default_label, placed
 from flip.allocation.topology import TOPOLOGIES
@@ -17,11 +17,14 @@ from flip.kernel.blocking import listed
 from flip.kernel.capabilities import marks
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_copy
 from flip.kernel.unmanaged import complaint, is_strange
+from flip.timers import Timers
 
-SETTLED = 1.0  # seconds before a new address is checked; by then flip has recorded its own
+CHECK_DELAY = 1.0  # seconds before a new address is checked; by then flip has recorded its own
 
 
-Named = tuple[System, str, str]  # a configured address: its system, data point and member string
+ConfiguredVip = tuple[
+    System, str, str
+]  # a configured address: its system, data point and member string
 
 
 class AddressLocation(NamedTuple):
@@ -35,7 +38,7 @@ class UnmanagedAddressCheck:
     """A `flip.kernel.interface.AddressObserver` that reports VIPs which flip did not add.
 
     :param systems: the systems that use this provider, by name.
-    :param trouble: called with a warning about unmanaged addresses, or None when there are none.
+    :param alarm: called with a warning about unmanaged addresses, or None when there are none.
     :ivar points: the systems and data points to which those addresses belong.
     :ivar served_by_cohost: returns whether another node on this host serves a data point. Old
         kernels do not mark its addresses.
@@ -46,56 +49,48 @@ class UnmanagedAddressCheck:
         clock: IReactorTime,
         kernel: Kernel,
         systems: Mapping[str, System],
-        keeping: ManagedAddresses,
-        trouble: Callable[[str | None], None],
+        managed: ManagedAddresses,
+        alarm: Callable[[str | None], None],
     ) -> None:
         self.points: frozenset[tuple[str, str]] = frozenset()
         self.served_by_cohost: Callable[[str, str], bool] = lambda system, datum: False
-        self._clock = clock
         self._kernel = kernel
-        self._managed = keeping
-        self._trouble = trouble
+        self._managed = managed
+        self._alarm = alarm
         self._suspected: set[Address] = set()
-        self._call: IDelayedCall | None = None
+        self._timers = Timers(clock)
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
-        """Apply a new configuration; the caller must call `look` afterwards."""
+        """Apply a new configuration; the caller must call `evaluate` afterwards."""
         self._data = listings(systems.values())
         self._kernel.expect_vips(self._data.keys())
         self._suspected = {one for one in self._suspected if one.ip in self._data}
 
-    def look(self) -> None:
+    def evaluate(self) -> None:
         """Schedule a check of all addresses that are present."""
         for address, assigned in self._kernel.addresses().items():
             self.appeared(address, assigned)
 
     def stop(self) -> None:
         """Cancel the pending check."""
-        if self._call is not None:
-            self._call.cancel()
-            self._call = None
+        self._timers.stop()
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
         """Schedule a check if a configured VIP appears without flip's mark."""
         if address.ip in self._data and not assigned.marked:
             self._suspected.add(address)
-            self._check_soon()
+            self._timers.ensure(CHECK_DELAY, self._check)
 
     def vanished(self, address: Address) -> None:
         """Schedule a check if a suspected address disappears."""
         if address in self._suspected:
-            self._check_soon()
+            self._timers.ensure(CHECK_DELAY, self._check)
 
     def link_changed(self, name: str, link: Link | None) -> None:
         """Ignore the link change; only addresses matter here."""
 
-    def _check_soon(self) -> None:
-        if self._call is None:
-            self._call = self._clock.callLater(SETTLED, self._check)
-
     def _check(self) -> None:
-        self._call = None
         there = self._kernel.addresses()
         self._suspected &= there.keys()
         unmanaged = {
@@ -110,10 +105,10 @@ class UnmanagedAddressCheck:
         }
         self.points = frozenset((system.name, datum) for system, datum, _ in unmanaged.values())
         identical = {one for one, named in unmanaged.items() if is_identical(one, named)}
-        self._trouble(complaint([*unmanaged], identical=identical) if unmanaged else None)
+        self._alarm(complaint([*unmanaged], identical=identical) if unmanaged else None)
 
 
-def data_of(system: System) -> Iterator[tuple[str, Named]]:
+def data_of(system: System) -> Iterator[tuple[str, ConfiguredVip]]:
     """Yield the IPs of a single-owner system, with minimal parsing: there may be a million."""
     if not TOPOLOGIES[system.type].single_owner:
         return
@@ -127,9 +122,9 @@ def data_of(system: System) -> Iterator[tuple[str, Named]]:
 
 def listings(
     systems: Iterable[System], wanted: Callable[[str], object] = bool
-) -> dict[str, list[Named]]:
+) -> dict[str, list[ConfiguredVip]]:
     """Return where each `wanted` IP is configured; a link-local one may be on several links."""
-    found: dict[str, list[Named]] = {}
+    found: dict[str, list[ConfiguredVip]] = {}
     for system in systems:
         for ip, named in data_of(system):
             if wanted(ip):
@@ -137,7 +132,9 @@ def listings(
     return found
 
 
-def listed_as(address: Address, among: Iterable[Named], links: Mapping[str, Link]) -> Named | None:
+def listed_as(
+    address: Address, among: Iterable[ConfiguredVip], links: Mapping[str, Link]
+) -> ConfiguredVip | None:
     """Return the configured address, among those with the same IP, that a present one is."""
     for named in among:
         place = place_of(named)
@@ -147,13 +144,13 @@ def listed_as(address: Address, among: Iterable[Named], links: Mapping[str, Link
 
 
 def _answers_for(
-    address: Address, among: Sequence[Named], links: Mapping[str, Link]
-) -> Named | None:
+    address: Address, among: Sequence[ConfiguredVip], links: Mapping[str, Link]
+) -> ConfiguredVip | None:
     """Like `listed_as`, but Linux may answer for an IPv4 address on any link."""
     return listed_as(address, among, links) or (among[0] if address.version == 4 else None)
 
 
-def place_of(named: Named) -> AddressLocation | None:
+def place_of(named: ConfiguredVip) -> AddressLocation | None:
     """Return how flip would add a configured address, or None if that cannot be determined."""
     system, datum, member = named
     special = system.special.get(datum)
@@ -168,7 +165,7 @@ def place_of(named: Named) -> AddressLocation | None:
     return AddressLocation(address, config.get("label") or default_label(interface))
 
 
-def is_identical(address: Address, named: Named) -> bool:
+def is_identical(address: Address, named: ConfiguredVip) -> bool:
     """Return whether flip would add a configured address exactly like this, and so adopt it."""
     system, datum, _ = named
     place = place_of(named)
@@ -176,7 +173,7 @@ def is_identical(address: Address, named: Named) -> bool:
     return place is not None and place.address == address and not on_macvlan
 
 
-def _has_label(address: Address, named: Named) -> bool:
+def _has_label(address: Address, named: ConfiguredVip) -> bool:
     """Return whether flip would give an address a label."""
     system, datum, _ = named
     label = system.points[datum].config.get("label", default_label(address.interface))
@@ -187,7 +184,7 @@ def _is_unmanaged(address: Address, assigned: Assigned, place: AddressLocation |
     return place is not None and is_strange(address, assigned, place.address.interface, place.label)
 
 
-def strangers_here(system: System) -> list[Address]:
+def unmanaged_here(system: System) -> list[Address]:
     """Return a system's addresses that are on this host but were not added by flip.
 
     flip recognizes its own addresses by their label, or by their mark, which exists since Linux

@@ -50,18 +50,17 @@ class OwnAddresses:
 class Verifier:
     """Handles a `ProbeRequest`, on the interface where this node would put the VIPs itself.
 
-    :param systems: returns the systems that use this provider, by name.
+    :param systems: the systems that use this provider, by name.
     :param configured: returns a data point's members, and its config with an interface.
-    :param own: returns this host's own addresses on an interface.
     :param send: sends a message to a peer.
     """
 
     def __init__(
         self,
         kernel: Kernel,
-        systems: Callable[[], Mapping[str, System]],
+        systems: Mapping[str, System],
         configured: Callable[[str, str], tuple[tuple[str, ...], str]],
-        own: Callable[[str], list[Address]],
+        own: OwnAddresses,
         send: Callable[[str, ProbeReport], None],
     ) -> None:
         self._kernel = kernel
@@ -91,12 +90,12 @@ class Verifier:
         results = await DeferredList(list(asked), consumeErrors=True)
         if all(sent for sent, _ in results):  # the conflict probes log why nothing can be sent
             macs = tuple(
-                bytes.fromhex(mac.replace(":", "")) if mac else self._silence(ip, link)
+                bytes.fromhex(mac.replace(":", "")) if mac else self._no_reply(ip, link)
                 for (ip, _), (_, mac) in zip(sources, results, strict=True)
             )
             self._send(owner, ProbeReport(0, 0, request.nonce, link.mac, macs))
 
-    def _silence(self, ip: str, link: Link) -> bytes:
+    def _no_reply(self, ip: str, link: Link) -> bytes:
         """Return what to report for an IP that has not replied.
 
         A neighbour advertisement comes from the VIP and, unlike ARP, passes this host's firewall.
@@ -104,13 +103,13 @@ class Verifier:
         """
         hears = (
             ":" not in ip
-            or is_on_link(ip, self._own(link.name))
+            or is_on_link(ip, self._own.on(link.name))
             or self._kernel.outgoing(ip) == link.number
         )
         return b"" if hears else UNHEARD
 
     def _interface(self, request: ProbeRequest) -> str:
-        system = self._systems().get(request.system)
+        system = self._systems.get(request.system)
         if system is None or not is_probed(system) or request.place >= len(system.data):
             return ""
         try:
@@ -125,7 +124,7 @@ class Verifier:
         packed = (*request.vips, request.control) if request.control else request.vips
         if any(len(one) not in (4, 16) for one in packed):
             return None
-        ips, own = [str(ip_address(one)) for one in packed], self._own(interface)
+        ips, own = [str(ip_address(one)) for one in packed], self._own.on(interface)
         source = source_for(ips[: len(request.vips)], own)
         # A control of the same IP version is asked for in exactly the same way.
         same = len(packed[0])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from ipaddress import ip_address, ip_network
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.addresses.gate import Transmitter
@@ -13,9 +13,10 @@ from flip.addresses.managed import ManagedAddresses
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Kernel, is_macvlan, parent_of
 from flip.log import Logger
+from flip.timers import Timers
 
 INTERVAL = 1.0  # seconds between two frames from a virtual MAC, as in VRRP
-QUIET = 60.0  # minimum seconds between two logged failures
+LOG_INTERVAL = 60.0  # minimum seconds between two logged failures
 
 _log = Logger()
 
@@ -63,10 +64,10 @@ class VirtualMacRefresh:
         self._managed = managed
         self._disputed = disputed
         self._points: dict[Point, None] = {}
-        self._call: IDelayedCall | None = None
-        self._reported = -QUIET
+        self._timers = Timers(clock)
+        self._reported = -LOG_INTERVAL
 
-    def taken(self, points: Iterable[Point]) -> None:
+    def acquired(self, points: Iterable[Point]) -> None:
         """Refresh the virtual MACs of these data points for as long as they are held."""
         self._points.update(dict.fromkeys(filter(self._has_macvlan, points)))
         self._schedule()
@@ -74,29 +75,27 @@ class VirtualMacRefresh:
     def stop(self) -> None:
         """Stop refreshing."""
         self._points.clear()
-        if self._call is not None:
-            self._call.cancel()
-            self._call = None
+        self._timers.stop()
 
     def _has_macvlan(self, point: Point) -> bool:
         return point in self._managed and self._managed[point].assignment.macvlan is not None
 
     def _schedule(self) -> None:
-        if self._points and self._call is None:
-            self._call = self._clock.callLater(INTERVAL, self._refresh)
+        if self._points:
+            self._timers.ensure(INTERVAL, self._refresh)
 
     def _refresh(self) -> None:
-        self._call, now = None, self._clock.seconds()
+        now = self._clock.seconds()
         self._points = dict.fromkeys(filter(self._has_macvlan, self._points))
         self._schedule()
         assignments = (self._managed[point].assignment for point in self._points)
         for macvlan, address in {one.macvlan: one.addresses[0] for one in assignments}.items():
-            if macvlan and self._managed.lasts(address, now) and not self._disputed(address):
+            if macvlan and self._managed.is_valid(address, now) and not self._disputed(address):
                 self._kernel.refresh(macvlan).addErrback(self._failed)
 
     def _failed(self, failure: Failure) -> None:
         now = self._clock.seconds()
-        if now - self._reported >= QUIET:
+        if now - self._reported >= LOG_INTERVAL:
             self._reported = now
             _log.error(
                 "cannot refresh a virtual MAC, so switches may forget it: {error}",

@@ -40,7 +40,7 @@ def muted(node: NodeParts) -> list[str]:
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield the alarms for VIPs that answer although they should not, and the reverse."""
-    if message := next(filter(None, (gate.trouble for gate in _gates(node))), None):
+    if message := next(filter(None, (gate.problem for gate in _gates(node))), None):
         yield Alarm(AlarmCode.ADDRESS_NOT_MUTED, message)
     for name, ips in node.addresses.unanswered().items() if node.addresses else ():
         text = (

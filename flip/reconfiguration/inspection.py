@@ -150,7 +150,7 @@ def _puts(system: System) -> Iterator[tuple[str, AddAddress]]:
         config = {**point.config, "interface": interface_of(point.config) or UNDETECTED}
         config |= {} if system.provider else {"virtual_mac": False}
         with suppress(HookFailed):  # the data of the bundled hook are not validated
-            puts = assignment(point.members, as_json(config)).puts(None, None, None)
+            puts = assignment(point.members, as_json(config)).additions(None, None, None)
             yield from ((point.id, put) for put in puts)
 
 

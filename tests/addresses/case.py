@@ -6,6 +6,7 @@ import json
 import random
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -96,7 +97,7 @@ class ProviderCase(SynchronousTestCase):
             self.clock,
             self.kernel,
             by_name,
-            lambda address: self.managed.lasts(address, self.clock.seconds()),
+            lambda address: self.managed.is_valid(address, self.clock.seconds()),
             lambda address: False,
         )
         self.provider = AddressProvider(
@@ -106,16 +107,18 @@ class ProviderCase(SynchronousTestCase):
             self.lifetimes,
             self.announcer,
             self.recorded,
-            together=self._together,
+            batch=self._batch,
+        )
+        observer = SimpleNamespace(
+            announce=self.restored.extend, lost=self.lost.extend, vanished=lambda point: None
         )
         self.maintainer = AddressMaintainer(
             self.clock,
             self.kernel,
             self.managed,
             self.lifetimes,
-            restored=self.restored.extend,
-            lost=self.lost.extend,
-            trouble=self.problems.append,
+            observer=observer,
+            alarm=self.problems.append,
         )
         self.renewals = RenewalScheduler(
             self.clock, by_name, self.managed, self.lifetimes, self.maintainer
@@ -125,14 +128,14 @@ class ProviderCase(SynchronousTestCase):
             self.kernel,
             self.managed,
             self.maintainer,
-            restored=self.restored.extend,
+            observer=observer,
             note=lambda kind, text: self.notes.append((kind, text)),
         )
         self.kernel.observe(self.repair)
         self.provider.open()
 
     @contextmanager
-    def _together(self) -> Iterator[None]:
+    def _batch(self) -> Iterator[None]:
         self.write_batches += 1
         yield
 

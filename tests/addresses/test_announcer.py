@@ -57,7 +57,7 @@ class AnnouncerTests(SynchronousTestCase):
             schedules = (addresses(announcements=(0.0, second)) for second in (old, new))
             self.announcer.switch({"ip": next(schedules)})
             assignment = Assignment((on("10.0.0.1"),), None)
-            self.announcer.tell([ManagedPoint(("ip", "10.0.0.1"), assignment)])
+            self.announcer.announce([ManagedPoint(("ip", "10.0.0.1"), assignment)])
             self.clock.advance(5)
             self.announcer.switch({"ip": next(schedules)})
             self.clock.pump([0.5] * 200)
@@ -67,7 +67,7 @@ class AnnouncerTests(SynchronousTestCase):
     def test_default_schedule_covers_a_minute(self) -> None:
         """A switch port that starts to forward late gets an announcement within seconds."""
         assignment = Assignment((on("10.0.0.1"),), None)
-        self.announcer.tell([ManagedPoint(("ip", "10.0.0.1"), assignment)])
+        self.announcer.announce([ManagedPoint(("ip", "10.0.0.1"), assignment)])
         self.clock.pump([0.5] * 200)
         times = self.times()
         assert_that(times[:3], equal_to([0.0, 1.0, 5.0]))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 from hamcrest import (
@@ -19,7 +20,7 @@ from hamcrest import (
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.conflicts import TOGETHER, ConflictDetector
+from flip.addresses.conflicts import REPORT_DELAY, ConflictDetector
 from flip.config import System
 from flip.wire.claims import Phase
 from tests.addresses.case import addresses
@@ -59,14 +60,21 @@ class ConflictsCase(RosterCase):
             self.kernel,
             self.roster,
             {"ip": self.system},
-            inherited=lambda name, member: self.inherited(name, member),
-            pending=lambda name, datum: datum in self.wanted,
-            configured=lambda name, datum: ((datum,), '{"interface": "eth0"}'),
-            mark=lambda name, datum: self.marked.append(datum),
-            note=lambda kind, text: self.notes.append((kind, text)),
-            ended=lambda kind, text: self.cleared.append((kind, text)),
-            held=lambda point: point[1] in self.held,
-            remind=lambda point: self.reminded.append(point[1]),
+            wanted=SimpleNamespace(
+                inherited=lambda name, member: self.inherited(name, member),
+                pending=lambda name, datum: datum in self.wanted,
+                configured=lambda name, datum: ((datum,), '{"interface": "eth0"}'),
+                mark=lambda name, datum: self.marked.append(datum),
+            ),
+            events=SimpleNamespace(
+                warn=lambda kind, text: self.notes.append((kind, text)),
+                note=lambda kind, text: self.cleared.append((kind, text)),
+            ),
+            held=SimpleNamespace(
+                holds=lambda point: point[1] in self.held,
+                remind=lambda point: self.reminded.append(point[1]),
+                reclaim=lambda point: None,
+            ),
         )
         self.cleared: list[tuple[str, str]] = []
         self.held: set[str] = set()
@@ -108,7 +116,7 @@ class TakeTests(ConflictsCase):
         self.clock.advance(0.2)
         assert_that(self.notes, empty())
         self.declare_down()
-        self.clock.advance(TOGETHER)
+        self.clock.advance(REPORT_DELAY)
         ((kind, text),) = self.notes
         assert_that(kind, equal_to("address-conflict"))
         assert_that(text, string_contains_in_order("02:00:00:00:00:99", "10.0.0.1", "flip1"))
@@ -119,7 +127,7 @@ class TakeTests(ConflictsCase):
         self.declare_down()
         assert_that(self.conflicts.obstacle("ip", "10.0.0.1"), none())
         self.clock.advance(0.1)
-        self.clock.advance(TOGETHER)
+        self.clock.advance(REPORT_DELAY)
         assert_that(self.notes, has_length(1))
 
     def test_replies_of_one_host_are_one_event(self) -> None:
@@ -127,7 +135,7 @@ class TakeTests(ConflictsCase):
         self.suspect()
         self.clock.advance(0.2)
         self.declare_down()
-        self.clock.advance(TOGETHER)
+        self.clock.advance(REPORT_DELAY)
         ((_, text),) = self.notes
         assert_that(text, contains_string("10.0.0.1, 10.0.0.2"))
 
@@ -147,7 +155,7 @@ class AcquiredTests(ConflictsCase):
 
     def take(self, *ips: str) -> None:
         self.held.update(ips)
-        self.conflicts.taken([("ip", ip) for ip in ips])
+        self.conflicts.acquired([("ip", ip) for ip in ips])
 
     def test_reply_from_before_the_acquisition_is_no_duplicate(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
@@ -229,7 +237,7 @@ class WaitTests(ConflictsCase):
             self.clock.advance(0.2)
             assert_that(self.obstacle(), contains_string("02:00:00:00:00:01"))
             self.conflicts.switch(systems)
-            self.clock.advance(TOGETHER)
+            self.clock.advance(REPORT_DELAY)
             assert_that(self.conflicts.answered, empty())
             assert_that(self.clock.getDelayedCalls(), empty())
 
@@ -258,7 +266,7 @@ class WaitTests(ConflictsCase):
 
     def test_previously_held_address_is_probed_until_no_host_answers(self) -> None:
         self.held.add("10.0.0.1")
-        self.conflicts.taken([("ip", "10.0.0.1")])
+        self.conflicts.acquired([("ip", "10.0.0.1")])
         self.clock.advance(2.5)
         self.held.clear()
         self.wanted.add("10.0.0.1")

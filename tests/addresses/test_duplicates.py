@@ -1,5 +1,7 @@
 """A host that starts to answer for an address long after this node has acquired it."""
 
+from types import SimpleNamespace
+
 from hamcrest import (
     assert_that,
     contains_string,
@@ -31,39 +33,46 @@ class DuplicateTests(RosterCase):
         self.kernel, self.managed = FakeKernel(self.clock), ManagedAddresses()
         self.alarms, self.reclaimed, self.notes = {}, [], []
         systems = {"ip": self.system}
+        self.conflicts = ConflictDetector(
+            self.clock,
+            self.kernel,
+            self.roster,
+            systems,
+            wanted=SimpleNamespace(
+                inherited=lambda name, member: (LAST,),
+                pending=lambda name, datum: False,
+                configured=lambda name, datum: ((datum,), '{"interface": "eth0"}'),
+                mark=lambda name, datum: None,
+            ),
+            events=SimpleNamespace(
+                warn=lambda kind, text: self.notes.append(text),
+                note=lambda kind, text: None,
+            ),
+            held=SimpleNamespace(
+                holds=self.managed.__contains__,
+                remind=lambda point: None,
+                reclaim=lambda point: self.reclaimed.append(point[1]),
+            ),
+        )
         self.watch = DuplicateWatch(
             self.clock,
             self.kernel,
             self.config,
             systems,
             self.managed,
-            lambda: self.conflicts,
-            lambda code, message, subject: self.alarms.update({subject: message}),
-            expected=lambda ip: ip == IPS[1],
+            detector=self.conflicts,
+            gate=SimpleNamespace(heard=lambda interface, ip, claimed: None),
+            probes=SimpleNamespace(sweep=lambda: None, expects=lambda ip: ip == IPS[1]),
+            alarm=lambda code, message, subject: self.alarms.update({subject: message}),
         )
-        self.conflicts = ConflictDetector(
-            self.clock,
-            self.kernel,
-            self.roster,
-            systems,
-            inherited=lambda name, member: (LAST,),
-            pending=lambda name, datum: False,
-            configured=lambda name, datum: ((datum,), '{"interface": "eth0"}'),
-            mark=lambda name, datum: None,
-            note=lambda kind, text: self.notes.append(text),
-            ended=lambda kind, text: None,
-            held=self.managed.__contains__,
-            remind=lambda point: None,
-            reclaim=lambda point: self.reclaimed.append(point[1]),
-            duplicated=self.watch.report,
-        )
+        self.conflicts.on_duplicates(self.watch.report)
         self.conflicts.ready = True
         self.roster.subscribe(self.conflicts.learn)
 
     def hold(self, *ips):
         for ip in ips:
             self.kernel.add(on(ip))
-            self.managed.keep(ManagedPoint(("ip", ip), Assignment((on(ip),), None)))
+            self.managed.add(ManagedPoint(("ip", ip), Assignment((on(ip),), None)))
         self.watch.sweep_soon()
 
     def alarm_after(self, seconds):
@@ -123,7 +132,7 @@ class DuplicateTests(RosterCase):
         self.alarm_after(0.5)
         self.kernel.neighbours.clear()
         self.hold(LAST)
-        self.conflicts.taken([("ip", LAST)])
+        self.conflicts.acquired([("ip", LAST)])
         self.alarm_after(20)
         assert_that(self.alarms, empty())
 

@@ -42,7 +42,7 @@ class Host(FakeKernel):
         system = addresses(ips, **settings)
         self.gate = AnnouncementGate(clock, self, Random(seed), lambda: self.quorum)
         self.gate.switch(config(system), {"ip": system})
-        self.gate.look()
+        self.gate.evaluate()
 
     def answers(self, ip):
         return any(one.ip == ip and one not in self.muted for one in self.vips)
@@ -76,7 +76,7 @@ class Host(FakeKernel):
 
     def set_quorum(self, quorum):
         self.quorum = quorum
-        self.gate.look()
+        self.gate.evaluate()
 
 
 class GateCase(SynchronousTestCase):
@@ -266,10 +266,10 @@ class CheckTests(GateCase):
         host.gate.announce(host.vips)
         self.run_for()
         assert_that(host.drawn(), equal_to({SIX}))
-        self.assertIn(FOUR, host.gate.trouble)
+        self.assertIn(FOUR, host.gate.problem)
         host.set_quorum(True)
         self.run_for()
-        assert_that((host.gate.trouble, self.clock.getDelayedCalls()), equal_to((None, [])))
+        assert_that((host.gate.problem, self.clock.getDelayedCalls()), equal_to((None, [])))
 
     def test_replicated_vip_is_not_muted(self):
         host = Host(self.clock, type="replicate")

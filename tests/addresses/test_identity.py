@@ -85,7 +85,7 @@ class ObserverTests(SynchronousTestCase):
             self.clock, self.kernel, by_name, ManagedAddresses(), lambda text: None
         )
         check.served_by_cohost = lambda system, datum: cohost
-        check.look()
+        check.evaluate()
         self.clock.advance(2)
         return [system for system, _ in check.points]
 
@@ -101,7 +101,7 @@ class ObserverTests(SynchronousTestCase):
         gate = AnnouncementGate(self.clock, self.kernel, Random(0), lambda: False)
         self.addCleanup(gate.stop)
         gate.switch(config(self.one), {one.name: one for one in systems})
-        gate.look()
+        gate.evaluate()
         if left is not None:
             gate.resume(left)
         for interface in contested:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from unittest.mock import patch
 
 from hamcrest import (
@@ -45,11 +46,14 @@ class LinkMonitorTests(SynchronousTestCase):
             systems,
             self.eligibility,
             self.recovered.append,
-            note=lambda kind, text: self.notes.append(text),
-            ended=lambda kind, text: self.notes.append(text),
+            events=SimpleNamespace(
+                warn=lambda kind, text: self.notes.append(text),
+                note=lambda kind, text: self.notes.append(text),
+            ),
+            alarm=lambda code, message, subject: None,
         )
         self.kernel.observe(self.links)
-        self.links.look()
+        self.links.evaluate()
 
     def test_missing_interface_makes_the_node_ineligible_at_start(self) -> None:
         assert_that(self.eligibility.ineligible, equal_to(("other",)))
@@ -65,7 +69,7 @@ class LinkMonitorTests(SynchronousTestCase):
     def test_link_outage_is_reported_once_with_its_duration(self) -> None:
         self.notes.clear()
         self.kernel.link("eth0", ETH0._replace(up=False))
-        self.links.look()
+        self.links.evaluate()
         self.clock.advance(1)
         self.kernel.link("eth0", ETH0)
         self.kernel.link("eth7", ETH0._replace(up=False))
@@ -91,5 +95,5 @@ class LinkMonitorTests(SynchronousTestCase):
 
     def test_link_flap_that_is_never_notified_leaves_the_node_eligible(self) -> None:
         with patch.object(self.kernel, "links", lambda: {"eth0": ETH0._replace(up=False)}):
-            self.links.look()  # the configuration changes in that moment
+            self.links.evaluate()  # the configuration changes in that moment
         assert_that(self.eligibility.reasons("ip"), none())

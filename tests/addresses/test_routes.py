@@ -14,7 +14,7 @@ from hamcrest import (
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.routes import AGAIN, Routes
+from flip.addresses.routes import CHECK_INTERVAL, Routes
 from flip.config.values import RouteOrRule
 from flip.kernel.fib.routing import Reroute, Route, Rule
 from flip.kernel.interface import Assigned, Link
@@ -59,16 +59,16 @@ class RoutesCase(SynchronousTestCase):
             {"ip": addresses(companions=companions)},
             configs,
             note=lambda kind, text: self.notes.append(text),
-            trouble=self.problems.append,
+            alarm=self.problems.append,
         )
-        self.routes.look()
+        self.routes.evaluate()
         self.clock.advance(0)
 
     def switch(self, *companions: RouteOrRule) -> list[Reroute]:
         """Apply a different configuration, and return the resulting kernel requests."""
         self.host.requests.clear()
         self.routes.switch({"ip": addresses(companions=companions)})
-        self.routes.look()
+        self.routes.evaluate()
         self.clock.advance(0)
         return self.host.requests
 
@@ -179,7 +179,7 @@ class RouteRepairTests(RoutesCase):
 
     def test_unnotified_removal_is_found_by_polling(self) -> None:
         self.host.installed.remove(OWN)
-        self.clock.advance(AGAIN)
+        self.clock.advance(CHECK_INTERVAL)
         self.assertIn(OWN, self.host.installed)
 
     def test_ipv6_route_that_lost_its_source_is_replaced(self) -> None:
@@ -275,9 +275,9 @@ class TableNameTests(RoutesCase):
         self.build(self.named)
         self.add(ONE)
         self.tables["uplink"] = 7
-        self.clock.advance(AGAIN)
+        self.clock.advance(CHECK_INTERVAL)
         self.tables.clear()
-        self.clock.advance(AGAIN)
+        self.clock.advance(CHECK_INTERVAL)
         assert_that(self.host.installed, equal_to([RULE._replace(table=7)]))
         assert_that(self.problems[-1], contains_string("uplink"))
         self.switch()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import random
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from hamcrest import all_of, assert_that, contains_string, empty, equal_to
@@ -12,8 +13,9 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.ordering import RECHECK
-from flip.addresses.provider import HookDispatcher
+from flip.addresses.host import HostAddresses
+from flip.addresses.on_demand import HookDispatcher
+from flip.addresses.repair import RECHECK
 from flip.addresses.service import RETRY, AddressService
 from flip.alarms import AlarmCode
 from flip.config import System
@@ -58,6 +60,7 @@ class AddressesCase(SynchronousTestCase):
         self.clock = Clock()
         self.clock.advance(1000)
         self.kernel = FakeKernel(self.clock)
+        self.rng = random.Random(0)
 
     def build(self, *systems: System, left: tuple[Held, ...] = (), **settings: Any) -> None:
         """Start a node, and complete its initial sync.
@@ -83,17 +86,7 @@ class AddressesCase(SynchronousTestCase):
         self.notes: list[str] = []
         self.alarms: list[tuple[AlarmCode, str | None]] = []
         provided = {one.name: one for one in self.systems if one.provider is not None}
-        self.addresses = AddressService(
-            self.clock,
-            self.kernel,
-            provided,
-            {(held.system, held.datum) for held in left},
-            rng=random.Random(0),
-            together=self.journal.batch,
-            note=lambda kind, text: self.notes.append(kind),
-            ended=lambda kind, text: self.notes.append(kind),
-            trouble=lambda code, message, subject="": self.alarms.append((code, message)),
-        )
+        provider = self.make_provider(provided, {(held.system, held.datum) for held in left})
         hooks = {
             one.name: dict.fromkeys(("alive", "down", "verify"), ADDRESS)
             if one.provider is not None
@@ -105,17 +98,49 @@ class AddressesCase(SynchronousTestCase):
             self.clock,
             self.membership.as_membership(),
             self.journal,
-            HookDispatcher(self.hooks, self.addresses.provider),
+            HookDispatcher(self.hooks, provider),
             hooks,
             make_lease_client(self.config, self.clock, Wire()),
         )
         self.reconciler.start()
-        self.addresses.start(self.config, self.reconciler, self.membership.roster)
+        self.start_service()
         self.addCleanup(self.stop)
         for other in ("flip1", "flip2"):
             self.others.publish(other)
         self.membership.become(has_quorum=True, ready=True)
         self.settle()
+
+    def make_provider(self, systems, recorded):
+        self.host = HostAddresses(
+            self.clock,
+            self.kernel,
+            systems,
+            recorded,
+            rng=self.rng,
+            batch=self.journal.batch,
+            alarm=self.alarm,
+        )
+        return self.host.provider
+
+    def start_service(self) -> None:
+        self.addresses = AddressService(
+            self.clock,
+            self.host,
+            self.config,
+            self.reconciler,
+            self.membership.roster,
+            protocol=SimpleNamespace(answers={}, send=lambda peer, message: None),
+            rng=self.rng,
+            events=SimpleNamespace(warn=self.note, note=self.note),
+            alarm=self.alarm,
+        )
+        self.addresses.start()
+
+    def note(self, kind: str, text: str) -> None:
+        self.notes.append(kind)
+
+    def alarm(self, code: AlarmCode, message: str | None, subject: str = "") -> None:
+        self.alarms.append((code, message))
 
     def stop(self) -> None:
         self.addresses.stop()

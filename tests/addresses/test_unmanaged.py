@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses import unmanaged
 from flip.addresses.managed import Assignment, ManagedAddresses, ManagedPoint
-from flip.addresses.unmanaged import UnmanagedAddressCheck, strangers_here
+from flip.addresses.unmanaged import UnmanagedAddressCheck, unmanaged_here
 from flip.kernel import unmanaged as rules
 from flip.kernel.addressing.table import Table
 from flip.kernel.interface import Address, Assigned, RemoveAddress
@@ -66,13 +66,13 @@ class UnmanagedAddressTests(SynchronousTestCase):
     def test_addresses_present_at_start_are_reported_in_one_alarm(self) -> None:
         for address in (on("10.0.0.1", 24), on("10.0.0.1", 16), on("10.0.0.2"), on("fd00::1", 64)):
             self.kernel.stack.assign(address, Assigned())
-        self.check.look()
+        self.check.evaluate()
         assert_that(self.alarm(), contains_string("10.0.0.1/24 on eth0, fd00::1/64 on eth0:"))
 
     def test_marked_labelled_or_held_addresses_are_not_reported(self) -> None:
         self.kernel.add(on("10.0.0.1", 24), OURS)
         self.kernel.add(on("10.0.0.2", 24), Assigned(label="flip"))
-        self.managed.keep(ManagedPoint(("ip", "x"), Assignment((on("fd00::1"),), None)))
+        self.managed.add(ManagedPoint(("ip", "x"), Assignment((on("fd00::1"),), None)))
         self.kernel.add(on("fd00::1"))
         self.kernel.add(on("10.0.0.9", 24))  # not in the data
         assert_that(self.alarm(), none())
@@ -83,7 +83,7 @@ class UnmanagedAddressTests(SynchronousTestCase):
         self.kernel.add(on("10.0.0.1", interface="lo"))
         assert_that(self.alarm(), contains_string("10.0.0.1/32 on lo:"))
         self.answers_elsewhere = False
-        self.check.look()
+        self.check.evaluate()
         assert_that(self.alarm(), none())
 
     def test_address_of_a_replicated_system_is_not_reported(self) -> None:
@@ -107,7 +107,7 @@ class CheckTests(SynchronousTestCase):
             table.put(2 if address.interface == "eth0" else 1, *address[1:], assigned)
         self.patch(unmanaged, "listed", lambda: table)
         system = addresses(DATA, config={"interface": "eth0", **config})
-        return strangers_here(replace(system, provider=None) if hooks else system)
+        return unmanaged_here(replace(system, provider=None) if hooks else system)
 
     def test_unmanaged_addresses_of_any_spelling_and_prefix_are_found(self) -> None:
         found = self.found_among(

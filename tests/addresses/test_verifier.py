@@ -27,9 +27,9 @@ class VerifierTests(SynchronousTestCase):
     def verifier(self, send):
         return Verifier(
             self.kernel,
-            lambda: {"ip": self.system},
+            {"ip": self.system},
             lambda name, datum: ((datum,), '{"interface": "eth0"}'),
-            self.own.on,
+            self.own,
             send,
         )
 

@@ -143,7 +143,7 @@ class ExpiryTests(SynchronousTestCase):
         """After a stall that outlasts the lease, a peer may have the MAC address."""
         clock, managed, point = Clock(), ManagedAddresses(), ("ip", ONE)
         kernel, term = FakeKernel(clock), LifetimeTerm(ends=2.5 * INTERVAL)
-        managed.keep(ManagedPoint(point, assignment((ONE,), json.dumps(CONFIG)), term))
-        VirtualMacRefresh(clock, kernel, managed, lambda address: False).taken([point])
+        managed.add(ManagedPoint(point, assignment((ONE,), json.dumps(CONFIG)), term))
+        VirtualMacRefresh(clock, kernel, managed, lambda address: False).acquired([point])
         clock.pump([INTERVAL] * 5)
         assert_that(kernel.refreshed, equal_to([MACVLAN] * 2))

@@ -102,7 +102,7 @@ ADDRESS_RULES: Mapping[str, Rule] = {
     ),
     "A-renew": Rule(
         "A lifetime is renewed well before it ends.",
-        [(AddressMaintainer, "renew", nothing), (AddressMaintainer, "renew_together", nothing)],
+        [(AddressMaintainer, "renew", nothing), (AddressMaintainer, "renew_group", nothing)],
         _leased,
     ),
     "A-wait": Rule(
@@ -112,7 +112,7 @@ ADDRESS_RULES: Mapping[str, Rule] = {
     ),
     "A-run-out": Rule(
         "An address that expired during a stall is not simply restored.",
-        [(AddressMaintainer, "has_run_out", false)],
+        [(AddressMaintainer, "has_expired", false)],
         _leased,
     ),
     "A-repair": Rule(
@@ -144,7 +144,7 @@ ADDRESS_RULES: Mapping[str, Rule] = {
     ),
     "AE-renew": Rule(
         "An exclusive address is renewed with its grants.",
-        [(AddressMaintainer, "renew", nothing), (AddressMaintainer, "renew_together", nothing)],
+        [(AddressMaintainer, "renew", nothing), (AddressMaintainer, "renew_group", nothing)],
         _exclusive,
     ),
     "AE-by": Rule(

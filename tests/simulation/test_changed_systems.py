@@ -86,7 +86,7 @@ class AddressTests(PlantedFaultCase):
 
     def test_not_renewing_a_newly_configured_lease_is_a_violation(self):
         world = self.begin(vips())
-        self.patch(Lifetimes, "pause", lambda lifetimes, system: 0.0)
+        self.patch(Lifetimes, "interval", lambda lifetimes, system: 0.0)
         self.change(vips(kernel_lease=2000))
         world.run(1)
         world["flip1"].stack.change(AddAddress(address(TWO), 2))

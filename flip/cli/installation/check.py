@@ -168,7 +168,7 @@ def _unmanaged_addresses(config: Config) -> list[Problem]:
 
     A VIP whose interface cannot be detected gets a warning as well.
     """
-    from flip.addresses.unmanaged import data_of, is_identical, strangers_here
+    from flip.addresses.unmanaged import data_of, is_identical, unmanaged_here
     from flip.consensus.host import LocalHost
     from flip.cutover.daemons import PROGRAMS, runs_here
     from flip.errors import AddressError
@@ -184,7 +184,7 @@ def _unmanaged_addresses(config: Config) -> list[Problem]:
         if system.provider is None and system.alive != "ip_up":
             continue
         try:
-            unmanaged = strangers_here(system)
+            unmanaged = unmanaged_here(system)
         except AddressError:
             continue  # the node reports this error when it starts
         if unmanaged:
