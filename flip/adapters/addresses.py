@@ -17,7 +17,9 @@ from flip.addresses.links import LinkMonitor
 from flip.addresses.maintainer import AddressMaintainer
 from flip.addresses.repair import Repair
 from flip.addresses.service import AddressService
+from flip.addresses.managed import ManagedPoint
 from flip.config.values import System
+from flip.kernel.interface import AddAddress
 
 Callback = Callable[..., Any]
 _bundle: Callback = SimpleNamespace
@@ -195,3 +197,11 @@ def lifetimes(self: Lifetimes, systems: Mapping[str, System]) -> None:
 def lease(self: Lifetimes, system: str) -> int:
     """Return a system's kernel lease in seconds, or 0 if it has none."""
     return self._leases.get(system, 0)
+
+
+def puts(self: ManagedPoint, valid: int | None, by: float | None) -> list[AddAddress]:
+    """Return the requests that add or renew all addresses of a data point."""
+    return [
+        AddAddress(address, valid, self.assignment.label if address.version == 4 else None, by)
+        for address in self.assignment.addresses
+    ]

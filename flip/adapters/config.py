@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
+from flip.config import Config
+from flip.config.locations import ValidationIssue
 from flip.config.schema import _validator
+from flip.config.validation.data_warnings import faults
 from flip.config.validation.warnings import Host
 
 Schema = Mapping[str, Any]
@@ -27,3 +30,8 @@ def has_repeated_texts(value: list[Any]) -> bool:
 def host(self: Host, interfaces: Collection[str], mode: int) -> None:
     """Describe a host that has this process's encoding and no known mounts."""
     Host.__init__(self, interfaces, mode, sys.getfilesystemencoding(), {})
+
+
+def data(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Yield the warnings about data points, which have never depended on the host."""
+    return faults(config)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import socket
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import IPv4Interface, IPv6Interface
@@ -12,6 +13,8 @@ from flip.kernel.interface import Address, AnnouncementKind, Link
 
 ETHERNET = 1  # ARPHRD_ETHER
 MAC_SIZE = 6
+ROUNDS = 3  # times that `announce` sends each frame
+PAUSE = 0.005  # seconds between two rounds
 NOT_THERE = {errno.EADDRNOTAVAIL, errno.ENODEV}
 
 
@@ -29,3 +32,21 @@ def frames_for(interface: str, mac: bytes, address: IPv4Interface | IPv6Interfac
     placed = Address(interface, str(address.ip), address.network.prefixlen)
     link = Link(0, interface, mac, up=True, announces=True)
     return [frame for _, frame in full_announcement([placed], {interface: link})]
+
+
+def announce(interface: str, address: IPv4Interface | IPv6Interface) -> None:
+    """Announce an address if the interface is Ethernet.
+
+    :raises OSError: CAP_NET_RAW is missing, or the interface is gone or down.
+    """
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as packets:
+        packets.bind((interface, 0))
+        kind, mac = packets.getsockname()[3:5]
+        if kind != ETHERNET:
+            return
+        frames = frames_for(interface, mac, address)
+        for number in range(ROUNDS):
+            if number:
+                time.sleep(PAUSE)
+            for frame in frames:
+                packets.send(frame)

@@ -7,6 +7,7 @@ from contextlib import redirect_stderr, redirect_stdout
 from importlib import import_module
 from ipaddress import ip_interface
 from types import SimpleNamespace
+from unittest.mock import MagicMock, patch
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
@@ -17,7 +18,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.control import client
 from flip.kernel.arp_ndp import frames
-from flip.kernel.interface import Address, Link
+from flip.kernel.interface import AddAddress, Address, Link
 
 MAC = bytes.fromhex("020000000001")
 
@@ -70,6 +71,12 @@ class ConfigTests(SynchronousTestCase):
     def test_is_address_takes_text(self):
         assert_that(released("config.fit").is_address(text="192.0.2"), equal_to(False))
 
+    def test_data_warnings_are_those_of_the_configuration(self):
+        doubts = released("config.doubts")
+        with patch("flip.adapters.config.faults", lambda config: iter([config])):
+            found = list(doubts.data("given", doubts.Host((), 0o600)))
+        assert_that(found, equal_to(["given"]))
+
     def test_host_needs_only_interfaces_and_mode(self):
         host = released("config.doubts").Host({"eth0"}, 0o600)
         assert_that(host, has_properties(interfaces={"eth0"}, mode=0o600, mounts={}))
@@ -92,6 +99,22 @@ class AddressTests(SynchronousTestCase):
         found = released("addresses.announcement").announcement(addresses, links)
         expected = [("absent0", frame) for last in (1, 2) for frame in self.gratuitous(last)]
         assert_that(list(found), equal_to(expected))
+
+    def test_announce_sends_three_rounds_on_ethernet_only(self):
+        announce = released("hooks.announce").announce
+        for kind, expected in (1, 3 * self.gratuitous(1)), (772, []):
+            with patch("flip.adapters.kernel.socket") as module:
+                packets = module.socket.return_value.__enter__.return_value
+                packets.getsockname.return_value = "absent0", 0, 0, kind, MAC
+                announce("absent0", ip_interface("192.0.2.1/24"))
+            assert_that([one.args[0] for one in packets.send.call_args_list], equal_to(expected))
+
+    def test_puts_labels_only_ipv4_addresses(self):
+        four, six = Address("eth0", "192.0.2.1", 32), Address("eth0", "2001:db8::1", 128)
+        assignment = SimpleNamespace(addresses=(four, six), label="web")
+        kept = released("holdings.address.kept").Kept(("web", "a"), assignment)
+        expected = [AddAddress(four, 5, "web", 9.0), AddAddress(six, 5, None, 9.0)]
+        assert_that(kept.puts(5, 9.0), equal_to(expected))
 
     def test_lifetimes_report_the_kernel_lease(self):
         web = SimpleNamespace(
@@ -128,6 +151,26 @@ class OtherTests(SynchronousTestCase):
         machine = object.__new__(released("simulation.machine").Machine)
         machine.disk = SimpleNamespace(recorded=lambda: {("web", "a")})
         assert_that(machine.recorded(), equal_to({("web", "a")}))
+
+    def test_child_reports_its_exit_to_a_protocol(self):
+        for code, expected in (0, (0, None)), (3, (3, None)), (-9, (None, 9)):
+            child, protocol = MagicMock(), MagicMock()
+            released("holdings.child").Child.watch(child, protocol)
+            received, ended = child.watch.call_args.args
+            received(1, b"text")
+            ended(code)
+            protocol.childDataReceived.assert_called_once_with(1, b"text")
+            reason = protocol.processEnded.call_args.args[0].value
+            assert_that((reason.exitCode, reason.signal), equal_to(expected))
+
+    def test_roster_learns_a_missing_list(self):
+        roster, data = released("membership.roster").Roster("a", "ab", 2, {}), ("x", "y")
+        digest = released("wire.claims").data_digest(data)
+        roster["b"].missing = frozenset({digest})
+        with patch.object(roster, "read_claims") as read_claims:
+            roster.learn_lists({digest: data})
+        assert_that(roster.lists, equal_to({digest: data}))
+        read_claims.assert_called_once_with(["b"])
 
     def test_roster_still_has_its_sets_of_members(self):
         roster = released("membership.roster").Roster("a", "ab", 2, {})
