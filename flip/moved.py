@@ -691,6 +691,7 @@ RENAMED = {
     "flip.hooks.failure.CAPABILITIES": "flip.kernel.capabilities.CAPABILITIES",
     "flip.hooks.failure.Failure": "HookError",
     "flip.hooks.secondaries.CONF": "flip.config.loading.INTERFACES",
+    "flip.hooks.tool.Tool": "flip.adapters.hooks.Tool",
     "flip.journal.grant_store.Elsewhere": "InThread",
     "flip.journal.register.Commits": "GroupCommit",
     "flip.journal.register.Register": "GrantStore",

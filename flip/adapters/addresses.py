@@ -15,9 +15,9 @@ from flip.addresses.host import HostAddresses
 from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.links import LinkMonitor
 from flip.addresses.maintainer import AddressMaintainer
+from flip.addresses.managed import ManagedPoint
 from flip.addresses.repair import Repair
 from flip.addresses.service import AddressService
-from flip.addresses.managed import ManagedPoint
 from flip.config.values import System
 from flip.kernel.interface import AddAddress
 

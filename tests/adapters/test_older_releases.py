@@ -172,6 +172,15 @@ class OtherTests(SynchronousTestCase):
         assert_that(roster.lists, equal_to({digest: data}))
         read_claims.assert_called_once_with(["b"])
 
+    def test_tool_returns_output_and_raises_unaccepted_errors(self):
+        tool, error = released("hooks.tool").Tool, released("hooks.failure").Failure
+        shell, failing = tool("sh", "dash"), ("-c", "echo exists >&2; exit 2")
+        assert_that(shell.run("-c", "cat", stdin="text"), equal_to("text"))
+        assert_that(shell.ask(*failing), equal_to((2, "", "exists")))
+        assert_that(shell.run(*failing, accepted="Exists"), equal_to(""))
+        self.assertRaises(error, shell.run, *failing)
+        self.assertRaises(error, tool, "absent-tool", "absent")
+
     def test_roster_still_has_its_sets_of_members(self):
         roster = released("membership.roster").Roster("a", "ab", 2, {})
         expected = has_properties(others=("b",), left=set(), confirmed=set(), absent=set())
