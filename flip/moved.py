@@ -290,7 +290,7 @@ MOVED = {
     "flip.keeper.readiness": "flip.reconciler.readiness",
     "flip.keeper.situations": "flip.reconciler.situations",
     "flip.keeper.system": "flip.reconciler.system",
-    "flip.keeper.transition": "flip.reconciler.transition",
+    "flip.keeper.transition": "flip.reconciler.reconciler",
     "flip.keeper.verification": "flip.reconciler.verification",
     "flip.kernel.anchors": "flip.kernel.addressing.anchors",
     "flip.kernel.announcement": "flip.kernel.arp_ndp.announcement",
@@ -346,6 +346,8 @@ MOVED = {
     "flip.process.places": "flip.process.preflight",
     "flip.proposing": "flip.reconfiguration.config_commands",
     "flip.realtime": "flip.process.realtime",
+    "flip.reconciler.timing": "flip.reconciler.reconciler",
+    "flip.reconciler.transition": "flip.reconciler.reconciler",
     "flip.reload": "flip.reconfiguration.reload",
     "flip.simulation.acquaintance": "flip.simulation.warm_start",
     "flip.simulation.agreed": "flip.simulation.host",
@@ -1139,6 +1141,7 @@ SIGNATURES: dict[str, str] = {
     "flip.config.doubts.Host.__init__": "flip.adapters.config.host",
     "flip.holdings.address.lifetimes.Lifetimes.__init__": "flip.adapters.addresses.lifetimes",
     "flip.holdings.child.Child.watch": "flip.adapters.programs.watch",
+    "flip.reconciler.system.SystemReconciler.__init__": "flip.adapters.reconciler.init_system",
 }
 # Released path, in a module that has moved, of a name that now means something else there: its
 # adapter. The released module is then a separate object, so that current code is not affected.

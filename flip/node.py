@@ -329,7 +329,9 @@ class Node(OrderedService):
             config, reactor, rng, transport, numbers, guards, wall=self._wall, note=log.warn
         )
         acting = addresses.dispatcher, self._hooks, leases
-        reconciler = Reconciler(config, reactor, membership, journal, *acting, self._is_local)
+        reconciler = Reconciler(
+            config, reactor, membership, journal, *acting, is_local=self._is_local
+        )
         self.shutdown = Shutdown(reactor, membership, reconciler)
         view, eligibility = reconciler.cluster_view, reconciler.eligibility
         return NodeParts(

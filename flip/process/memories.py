@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from typing import Any, ClassVar, Protocol, TypeVar
 
 import msgspec
-from twisted.internet.interfaces import IDelayedCall
 
 from flip.log import Logger
 
@@ -71,8 +70,3 @@ def resume(parts: Parts, memories: Memories, *, graceful: bool) -> None:
         else:
             if graceful or memory.lasting:
                 part.resume(memory)
-
-
-def deadline_of(timer: IDelayedCall | None) -> float | None:
-    """Return when a timer fires, or None if it is not pending."""
-    return timer.getTime() if timer is not None and timer.active() else None

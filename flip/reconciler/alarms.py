@@ -5,15 +5,16 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
-from flip.process.memories import Memory, deadline_of
+from flip.process.memories import Memory
 from flip.reconciler.candidates import Candidates, PlacementMode
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.system import SystemReconciler
+from flip.timers import Timers
 
 CONSEQUENCES = {
     PlacementMode.STAY: "resources stay with their current owners",
@@ -59,10 +60,11 @@ class ConfigMismatchAlarm:
         self.since = clock.seconds()
         self._digest = config.digest
         self._committed = config.revision > 0
-        self._grace_timer: IDelayedCall | None = None  # grace period for the rollout of a revision
+        self._grace_begun = False  # a mismatch gets one grace period, for a revision's rollout
         self._resumed = False  # the state is the previous run's, until all peers are known again
         self._me = config.id
         self._clock = clock
+        self._timers = Timers(clock)
         self._cluster_view = cluster_view
         self._journal = journal
 
@@ -75,7 +77,7 @@ class ConfigMismatchAlarm:
     def memory(self) -> MismatchMemory:
         """Return the current state."""
         since = None if self.since == math.inf else self.since
-        return MismatchMemory(self._digest, self.alarm, since, deadline_of(self._grace_timer))
+        return MismatchMemory(self._digest, self.alarm, since, self._timers.deadline(self.update))
 
     def resume(self, memory: MismatchMemory) -> None:
         """Continue where the previous run has stopped, if it had the same configuration."""
@@ -84,14 +86,12 @@ class ConfigMismatchAlarm:
             self.since = math.inf if memory.since is None else memory.since
             self._cluster_view.mismatch_persists = bool(self.alarm)
             if memory.due is not None:
-                left = max(0.0, memory.due - self._clock.seconds())
-                self._grace_timer = self._clock.callLater(left, self.update)
+                self._grace_begun = True
+                self._timers.by(memory.due, self.update)
 
     def stop(self) -> None:
         """Cancel the rollout grace period."""
-        if self._grace_timer is not None and self._grace_timer.active():
-            self._grace_timer.cancel()
-        self._grace_timer = None
+        self._timers.stop()
 
     def update(self) -> None:
         """Compare the configurations, and report any change of the alarm."""
@@ -104,12 +104,14 @@ class ConfigMismatchAlarm:
         elif self.since == math.inf:
             self.since = self._clock.seconds()
         if not alarm:
-            self.stop()
+            self._grace_begun = False
+            self._timers.clear()
         elif self._committed and not self.alarm:
             # Nodes activate a committed revision at slightly different times.
-            if self._grace_timer is None:
-                self._grace_timer = self._clock.callLater(ROLLOUT, self.update)
-            if self._grace_timer.active():
+            if not self._grace_begun:
+                self._grace_begun = True
+                self._timers.start(ROLLOUT, self.update)
+            if self._timers.pending(self.update):
                 return
         if alarm == self.alarm:
             return

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Sequence
+from collections import defaultdict
+from collections.abc import Sequence
 
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.durations import Durations
 from flip.errors import HookFailed
 from flip.exclusive.permit import Permit, UnrestrictedPermit
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
-from flip.programs.call import HookCall, HookResult, is_absent
+from flip.programs.call import Hook, HookCall, HookResult, is_absent
 from flip.programs.hooks import is_own
 from flip.programs.runner import Provider, Runner
 from flip.reconciler.hook_log import HookLog
@@ -21,18 +23,46 @@ from flip.reconciler.hook_queue import HookQueue
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.replacements import Replacements
 from flip.reconciler.resource_table import Holding, ResourceTable
-from flip.reconciler.run_times import RunTimes
 from flip.wire.claims import Phase
 
 NEVER_LIVE_FAILURES = (
     5  # `down` failures (7.5 s) after which a resource that was never live counts as absent
 )
 CLEANING_ATTEMPTS = 3  # for unclaimed resources only; retries under a claim are unlimited
-RETURN_TIME = 2.0  # seconds for peers to learn that this node is eligible again, and to withdraw
 
 Job = tuple[str, str, Holding]  # a hook event, a data point and its local state
 
 _log = Logger()
+
+
+class RunTimes(defaultdict[tuple[str, bool], Durations]):
+    """The histograms of hook durations by event and success, and the latest time per resource.
+
+    :ivar failed: by program, the data points for which `alive` has failed since it last worked,
+        each with the members that it had then.
+    """
+
+    def __init__(self) -> None:
+        super().__init__(Durations)
+        self.failed: defaultdict[Hook, dict[str, tuple[str, ...]]] = defaultdict(dict)
+        self._latest: dict[tuple[Hook, str, bool], dict[str, float]] = {}
+
+    def succeeded(self, call: HookCall, seconds: float, *, redundant: bool) -> None:
+        """Record the run time of a hook.
+
+        :param redundant: the resource was probably in the desired state already. Such a run may be
+            quick, so it does not replace the time of one that did the work.
+        """
+        if call.event == "alive":
+            self.failed.clear()  # the program works again
+        if not call.hook.provided:
+            latest = self._latest.setdefault((call.hook, call.event, redundant), {})
+            latest.update(dict.fromkeys(call.members, seconds / len(call.members)))
+
+    def known(self, hook: Hook, event: str) -> dict[str, float]:
+        """Return the seconds that a hook has needed for each resource."""
+        worked, checked = (self._latest.get((hook, event, one), {}) for one in (False, True))
+        return {one: max(worked.get(one, 0), checked.get(one, 0)) for one in worked | checked}
 
 
 def attempt(runner: Runner, call: HookCall) -> Deferred[HookResult | HookFailed]:
@@ -104,23 +134,12 @@ class Attempts:
         self._hook_queue = hook_queue
         self._quarantine = quarantine
         self._journal = journal
-        self._stopped = False
+        self._stopped = False  # hooks that end later have no consequences
 
     def stop(self) -> None:
         """Stop acting on hook failures; running hooks are allowed to finish."""
         self._stopped = True
         self.hook_log.idle()
-
-    def postpone_releases(self, resume: Callable[[str, Holding], None]) -> None:
-        """Delay the releases that a missing `down` program has caused, now that it is back.
-
-        The placement is about to return these resources to this node, where they may be active.
-        """
-        for datum, holding in self._resource_table.holdings.items():
-            waiting = holding.phase is Phase.RELEASING and holding.running is None
-            if waiting and holding.outdated is None:
-                holding.stop_waiting()
-                holding.retry = self._clock.callLater(RETURN_TIME, resume, datum, holding)
 
     @property
     def provided(self) -> bool:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.reconciler.hook_queue import PassScheduler
+from flip.timers import Timers
 from flip.wire.claims import Claims, Phase, differing
 
 PAUSE = 0.05  # seconds
@@ -23,9 +24,8 @@ class ClaimBatcher:
     """
 
     def __init__(self, clock: IReactorTime, scheduler: PassScheduler) -> None:
-        self._clock = clock
+        self._timers = Timers(clock)
         self._scheduler = scheduler
-        self._pause: IDelayedCall | None = None
         self._withheld = False  # whether an update is waiting for the end of the pause
 
     def should_publish(self, published: Claims, claims: Claims, crowded: Collection[str]) -> bool:
@@ -39,10 +39,10 @@ class ClaimBatcher:
             return True
         backoff = self._scheduler.pause()
         batched = ACQUIRED | CLEANED_UP if backoff else ACQUIRED
-        if self._pause is None or not self._pause.active():
+        if not self._timers.pending(self._scheduler.ask):
             if claims == published:
                 return True
-            self._pause = self._clock.callLater(max(PAUSE, PASSES * backoff), self._scheduler.ask)
+            self._timers.start(max(PAUSE, PASSES * backoff), self._scheduler.ask)
             if self._withheld or not backoff:
                 self._withheld = False
                 return True
@@ -55,5 +55,4 @@ class ClaimBatcher:
 
     def stop(self) -> None:
         """Cancel the scheduled reconciliation pass."""
-        if self._pause is not None and self._pause.active():
-            self._pause.cancel()
+        self._timers.stop()

@@ -40,8 +40,7 @@ def rank(record: Record) -> tuple[int, bytes]:
 
 def decision_fields(record: Record | None) -> object:
     """Return the fields of a record that affect the decisions for many data points."""
-    eligibility = record and (record.status, record.ineligible, record.standings)
-    return record and (eligibility, rank(record))
+    return _eligibility(record), _rank(record)
 
 
 def by_system(points: Iterable[Point]) -> dict[str, list[str]]:

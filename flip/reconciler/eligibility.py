@@ -11,15 +11,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.config.sections.checks import PENALTY_ROOM, penalty_size
+from flip.durations import backoff
 from flip.journal.journal import Journal
 from flip.log import Logger
 from flip.membership.roster import Roster
 from flip.membership.service import Membership
 from flip.process.memories import Memory
 from flip.reconciler.hook_queue import PassScheduler
+from flip.timers import Timers
 from flip.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
@@ -73,7 +75,7 @@ class Eligibility:
         self._membership = membership
         self._systems = tuple(systems)
         self.exclusions: dict[Exclusion, str] = {}
-        self._expiry: dict[Exclusion, IDelayedCall] = {}
+        self._timers = Timers(clock)
         # The exclusions from all systems, by cause and subject: the message and the end.
         self._general: dict[tuple[ExclusionCause, str], tuple[str | None, float | None]] = {}
         self._penalties: dict[tuple[str, str], int] = {}  # by system and health check
@@ -191,7 +193,7 @@ class Eligibility:
             self._forget(one)
             self.exclusions[one] = message or cause.message
             if seconds is not None:
-                self._expiry[one] = self.clock.callLater(seconds, self._expire, one)
+                self._timers.start(seconds, self._expire, one)
         self.declare()
         self._scheduler.ask()
 
@@ -220,26 +222,23 @@ class Eligibility:
         self._membership.amend(ineligible=ineligible, standings=encoded)
 
     def stop(self) -> None:
-        """Cancel all timers."""
-        for one in list(self.exclusions):
-            self._forget(one)
+        """End all exclusions, and cancel their timers."""
+        self.exclusions.clear()
+        self._timers.stop()
 
     def _forget(self, one: Exclusion) -> None:
         self.exclusions.pop(one, None)
-        timer = self._expiry.pop(one, None)
-        if timer is not None and timer.active():
-            timer.cancel()
+        self._timers.cancel(self._expire, one)
 
     def _expire(self, one: Exclusion) -> None:
-        why = self.exclusions[one]
-        self._forget(one)
+        why = self.exclusions.pop(one)
         _log.info("eligible for {system} again (expired: {why})", system=one.system, why=why)
         self._scheduler.ask()
 
 
 def penalty(downs: int) -> float:
     """Return the flap penalty in seconds for `downs` failures in the window: 0, 1, 2, 4 ... 60."""
-    return 0.0 if downs < 2 else min(LONGEST_PENALTY, 2.0 ** min(downs - 2, 6))
+    return 0.0 if downs < 2 else backoff(downs - 2, 1.0, LONGEST_PENALTY)
 
 
 def note_voted_down(

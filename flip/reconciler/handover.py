@@ -7,13 +7,12 @@ leave most of them waiting for their next owner while it could still serve them.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
-from flip.config import System
-from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.hook_queue import PassScheduler
+from flip.timers import Timers
 
 FEWEST, MOST = 50, 100  # bounds on the number of data points in flight
 ROUNDS = 20  # target number of batches for a whole system, within those bounds
@@ -21,15 +20,6 @@ PATIENCE = 0.1  # seconds to wait for the next owner to acquire a released data 
 SLOW = 1.0  # seconds to wait instead, while next owners are acquiring late
 # seconds after which a stopping node no longer waits for slow next owners
 LINGER = 3.0
-
-
-def awaited(
-    cluster_view: ClusterView, system: System, data: Collection[str], owners: Mapping[str, str]
-) -> list[str]:
-    """Return those of the released data points whose next owner is ready to acquire them."""
-    samples = {owners[datum]: datum for datum in data if datum in owners}
-    ready = {id for id, datum in samples.items() if cluster_view.ready(id, system.name, datum)}
-    return [datum for datum in data if owners.get(datum) in ready]
 
 
 class Handover:
@@ -47,7 +37,7 @@ class Handover:
         self._waiting: dict[str, float] = {}  # release times, oldest first
         self._overdue: set[str] = set()
         self._slow_until = -math.inf
-        self._call: IDelayedCall | None = None
+        self._timers = Timers(clock)
         self._until = math.inf
 
     def __len__(self) -> int:
@@ -64,8 +54,8 @@ class Handover:
         for datum in self._waiting.keys() & data:
             del self._waiting[datum]
         self._waiting.update(dict.fromkeys(data, self._clock.seconds()))
-        if data and self._call is None:
-            self._call = self._clock.callLater(PATIENCE, self._expire)
+        if data:
+            self._timers.ensure(PATIENCE, self._expire)
 
     def claims_changed(self, data: Collection[str]) -> None:
         """Handle a change in the peers' claims on these data points."""
@@ -85,12 +75,9 @@ class Handover:
     def stop(self) -> None:
         """Stop waiting for next owners."""
         self._waiting.clear()
-        if self._call is not None:
-            self._call.cancel()
-            self._call = None
+        self._timers.stop()
 
     def _expire(self) -> None:
-        self._call = None
         now = self._clock.seconds()
         patience = SLOW if now < min(self._slow_until, self._until) else PATIENCE
         for datum in [one for one, since in self._waiting.items() if since + patience <= now]:
@@ -98,5 +85,5 @@ class Handover:
             self._overdue.add(datum)
         if self._waiting:
             left = next(iter(self._waiting.values())) + patience - now
-            self._call = self._clock.callLater(min(left, PATIENCE), self._expire)
+            self._timers.start(min(left, PATIENCE), self._expire)
         self._scheduler.ask()

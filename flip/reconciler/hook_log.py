@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.log import LISTED, Logger, debugging
+from flip.timers import Timers
 
 GAP = 1.0  # seconds without a hook after which a handover is considered complete
 
@@ -27,7 +28,7 @@ class HookLog:
         self._done: Counter[str] = Counter()
         self._failed: Counter[str] = Counter()
         self._longest = self._ended = 0.0
-        self._gap: IDelayedCall | None = None
+        self._timers = Timers(clock)
 
     def done(self, event: str, datum: str, duration: float, due: int) -> None:
         """Log a successful hook.
@@ -73,9 +74,9 @@ class HookLog:
         :param more: further hooks may follow shortly, because handovers proceed in batches.
         """
         if more and self._began is not None and not self._failed:
-            self._gap = self._gap or self._clock.callLater(GAP, self.idle)
+            self._timers.ensure(GAP, self.idle)
             return
-        self._stop_waiting()
+        self._timers.cancel(self.idle)
         if self._began is not None:
             events = sorted(self._done.keys() | self._failed.keys())
             log = _log.error if self._failed else _log.info
@@ -90,13 +91,8 @@ class HookLog:
         self._done.clear()
         self._failed.clear()
 
-    def _stop_waiting(self) -> None:
-        if self._gap is not None and self._gap.active():
-            self._gap.cancel()
-        self._gap = None
-
     def _gather(self, due: int, duration: float) -> None:
-        self._stop_waiting()
+        self._timers.cancel(self.idle)
         self._ended = self._clock.seconds()
         if self._began is None and due > LISTED:
             self._began = self._clock.seconds() - duration

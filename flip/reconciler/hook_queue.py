@@ -9,9 +9,10 @@ from collections.abc import Callable, Iterable, Iterator, Sized
 from itertools import islice
 
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.config import System
+from flip.timers import Timers
 
 SHARE = 150  # decisions per pass and system; about 5 ms of CPU
 TIME_SLICE = 0.02  # seconds of starting hooks before yielding to the event loop
@@ -35,38 +36,29 @@ class PassScheduler:
     ) -> None:
         self.pause = pause
         self._start_hooks = start_hooks
-        self._interim: IDelayedCall | None = None
         self._last = -math.inf
         self._clock = clock
         self._take = take
-        self._call: IDelayedCall | None = None
-        self._stopped = False
+        self._timers = Timers(clock)
 
     def ask(self) -> None:
         """Schedule a pass as soon as the pause allows, unless one is pending."""
-        if self._call is None and not self._stopped:
-            wait = max(0.0, self._last + self.pause() - self._clock.seconds())
-            self._call = self._clock.callLater(wait, self._begin)
+        if not self._timers.pending(self._begin):
+            self._timers.by(self._last + self.pause(), self._begin)
 
     def hurry(self) -> None:
         """Schedule a pass; if it has to wait, start the queued hooks in the meantime."""
         self.ask()
-        if self._call and not self._interim and self._call.getTime() > self._clock.seconds():
-            self._interim = self._clock.callLater(0, self._continue)
+        due = self._timers.deadline(self._begin)
+        if due is not None and due > self._clock.seconds():
+            self._timers.ensure(0, self._start_hooks)
 
     def stop(self) -> None:
         """Cancel the pending pass, and ignore further requests."""
-        self._stopped = True
-        for call in filter(None, (self._call, self._interim)):
-            call.cancel()
-        self._call = self._interim = None
-
-    def _continue(self) -> None:
-        self._interim = None
-        self._start_hooks()
+        self._timers.stop()
 
     def _begin(self) -> None:
-        self._call, self._last = None, self._clock.seconds()
+        self._last = self._clock.seconds()
         self._take()
 
 
@@ -135,7 +127,8 @@ class HookQueue:
         self._scheduler = scheduler
         self._limit = limit
         self._patience = patience
-        self._taken: dict[int, IDelayedCall | None] = {}  # by slot, the timer that frees it
+        self._timers = Timers(clock)
+        self._taken: set[int] = set()  # the slots in use
         self._count = self._running = 0
         self._heap: list[tuple[HookPriority, int, str]] = []
         self._queued: dict[str, HookPriority] = {}
@@ -190,27 +183,23 @@ class HookQueue:
         """Occupy `count` slots until `ended` fires; it must not fail."""
         self._running += count
         self._count += 1
-        slot, limit = self._count, None
+        slot = self._count
+        self._taken.add(slot)
         if self._patience is not None and not ended.called:
-            limit = self._clock.callLater(self._patience, self._free, slot, count)
-        self._taken[slot] = limit
+            self._timers.start(self._patience, self._free, slot, count)
         ended.addCallback(lambda _: self._free(slot, count))
 
     def clear(self) -> None:
         """Discard all queued hooks; running hooks continue."""
         self._heap.clear()
         self._queued.clear()
-        for slot, limit in self._taken.items():
-            if limit is not None:
-                limit.cancel()
-                self._taken[slot] = None
+        self._timers.clear()
 
     def _free(self, slot: int, count: int) -> None:
         if slot in self._taken:  # otherwise a stuck hook has finished after losing its slot
             self._running -= count
-            limit = self._taken.pop(slot)
-            if limit is not None and limit.active():
-                limit.cancel()
+            self._taken.remove(slot)
+            self._timers.cancel(self._free, slot, count)
         if self._heap:
             self._scheduler.hurry()
         else:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.process.memories import Memory, Parts, deadline_of
+from flip.process.memories import Memory, Parts
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
@@ -59,7 +59,7 @@ class HookRetries:
                 one.phase,
                 one.failures,
                 one.error,
-                deadline_of(one.retry),
+                one.retry.getTime() if one.retry is not None and one.retry.active() else None,
                 one.took,
                 max(0.0, one.failing_since),
                 tuple(flag for flag in FLAGS if getattr(one, flag)),
@@ -88,14 +88,10 @@ class HookRetries:
         self._reconciler.declare_claims()  # peers may override an unsure one
 
     def _restore(self, system: SystemReconciler, holding: Holding, retry: Retry) -> None:
-        def due() -> None:
-            holding.retry = None
-            system.mark((retry.datum,))
-
         _set_flags(holding, retry)
         holding.failures, holding.error = retry.failures, retry.error
         holding.took, holding.failing_since = retry.took, retry.failing_since
-        holding.retry = self._clock.callLater(max(0, (retry.due or 0) - self._clock.seconds()), due)
+        system.postpone(retry.datum, holding, max(0, (retry.due or 0) - self._clock.seconds()))
 
 
 def resumed_late(clock: IReactorTime, reconciler: Reconciler) -> Parts:

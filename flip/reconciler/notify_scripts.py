@@ -12,7 +12,7 @@ from enum import StrEnum
 from functools import partial
 from typing import NamedTuple
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import Config
@@ -27,7 +27,8 @@ from flip.programs.listing import NO_SYSTEMS, ResourceListing, members_of
 from flip.programs.queue import DELAY, TIMEOUT, Job, ProgramQueue, QueueRules
 from flip.programs.runner import HookProcesses
 from flip.reconciler.reconciler import Reconciler
-from flip.reconciler.transition import Hooks
+from flip.reconciler.replacements import Hooks
+from flip.timers import Timers
 from flip.wire.eligibility import EligibilityState
 
 MOST_WAITING = 10  # transitions per system; a longer backlog would replay the distant past
@@ -154,14 +155,12 @@ class NotifyScriptRunner:
         membership: Membership,
         alarm: ReportAlarm | None = None,
     ) -> None:
-        self._clock = clock
         self._reconciler = reconciler
         self._node = membership.roster.me
         self._systems: dict[str, _System] = {}
         self._listing = NO_SYSTEMS
         self._queue = ProgramQueue[_Transition](clock, runner, alarm, self, RULES)
-        self._timer: IDelayedCall | None = None
-        self._stopped = False
+        self._timers = Timers(clock)
         reconciler.ownership.subscribe(lambda system, members: self._wake())
         membership.roster.subscribe(self._member_changed)
 
@@ -253,7 +252,7 @@ class NotifyScriptRunner:
 
     async def stop(self, limit: float | None = None) -> None:
         """Report STOP, or FAULT for a removed system; see `ProgramQueue.drain`."""
-        self._stopped = True
+        self._timers.stopped = True  # `abort` cancels them
         for name, system in self._in_order():
             if not system.finished and (not system.removed or system.role is not Role.FAULT):
                 self._enqueue(name, Role.FAULT if system.removed else Role.STOP)
@@ -264,9 +263,7 @@ class NotifyScriptRunner:
 
     def abort(self) -> None:
         """Stop without reporting anything, and kill the running scripts."""
-        self._stopped = True
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        self._timers.stop()
         self._queue.abort()
 
     def shared_lanes(self, job: _Job) -> Iterable[Hashable]:
@@ -295,7 +292,7 @@ class NotifyScriptRunner:
         name, (role, scripts, affects) = job.subject, job.item
         if name in self._systems:
             self._systems[name].reported = role
-        if scripts and role is not Role.MASTER and not self._stopped:
+        if scripts and role is not Role.MASTER and not self._timers.stopped:
             for successor in self._listing.heirs(name, affects):
                 present = self._systems[successor].role
                 contradicted = successor != name and present not in (role, Role.STOP)
@@ -344,7 +341,7 @@ class NotifyScriptRunner:
 
     @property
     def _leaving(self) -> bool:
-        return self._stopped or self._reconciler.readiness.leaving
+        return self._timers.stopped or self._reconciler.readiness.leaving
 
     def _held(self) -> dict[str, list[str]]:
         held: dict[str, list[str]] = {}
@@ -362,8 +359,8 @@ class NotifyScriptRunner:
             self._wake()
 
     def _wake(self) -> None:
-        if self._systems and not self._stopped and not (self._timer and self._timer.active()):
-            self._timer = self._clock.callLater(DELAY, self._update)
+        if self._systems:
+            self._timers.ensure(DELAY, self._update)
 
     def _update(self) -> None:
         if self._leaving:
@@ -388,7 +385,7 @@ class NotifyScriptRunner:
     def _stop_released(self) -> None:
         """Report STOP for the released systems, while the shutdown waits for the others."""
         claims = self._reconciler.claims()
-        if self._stopped or not self._reconciler.readiness.exiting:
+        if self._timers.stopped or not self._reconciler.readiness.exiting:
             return
         claimed = [self._systems[name].affects for name in claims if name in self._systems]
         for name, system in self._in_order():

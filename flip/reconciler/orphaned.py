@@ -11,20 +11,21 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby, islice
 
 from twisted.internet.defer import Deferred, gatherResults
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.journal.journal import Held, Journal
 from flip.log import LISTED, Logger
-from flip.process.memories import Memory, deadline_of
+from flip.process.memories import Memory
 from flip.programs.call import Hook, HookCall, HookResult, pause
 from flip.programs.runner import Runner
 from flip.reconciler.attempts import release
+from flip.reconciler.cluster_view import Point
 from flip.reconciler.hook_queue import SHARE, PassScheduler
 from flip.reconciler.replacements import Replacements
+from flip.timers import Timers
 from flip.wire.claims import Phase
 
 TIMEOUT = 10.0  # seconds; the configured timeout was removed with the configuration
-Point = tuple[str, str]  # system, datum
 
 _log = Logger()
 
@@ -63,8 +64,8 @@ class OrphanedResources:
         self._scheduler = scheduler
         self._left: dict[Point, Held] = {}
         self._rounds = 0
-        self._running = self._stopped = False
-        self._retry: IDelayedCall | None = None
+        self._running = False
+        self._timers = Timers(clock)
 
     def __contains__(self, point: Point) -> bool:
         return point in self._left
@@ -86,19 +87,20 @@ class OrphanedResources:
 
     def memory(self) -> OrphansMemory:
         """Return the current state."""
-        return OrphansMemory(self._rounds, deadline_of(self._retry), tuple(self.errors.items()))
+        due = self._timers.deadline(self.act)
+        return OrphansMemory(self._rounds, due, tuple(self.errors.items()))
 
     def resume(self, memory: OrphansMemory) -> None:
         """Continue the backoff, after `remember`, unless there is something new to release."""
         self.errors = {point: error for point, error in memory.errors if point in self._left}
         if self._left and self.errors.keys() == self._left.keys() and memory.due is not None:
-            left = max(0.0, memory.due - self._clock.seconds())
-            self._rounds, self._retry = memory.rounds, self._clock.callLater(left, self._try_again)
+            self._rounds = memory.rounds
+            self._timers.by(memory.due, self.act)
 
     @property
     def busy(self) -> bool:
         """True while a hook is running or waiting for a retry."""
-        return self._running or self._retry is not None
+        return self._running or self._timers.pending(self.act)
 
     def left(self) -> Iterable[Held]:
         """Return the records of the data points that remain to be released."""
@@ -113,7 +115,7 @@ class OrphanedResources:
 
     def act(self) -> None:
         """Start releasing, unless a round is already running or scheduled."""
-        if self._left and not self._running and self._retry is None and not self._stopped:
+        if self._left and not self.busy and not self._timers.stopped:
             Deferred.fromCoroutine(self._release_all()).addErrback(
                 lambda failure: _log.failure("cannot release orphaned resources", failure)
             )
@@ -121,9 +123,9 @@ class OrphanedResources:
     def retry(self) -> None:
         """Reset the backoff, and retry immediately."""
         self._rounds = 0
-        if self._retry is not None:
-            self._retry.cancel()
-            self._try_again()
+        if self._timers.pending(self.act):
+            self._timers.cancel(self.act)
+            self.act()
 
     def drop(self, point: Point) -> None:
         """Drop a claim, either after `down` succeeded or by operator request."""
@@ -134,10 +136,7 @@ class OrphanedResources:
 
     def stop(self) -> None:
         """Stop retrying."""
-        self._stopped = True
-        if self._retry is not None:
-            self._retry.cancel()
-            self._retry = None
+        self._timers.stop()
 
     async def _release_all(self) -> None:
         """Try to release each data point once, and schedule a retry for those that remain."""
@@ -147,12 +146,12 @@ class OrphanedResources:
             self.hook_began = self._clock.seconds()
             await gatherResults([Deferred.fromCoroutine(self._release(held)) for held in step])
         self._running, self.hook_began = False, None
-        if self._left and not self._stopped:
-            self._retry = self._clock.callLater(pause(self._rounds), self._try_again)
+        if self._left:
+            self._timers.start(pause(self._rounds), self.act)
 
     async def _release(self, held: Held) -> None:
         point = held.system, held.datum
-        if point not in self._left or self._stopped:
+        if point not in self._left or self._timers.stopped:
             return
         hook = Hook.of_record(held.down)
         call = HookCall(
@@ -172,10 +171,6 @@ class OrphanedResources:
                 datum=held.datum,
                 error=ended.details,
             )
-
-    def _try_again(self) -> None:
-        self._retry = None
-        self.act()
 
 
 def _steps(left: Iterable[Held]) -> Iterator[list[Held]]:

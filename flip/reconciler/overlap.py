@@ -13,7 +13,9 @@ from flip.config.resources import resource_of, slots
 from flip.journal.journal import Held
 from flip.membership.roster import Claims
 from flip.programs.call import Hook
-from flip.reconciler.orphaned import OrphanedResources, Point
+from flip.reconciler.cluster_view import Point
+from flip.reconciler.orphaned import OrphanedResources
+from flip.reconciler.replacements import Hooks
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
 
@@ -26,10 +28,7 @@ class Overlap:
     """
 
     def __init__(
-        self,
-        systems: Mapping[str, SystemReconciler],
-        orphaned: OrphanedResources,
-        hooks: Mapping[str, Mapping[str, Hook]],
+        self, systems: Mapping[str, SystemReconciler], orphaned: OrphanedResources, hooks: Hooks
     ) -> None:
         self._systems = systems
         self._orphaned = orphaned
@@ -85,7 +84,7 @@ class Overlap:
         # The built-in provider knows which system has an address.
         return not (self._hooks[system]["down"].provided and Hook.of_record(held.down).provided)
 
-    def switch(self, hooks: Mapping[str, Mapping[str, Hook]]) -> None:
+    def switch(self, hooks: Hooks) -> None:
         """Recompute the overlaps after the reconcilers have applied a new configuration."""
         self._hooks = hooks
         self._waiting.clear()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
@@ -22,6 +22,7 @@ from flip.reconciler.candidates import (
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.resource_table import ResourceTable
+from flip.timers import Timers
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
@@ -59,7 +60,7 @@ class SystemPlacement:
         self._cluster_view = cluster_view
         self._eligible: frozenset[str] | None = None
         self._stayed = False  # the last placement was made in STAY mode
-        self._late: IDelayedCall | None = None
+        self._timers = Timers(clock)
         self._due = False  # `delay` has elapsed
         self._able: frozenset[str] | None = None  # nodes able to acquire, as of the last update
         self._configure(config)
@@ -75,10 +76,10 @@ class SystemPlacement:
         before = self._system.type, self._system.data, self._servers, self._preferences
         delay = self._system.delay
         self._configure(config)
-        if self._late is not None and self._system.delay != delay:
-            due = self._late.getTime() - delay + self._system.delay
-            self._late.cancel()
-            self._late = self._clock.callLater(max(0, due - self._clock.seconds()), self._delayed)
+        due = self._timers.deadline(self._delayed)
+        if due is not None and self._system.delay != delay:
+            moved = due - delay + self._system.delay
+            self._timers.start(moved - self._clock.seconds(), self._delayed)
         if (self._system.type, self._system.data, self._servers, self._preferences) != before:
             self.stop()
             self._eligible = self._able = None
@@ -88,7 +89,7 @@ class SystemPlacement:
     @property
     def waiting(self) -> bool:
         """True while a new placement is waiting for `delay`."""
-        return self._late is not None
+        return self._timers.pending(self._delayed)
 
     @property
     def without_me(self) -> bool:
@@ -126,9 +127,8 @@ class SystemPlacement:
 
     def stop(self) -> None:
         """Cancel a delayed placement."""
-        if self._late is not None:
-            self._late.cancel()
-        self._late, self._due = None, False
+        self._timers.clear()
+        self._due = False
 
     def _follow(self, eligible: frozenset[str]) -> None:
         """Follow the eligible nodes: immediately after a loss, after `delay` on a return.
@@ -146,11 +146,11 @@ class SystemPlacement:
             self._place(self._eligible & eligible or eligible)
         if eligible == self._eligible and not self._stayed:
             self.stop()
-        elif self._late is None:
-            self._late = self._clock.callLater(self._system.delay, self._delayed)
+        else:
+            self._timers.ensure(self._system.delay, self._delayed)
 
     def _delayed(self) -> None:
-        self._late, self._due = None, True
+        self._due = True
         self._scheduler.ask()
 
     def _place(self, eligible: frozenset[str]) -> None:

@@ -45,7 +45,6 @@ from flip.log import Logger
 from flip.process.memories import Memory
 from flip.programs.call import Hook
 from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.deadline_timer import DeadlineTimer
 from flip.reconciler.eligibility import Eligibility, Exclusion
 from flip.reconciler.quarantine_states import (
     CALM,
@@ -64,6 +63,7 @@ from flip.reconciler.quarantine_states import (
     step,
 )
 from flip.reconciler.resource_table import ResourceTable
+from flip.timers import Timers
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 
@@ -124,7 +124,7 @@ class Quarantine:
         self._tolerated = 0.0  # the longest earlier `hook_timeout` during this quarantine
         self._dry_runner: DryRunner | None = None
         self._resumed = False
-        self._timer = DeadlineTimer(clock, self._tick)
+        self._timers = Timers(clock)
 
     @property
     def alarm(self) -> str:
@@ -231,7 +231,7 @@ class Quarantine:
 
     def stop(self) -> None:
         """Cancel the timer."""
-        self._timer.stop()
+        self._timers.stop()
 
     def gave_up(self, datum: str, error: str) -> None:
         """Enter quarantine after too many `alive` failures, if a peer can take over."""
@@ -272,12 +272,18 @@ class Quarantine:
         claimed = any(map(self._claims, failed))
         self._feed(Claims(self._holds_any(), regained, claimed, self._dry_runner is not None))
 
-    def _tick(self, now: float) -> None:
+    def _schedule(self) -> None:
+        due = deadline(self.state, self._system.retry_after)
+        if not self._timers.pending(self._tick, due):
+            self._timers.clear()
+            self._timers.by(due, self._tick, due)
+
+    def _tick(self, due: float) -> None:
+        now = max(due, self._clock.seconds())  # rounding may make a timer fire early
         stage, system = self.state.stage, self._resource_table.system
         if isinstance(stage, Free):
-            self._become(
-                step(self.state, QuarantineTick(system.retry_after, False, False, False), now)
-            )
+            tick = QuarantineTick(system.retry_after, steady=False, served=False, disturbs=False)
+            self._become(step(self.state, tick, now))
         elif (version := _checksum(self._system, self._hooks)) != self._version:
             self._version = version
             self._feed(QuarantineEvent.HOOKS_CHANGED)
@@ -310,7 +316,7 @@ class Quarantine:
         record = QuarantineRecord(state.trust, self._version if state.trust < 0 else 0)
         if record != self._journal.trust(self._name):
             self._journal.remember_trust(self._name, record)
-        self._timer.set(deadline(state, self._system.retry_after))
+        self._schedule()
         if isinstance(before, Free) and isinstance(stage, Quarantined):
             text = self._describe(what or stage.cause.message)
             text += " (run 'flip retry' to make it eligible now)"

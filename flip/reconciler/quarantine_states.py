@@ -12,6 +12,7 @@ import math
 import msgspec
 from msgspec.structs import replace
 
+from flip.durations import backoff
 from flip.wire.eligibility import ExclusionCause
 
 CALM = 60.0  # seconds of holding resources without failure that count as stable
@@ -223,8 +224,8 @@ def _review(stage: Quarantined, trust: int, tick: QuarantineTick, now: float) ->
         return Free("retrying once because this node was stable before", retrying=True)
     if stage.cause is ExclusionCause.VANISHING and tick.steady:
         return Free("resources no longer disappear")
-    backoff = min(1 << max(0, -trust - 1), LONGEST) if tick.disturbs else 1
-    if not (stage.claimed or tick.served) and _periods(stage, now, tick.retry_after) >= backoff:
+    periods = backoff(max(0, -trust - 1), 1, LONGEST) if tick.disturbs else 1
+    if not (stage.claimed or tick.served) and _periods(stage, now, tick.retry_after) >= periods:
         return Free("no other node serves the failed resources")
     return replace(stage, reviewed=now)
 

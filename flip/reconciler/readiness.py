@@ -12,7 +12,6 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.membership.service import Membership
 from flip.process.memories import Memory
-from flip.reconciler.deadline_timer import DeadlineTimer
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.lifecycle import (
@@ -27,6 +26,7 @@ from flip.reconciler.lifecycle import (
     deadline,
     step,
 )
+from flip.timers import Timers
 from flip.wire.eligibility import ExclusionCause
 from flip.wire.messages import Status
 
@@ -71,7 +71,7 @@ class Readiness:
         self._membership = membership
         self._scheduler = scheduler
         self._eligibility = eligibility
-        self._timer = DeadlineTimer(clock, self._tick)
+        self._timers = Timers(clock)
 
     @property
     def open(self) -> bool:
@@ -110,7 +110,7 @@ class Readiness:
     def switch(self, *, delay: float, timeout: float, patience: float, large: bool) -> None:
         """Apply new timeouts, also to the waits that have begun."""
         self._timing = Timing(delay, timeout, patience, large)
-        self._timer.set(deadline(self.state, self._timing))
+        self._schedule()
 
     def memory(self) -> ReadinessMemory:
         """Return the state for the next run."""
@@ -160,12 +160,19 @@ class Readiness:
 
     def stop(self) -> None:
         """Cancel the timer."""
-        self._timer.stop()
+        self._timers.stop()
 
     def _feed(self, input: Input) -> None:
         self._become(step(self.state, input, self._clock.seconds()))
 
-    def _tick(self, now: float) -> None:
+    def _schedule(self) -> None:
+        due = deadline(self.state, self._timing)
+        if not self._timers.pending(self._tick, due):
+            self._timers.clear()
+            self._timers.by(due, self._tick, due)
+
+    def _tick(self, due: float) -> None:
+        now = max(due, self._clock.seconds())  # rounding may make a timer fire early
         roster = self._membership.roster
         records = (roster[id].record for id in roster.others if roster.present(id))
         replaceable = any(record and record.status == Status.ACTIVE for record in records)
@@ -176,7 +183,7 @@ class Readiness:
         before, self.state = self.state, state
         if state != before:
             self._scheduler.ask()  # first, so that eligibility is published before the gate opens
-        self._timer.set(deadline(state, self._timing))
+        self._schedule()
         if state.progress is not before.progress:
             if state.progress is SyncProgress.OVERDUE:
                 self._eligibility.add(ExclusionCause.NOT_READY)

@@ -7,29 +7,41 @@ only then starts hooks, so a claim is always published before its hook runs.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config, System
+from flip.errors import CannotRelease
 from flip.exclusive.lease_client import LeaseClient
 from flip.exclusive.permit import UnrestrictedPermit
-from flip.journal.journal import Journal
+from flip.journal.journal import EventDetails, Journal
+from flip.log import Logger
+from flip.membership.dissemination import SMALL
+from flip.membership.health import BACKOFF
 from flip.membership.roster import Change
 from flip.membership.service import Membership
 from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import Runner
+from flip.reconciler.acquisitions import is_recreated
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
 from flip.reconciler.claim_batcher import ClaimBatcher
 from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
-from flip.reconciler.cluster_view import ClusterView, Point, by_system, decision_fields
+from flip.reconciler.cluster_view import (
+    SERVING,
+    ClusterView,
+    Point,
+    by_system,
+    decision_fields,
+    rank,
+)
 from flip.reconciler.eligibility import Eligibility, note_voted_down
 from flip.reconciler.failback import Failback
-from flip.reconciler.forced_release import force_release as _force
 from flip.reconciler.former_holders import FormerHolders
-from flip.reconciler.forwarding import uninformed_next_owners
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.local_ownership import LocalOwnership
 from flip.reconciler.orphaned import OrphanedResources
@@ -38,14 +50,18 @@ from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine, QuarantineHistory, inheritances
 from flip.reconciler.readiness import Readiness
 from flip.reconciler.reannouncer import Reannouncer
-from flip.reconciler.replacements import Replacements
+from flip.reconciler.replacements import Hooks, Replacements
 from flip.reconciler.resource_table import ResourceTable
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.succession import Succession
 from flip.reconciler.system import SystemReconciler
-from flip.reconciler.timing import pass_pause, propagation_time, readiness_timing
-from flip.reconciler.transition import Hooks, interim, outlives
+from flip.timers import Timers
 from flip.wire.claims import Phase
+from flip.wire.messages import Status
+
+PASS_SCALE = 30  # servers; beyond this, the pause between passes grows with their cost
+
+_log = Logger()
 
 
 class Reconciler:
@@ -64,8 +80,9 @@ class Reconciler:
         membership: Membership,
         journal: Journal,
         runner: Runner,
-        hooks: Mapping[str, Mapping[str, Hook]],
+        hooks: Hooks,
         grants: LeaseClient,
+        *,
         is_local: Callable[[str], bool] = lambda ip: False,
     ) -> None:
         self._config = config
@@ -78,7 +95,8 @@ class Reconciler:
             clock, self._run_pass, lambda: pass_pause(self._config, membership), self._start_hooks
         )
         self._claim_batcher = ClaimBatcher(clock, self._scheduler)
-        self._stopped = self._had_quorum = self._all_due = False
+        self._timers = Timers(clock)
+        self._had_quorum = self._all_due = False
         self._ticket: RestartTicket | None = None
         self._emptied: list[Deferred[None]] = []
         listed = [config.systems[name] for name in hooks]
@@ -137,12 +155,12 @@ class Reconciler:
             scheduler,
             cluster_view,
             journal,
-            SystemPlacement(self._config, resource_table, clock, scheduler, cluster_view),
-            Quarantine(resource_table, clock, self.eligibility, cluster_view, journal),
-            self._conflict_check,
-            UnrestrictedPermit() if permit is None else permit,
-            self._runner if permit is None else permit.guard,
-            self._runner,
+            placement=SystemPlacement(self._config, resource_table, clock, scheduler, cluster_view),
+            quarantine=Quarantine(resource_table, clock, self.eligibility, cluster_view, journal),
+            conflict_check=self._conflict_check,
+            permit=UnrestrictedPermit() if permit is None else permit,
+            runner=self._runner if permit is None else permit.guard,
+            verify_runner=self._runner,
         )
 
     def prepare(self, config: Config, hooks: Hooks) -> tuple[Config, Hooks]:
@@ -247,7 +265,7 @@ class Reconciler:
 
     def stop(self) -> None:
         """Cancel all timers and ignore further changes; running hooks are allowed to finish."""
-        self._stopped = True
+        self._timers.stop()
         self._scheduler.stop()
         self._claim_batcher.stop()
         self.readiness.stop()
@@ -296,11 +314,29 @@ class Reconciler:
             self.systems[system].retry()
 
     def force_release(self, system: str, datum: str) -> None:
-        """Force-release a data point: drop its claim although `down` has not succeeded.
+        """Drop the claim on a data point, configured or not, although `down` has not succeeded.
 
         :raises CannotRelease: this node does not claim the data point, or is serving it.
         """
-        _force(self._config.id, self.systems, self.orphaned, self._journal, (system, datum))
+        point, name, me = (system, datum), f"{system}: {datum}", self._config.id
+        reconciler = self.systems.get(system)
+        phase = reconciler.claims().get(datum) if reconciler is not None else None
+        holding = reconciler.holdings.get(datum) if reconciler is not None else None
+        superseded = holding is not None and holding.superseded
+        if point in self.orphaned:
+            self.orphaned.drop(point)
+        elif reconciler is None or (phase is None and not superseded):
+            raise CannotRelease(f"{name} is not claimed by {me}.")
+        elif phase in SERVING:
+            raise CannotRelease(
+                f"{name} is in state '{phase.name.lower()}' on {me}, not being"
+                " released. To move it, run 'flip drain' or stop this node."
+            )
+        else:
+            reconciler.force_release(datum)
+        text = f"{name}: the claim was dropped by force although the down hook has not succeeded"
+        _log.warn("{text}", text=text)
+        self._journal.note_event("forsaken", text, EventDetails(system, (datum,)))
         self._scheduler.ask()
 
     def lose(self, points: Iterable[tuple[str, str]]) -> None:
@@ -317,7 +353,7 @@ class Reconciler:
         return emptied
 
     def _member_changed(self, change: Change) -> None:
-        if self._stopped:
+        if self._timers.stopped:
             return
         self._grants.heed(change)
         touched = self.cluster_view.learn(change)
@@ -328,14 +364,25 @@ class Reconciler:
         if change.member != self._config.id:
             self._reannouncer.member_changed(change, touched)
             self.failback.member_changed(change)
-            next_owners = uninformed_next_owners(change, touched, self.systems, self.cluster_view)
-            if others := next_owners - {self._config.id}:
-                self._membership.push_soon(others)
+            self._forward_releases(change, touched)
         if decision_fields(change.record) != decision_fields(change.record_before) or (
             change.state is not change.state_before
             or (change.claims is None) != (change.claims_before is None)
         ):
             self._mark_all()
+
+    def _forward_releases(self, change: Change, touched: Iterable[Point]) -> None:
+        """Notify the next owners of a peer's releases if its configuration may lack them (R7)."""
+        if change.record is None or not rank(change.record) < self.cluster_view.own_rank:
+            return
+        claims = change.claims or {}
+        owners = (
+            self.systems[name].owners.get(datum)
+            for name, datum in touched
+            if name in self.systems and datum not in claims.get(name, {})
+        )
+        if others := frozenset(id for id in owners if id is not None) - {self._config.id}:
+            self._membership.push_soon(others)
 
     def _claims_changed(self, touched: Iterable[Point]) -> None:
         for name, data in by_system(touched).items():
@@ -344,7 +391,7 @@ class Reconciler:
         self._scheduler.ask()
 
     def _quorum_changed(self) -> None:
-        if self._stopped:
+        if self._timers.stopped:
             return
         if self._membership.has_quorum != self._had_quorum:
             # Without quorum, this node cannot see which peers announce the same resources.
@@ -360,12 +407,12 @@ class Reconciler:
             reconciler.mark(tuple(reconciler.holdings))
 
     def _lease_changed(self, system: str, data: Iterable[str]) -> None:
-        if not self._stopped and system in self.systems:
+        if not self._timers.stopped and system in self.systems:
             self.systems[system].mark(data)
 
     def _voted_down(self) -> None:
         """Handle being voted down, before the refutation is sent, so that it carries the result."""
-        if self._stopped:
+        if self._timers.stopped:
             return
         self._membership.check_stall()  # detect a stall first, or this node may seem ready
         if note_voted_down(
@@ -400,7 +447,7 @@ class Reconciler:
             system.run_hooks()
         if any(not self.systems[name].holdings for name in self._ending):
             self._ending = frozenset()
-            self._clock.callLater(0, self._vacated)
+            self._timers.ensure(0, self._vacated)
         if self._emptied and not self.claims():
             emptied, self._emptied = self._emptied, []
             for waiting in emptied:
@@ -449,3 +496,64 @@ class Reconciler:
     def _answered(self, verdict: object, member: str, question: Question) -> None:
         if checked := self._conflict_check.answered(member, question):
             self._claims_changed(checked)
+
+
+def outlives(reconciler: SystemReconciler, config: Config) -> bool:
+    """Return whether a system's reconciler can continue under a new configuration."""
+    before, name = reconciler.system, reconciler.system.name
+    return name in config.me.systems and not is_recreated(before, config.systems[name])
+
+
+def interim(config: Config, hooks: Hooks, left: Sequence[SystemReconciler]) -> tuple[Config, Hooks]:
+    """Return the new configuration and hooks, plus the outgoing systems without data points.
+
+    Most changes affect individual data points and are handled by `ResourceTable.switch`. A system
+    that is removed from this node, or whose exclusivity or guarded provider changes, continues
+    without data points until all its resources are released. Only then is it removed or recreated.
+
+    :param left: the reconcilers of the systems that must be emptied.
+    """
+    if not left:
+        return config, hooks
+    emptied = {one.system.name: replace(one.system, data=(), special={}) for one in left}
+    me = replace(config.me, systems=tuple(sorted({*config.me.systems, *emptied})))
+    return (
+        replace(
+            config,
+            servers={**config.servers, me.id: me},
+            systems=dict(sorted({**config.systems, **emptied}.items())),
+        ),
+        {**hooks, **{one.system.name: one.hooks for one in left}},
+    )
+
+
+def readiness_timing(config: Config, systems: Iterable[System]) -> dict[str, Any]:
+    """Return the timing arguments for `Readiness`."""
+    return {
+        "delay": _delay(systems),
+        "timeout": config.ping_timeout,
+        "patience": 2 * (config.ping_timeout + config.gossip_interval),
+        "large": len(config.servers) > SMALL + 1,
+    }
+
+
+def propagation_time(config: Config, systems: Iterable[System]) -> float:
+    """Return the seconds after which every node has received a change and acted on it."""
+    return 2 * config.gossip_interval + _delay(systems)
+
+
+def pass_pause(config: Config, membership: Membership) -> float:
+    """Return the minimum seconds between reconciliation passes.
+
+    In a large cluster, peers' changes can ask for a pass with every datagram. A node that lags, or
+    may not act anyway, handles them in batches. Leases have deadlines, and are never delayed.
+    """
+    if len(config.servers) <= SMALL + 1 or membership.own.record.status == Status.LEAVING:
+        return 0.0
+    pause = max(membership.backoff(), 0.0 if membership.ready else BACKOFF)
+    pause *= max(1.0, len(config.servers) / PASS_SCALE)
+    return 0.0 if any(config.systems[name].exclusive for name in config.me.systems) else pause
+
+
+def _delay(systems: Iterable[System]) -> float:
+    return max((system.delay for system in systems), default=0.0)

@@ -164,6 +164,11 @@ class ResourceTable:
         self._down = hooks["down"].recorded or down
         self._claims = Phases(system.data).amended(self._claims)
         known, configured = frozenset(before.data), frozenset(system.data)
+
+        def as_made(datum: str, phase: Phase) -> Held:
+            members, config = made[datum]
+            return Held(system.name, datum, phase, down, config, members)
+
         for datum, holding in list(self.holdings.items()):
             stays = datum in configured
             holding.cleaning = holding.cleaning and (stays or holding.superseded)
@@ -172,21 +177,18 @@ class ResourceTable:
             elif not alike or before.type != system.type:
                 holding.stop_waiting()  # a new hook may work, and peers may now be waiting for it
             if holding.superseded:
-                members, config = made[datum]
-                if holding.outdated is None and not (
-                    stays and self._is_alike(datum, down, members, config)
-                ):
-                    holding.outdated = Held(system.name, datum, Phase.UNSURE, down, config, members)
+                current = stays and self._is_alike(datum, down, *made[datum])
+                if holding.outdated is None and not current:
+                    holding.outdated = as_made(datum, Phase.UNSURE)
             elif holding.phase is None:
                 if not stays and holding.running is None:
                     holding.stop_waiting()
                     del self.holdings[datum]
                 elif holding.running is not None and holding.outdated is None:
                     # This cleanup would undo the `alive` of a data point that has gained a member.
-                    members, config = made[datum]
+                    members, _ = made[datum]
                     if not stays or members != self.present(datum)[0]:
-                        old = Held(system.name, datum, Phase.UNSURE, down, config, members)
-                        holding.outdated = old
+                        holding.outdated = as_made(datum, Phase.UNSURE)
             elif holding.outdated is not None:
                 if stays and self._is_present(holding.outdated):
                     holding.outdated = None  # the change was reverted
@@ -194,14 +196,12 @@ class ResourceTable:
             elif holding.phase is Phase.TAKING and not holding.started:
                 pass  # no hook has run yet
             elif not stays or not self._is_alike(datum, down, *made[datum]):
-                members, config = made[datum]
-                holding.outdated = Held(system.name, datum, holding.phase, down, config, members)
+                holding.outdated = as_made(datum, holding.phase)
                 holding.timeout = before.hook_timeout
                 self._changed[datum] = holding.published
             elif not alike:
-                members, config = made[datum]
-                old = Held(system.name, datum, holding.phase, down, config, members)
-                holding.unadopted = self._unadopted(holding.unadopted or old)
+                old = holding.unadopted or as_made(datum, holding.phase)
+                holding.unadopted = self._unadopted(old)
                 holding.again = holding.again or holding.begun or holding.phase is Phase.HELD
                 self._record(datum, holding.phase)
             elif made[datum] != self.present(datum):
@@ -386,6 +386,8 @@ class Holding:
     :ivar overtaken: the situation may have changed since that hook started.
     :ivar failures: the number of consecutive `alive` or `down` failures.
     :ivar error: the error of the last hook under this claim, or None if it succeeded.
+    :ivar retry: the timer before which no hook starts. It is a plain delayed call, because every
+        decision reads it, and there may be thousands.
     :ivar adopted: `alive` must run, even without quorum, only so that the built-in provider
         maintains a resource that was adopted in a graceful restart.
     :ivar inherited: the data point has been held ever since the previous run's graceful restart.

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from twisted.internet.defer import Deferred, gatherResults
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from flip.log import Logger, few
@@ -18,6 +18,7 @@ from flip.programs.queue import ProgramControl
 from flip.reconciler.lifecycle import Departure
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.releases import Release, RetryPolicy, awaited_releases, describe
+from flip.timers import Timers
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
 
@@ -45,7 +46,7 @@ class Shutdown:
         self._reconciler = reconciler
         self._began: float | None = None
         self._programs: Sequence[ProgramControl] = ()
-        self._timer: IDelayedCall | None = None
+        self._timers = Timers(clock)
 
     @property
     def awaited(self) -> list[str]:
@@ -81,8 +82,7 @@ class Shutdown:
         held = self._reconciler.claims()
         self._programs = programs
         self._membership.amend(status=Status.LEAVING)
-        if self._timer is None:
-            self._timer = self._clock.callLater(FIRST_REPORT, self._report)
+        self._timers.ensure(FIRST_REPORT, self._report)
         try:
             await self.release()
             deadline = self._clock.seconds() + HANDOVER_LIMIT
@@ -91,8 +91,7 @@ class Shutdown:
             if self._reconciler.claims():
                 await self.release()  # a new configuration may have added data points meanwhile
         finally:
-            if self._timer.active():
-                self._timer.cancel()
+            self._timers.stop()
         if claims := self._reconciler.claims():
             left = [f"{system}: {datum}" for system, data in claims.items() for datum in data]
             _log.error(
@@ -131,7 +130,7 @@ class Shutdown:
             await deferLater(self._clock, STEP)
 
     def _report(self) -> None:
-        self._timer = self._clock.callLater(REPORT_INTERVAL, self._report)
+        self._timers.start(REPORT_INTERVAL, self._report)
         awaited = "; ".join(self.awaited)
         if self.failing:
             _log.warn("stopping: waiting for {awaited}; {remedy}", awaited=awaited, remedy=REMEDY)

@@ -25,7 +25,7 @@ from flip.programs.queue import Job, ProgramQueue, QueueRules
 from flip.programs.resources import LONGEST, as_variables, describe
 from flip.programs.runner import HookProcesses
 from flip.reconciler.local_ownership import LocalOwnership, Resource
-from flip.reconciler.transition import Hooks
+from flip.reconciler.replacements import Hooks
 
 ACQUIRE, RELEASE = "on_acquire", "on_release"
 STARTUP_GRACE = 3.0  # seconds for a starting node to regain a resource without `on_release`

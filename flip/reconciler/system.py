@@ -20,11 +20,11 @@ from flip.journal.journal import EventDetails, Held, Journal
 from flip.log import Logger
 from flip.programs.call import Hook, pause
 from flip.programs.runner import Runner
-from flip.reconciler.attempts import AttemptResult, Attempts, Job
+from flip.reconciler.attempts import AttemptResult, Attempts, Job, RunTimes
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.decision import Step
-from flip.reconciler.handover import Handover, awaited
+from flip.reconciler.handover import Handover
 from flip.reconciler.hook_queue import (
     HookPriority,
     HookQueue,
@@ -37,13 +37,13 @@ from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.readiness import Readiness
 from flip.reconciler.resource_table import Holding, ResourceTable
-from flip.reconciler.run_times import RunTimes
 from flip.reconciler.situations import Situations, checks_conflicts
 from flip.reconciler.verification import CHECK, Verification
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
 MANY = 50  # outstanding hook processes above which claim updates are batched
+RETURN_TIME = 2.0  # seconds for peers to learn that this node is eligible again, and to withdraw
 
 _log = Logger()
 
@@ -67,6 +67,7 @@ class SystemReconciler:
         scheduler: PassScheduler,
         cluster_view: ClusterView,
         journal: Journal,
+        *,
         placement: SystemPlacement,
         quarantine: Quarantine,
         conflict_check: ClaimConflictCheck,
@@ -108,7 +109,7 @@ class SystemReconciler:
             self._configure(system)
             self._resource_table.switch(system, hooks, leaving=leaving)
             if repaired and not (leaving or self.ending or system.exclusive):
-                self._attempts.postpone_releases(self._resume)
+                self._postpone_releases()
             self._hook_queue.switch(limit(system), patience(system))
             self._verifier.switch()
             self.quarantine.switch()
@@ -116,6 +117,17 @@ class SystemReconciler:
                 self.announce(self.claims())  # peers held these too, and may have released (R6)
         self.placement.switch(config)
         self.mark_all()
+
+    def _postpone_releases(self) -> None:
+        """Delay the releases that a missing `down` program has caused, now that it is back.
+
+        The placement is about to return these resources to this node, where they may be active.
+        """
+        for datum, holding in self.holdings.items():
+            waiting = holding.phase is Phase.RELEASING and holding.running is None
+            if waiting and holding.outdated is None:
+                holding.stop_waiting()
+                self.postpone(datum, holding, RETURN_TIME)
 
     @property
     def hooks(self) -> Mapping[str, Hook]:
@@ -340,8 +352,16 @@ class SystemReconciler:
 
     def _situations(self) -> Situations:
         ending, table = self.ending or (self._releases and self.acting), self._resource_table
-        parts = self._cluster_view, self.placement, self._conflict_check, self._permit
-        return Situations(self.system, *parts, self.acting, ending, equipped=table.equipped)
+        return Situations(
+            self.system,
+            self._cluster_view,
+            self.placement,
+            self._conflict_check,
+            self._permit,
+            self.acting,
+            ending,
+            equipped=table.equipped,
+        )
 
     def _announcing(self, datum: str, holding: Holding) -> bool:
         if not holding.again or holding.phase is not Phase.HELD:
@@ -429,18 +449,28 @@ class SystemReconciler:
                 gone.append(datum)
                 self._drop(datum, holding)
             elif end is AttemptResult.FAILED:
-                backoff = pause(holding.failures)
-                holding.retry = self._clock.callLater(backoff, self._resume, datum, holding)
+                self.postpone(datum, holding, pause(holding.failures))
             # A successful `alive` needs no new decision unless something changed while it ran.
             if end is not AttemptResult.HELD or holding.overtaken or holding.again:
                 due.append(datum)
         if self.system.provider is not None:
-            unserved = [datum for datum in gone if not self._is_served(datum)]
-            self._handover.begin(awaited(self._cluster_view, self.system, unserved, self.owners))
+            self._handover.begin(self._awaited(gone))
         self._mark_own(due)
+
+    def _awaited(self, released: Iterable[str]) -> list[str]:
+        """Return the unserved data points whose next owner is ready to acquire them."""
+        data = [datum for datum in released if not self._is_served(datum)]
+        owners, name = self.owners, self.system.name
+        samples = {owners[datum]: datum for datum in data if datum in owners}
+        ready = {id for id, datum in samples.items() if self._cluster_view.ready(id, name, datum)}
+        return [datum for datum in data if owners.get(datum) in ready]
 
     def _is_served(self, datum: str) -> bool:
         return Phase.HELD in self._cluster_view.claimants(self.system.name, datum).values()
+
+    def postpone(self, datum: str, holding: Holding, seconds: float) -> None:
+        """Start no hook for a data point for `seconds`, and then decide again."""
+        holding.retry = self._clock.callLater(seconds, self._resume, datum, holding)
 
     def _resume(self, datum: str, holding: Holding) -> None:
         holding.retry = None

@@ -14,15 +14,14 @@ from twisted.internet.task import LoopingCall
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.monitoring.status import status
-from flip.reconciler.deadline_timer import DeadlineTimer
 from flip.reconciler.eligibility import Exclusion
 from flip.reconciler.quarantine import Quarantine
-from flip.reconciler.restart import GracefulRestart
-from flip.reconciler.restart_conditions import must_hand_over
+from flip.reconciler.restart import GracefulRestart, must_hand_over
 from flip.reconciler.system import SystemReconciler
 from flip.reconfiguration.restart_command import decode_ticket, encode_ticket
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.observer import WorldObserver
+from flip.timers import Timers
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from tests.laws import changes, states
@@ -183,17 +182,24 @@ def facts(world):
 def timers(world):
     """Return the node, deadline, function and system of each timer that is not periodic."""
     return {
-        (id, call.getTime(), getattr(call.func, "__qualname__", repr(call.func)), system_of(call))
+        (id, call.getTime(), *purpose(call))
         for id, machine in running(world).items()
         for call in machine.reactor.getDelayedCalls()
         if not isinstance(call.func, LoopingCall)
     }
 
 
-def system_of(call):
+def purpose(call):
+    """Return the name of the function that a delayed call runs, and its system."""
+    function, args = call.func, call.args
+    if isinstance(getattr(function, "__self__", None), Timers):
+        function, args = args
+    return getattr(function, "__qualname__", repr(function)), system_of(function, args)
+
+
+def system_of(function, args):
     """Return the name of the system that a timer belongs to, or None."""
-    owner = getattr(call.func, "__self__", None)
-    match owner._due.__self__ if isinstance(owner, DeadlineTimer) else owner, call.args:
+    match getattr(function, "__self__", None), args:
         case Quarantine(_name=name), _:
             return name
         case SystemReconciler(system=system), _:

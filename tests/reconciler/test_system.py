@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Any, ClassVar, cast
+from typing import Any, ClassVar
 
 from hamcrest import (
     assert_that,
@@ -29,8 +29,6 @@ from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.handover import FEWEST, LINGER, PATIENCE
 from flip.reconciler.hook_queue import SHARE, PassScheduler
-from flip.reconciler.placement import SystemPlacement
-from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.resource_table import ResourceTable
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
@@ -117,12 +115,12 @@ class SystemTestCase(SynchronousTestCase):
             self.scheduler,
             self.cluster_view,
             self.journal,
-            cast(SystemPlacement, self.placement),
-            cast(Quarantine, self.quarantine),
-            self.conflict_check,
-            self.permit,
-            self.hooks,
-            self.hooks,
+            placement=self.placement,
+            quarantine=self.quarantine,
+            conflict_check=self.conflict_check,
+            permit=self.permit,
+            runner=self.hooks,
+            verify_runner=self.hooks,
         )
         for other in ("flip1", "flip2"):
             self.peers.publish(other)
