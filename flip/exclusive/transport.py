@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
-from typing import Any
+from typing import Any, Protocol
 
-from flip.membership.datagram import GossipProtocol
 from flip.wire.messages import (
     INCARNATIONS,
     ClaimNumber,
+    Datagram,
     GrantMessage,
     GrantQuery,
     GrantRelease,
@@ -21,13 +21,23 @@ LARGEST_NUMBER = ClaimNumber(INCARNATIONS - 1, INCARNATIONS - 1)
 HEADERS = 40  # bytes that a message's real numbers and lengths need beyond zero placeholders
 
 
+class LeaseChannel(Protocol):
+    """The part of `GossipProtocol` that carries lease messages."""
+
+    answers: dict[type[Datagram], Callable[[str, Any], None]]
+
+    def grant(self, peer: str, message: GrantMessage, /) -> None: ...
+
+    def peer_version(self, peer: str) -> int: ...
+
+
 class LeaseTransport:
     """Sends lease messages, and dispatches incoming ones to the handler for their type.
 
     :param room: the maximum size of a message, in bytes.
     """
 
-    def __init__(self, me: str, protocol: GossipProtocol, room: int) -> None:
+    def __init__(self, me: str, protocol: LeaseChannel, room: int) -> None:
         self.me = me
         self._protocol = protocol
         self._room = room

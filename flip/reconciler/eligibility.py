@@ -18,9 +18,9 @@ from flip.durations import backoff
 from flip.journal.journal import Journal
 from flip.log import Logger
 from flip.membership.roster import Roster
-from flip.membership.service import Membership
 from flip.process.memories import Memory
 from flip.reconciler.hook_queue import PassScheduler
+from flip.reconciler.membership import ClusterMembership
 from flip.timers import Timers
 from flip.wire.eligibility import (
     EligibilityState,
@@ -67,7 +67,7 @@ class Eligibility:
         self,
         clock: IReactorTime,
         scheduler: PassScheduler,
-        membership: Membership,
+        membership: ClusterMembership,
         systems: Iterable[str],
     ) -> None:
         self.clock = clock

@@ -25,7 +25,6 @@ from flip.config.resources import system_origins
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import Change
-from flip.membership.service import Membership
 from flip.process.memories import Memory
 from flip.reconciler.cluster_view import SERVING, ClusterView
 from flip.reconciler.drains import Drains
@@ -43,6 +42,7 @@ from flip.reconciler.failback_states import (
     inherit,
     step,
 )
+from flip.reconciler.membership import ClusterMembership
 from flip.wire.eligibility import SETTING_PENALTY, EligibilityState, ExclusionCause
 from flip.wire.messages import Status
 
@@ -75,7 +75,7 @@ class Failback:
         eligibility: Eligibility,
         cluster_view: ClusterView,
         journal: Journal,
-        membership: Membership,
+        membership: ClusterMembership,
     ) -> None:
         self._me, self._revision = config.id, config.revision
         self._systems = {name: config.systems[name] for name in systems}

@@ -18,9 +18,9 @@ from flip.config.resources import ResourceSlot, exclusive_slots, slots
 from flip.journal.journal import Journal
 from flip.log import Logger
 from flip.membership.roster import Change
-from flip.membership.service import Membership
 from flip.process.memories import Memory
 from flip.reconciler.cluster_view import Point
+from flip.reconciler.membership import ClusterMembership
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.messages import Status
@@ -56,7 +56,7 @@ class FormerHolders:
     """Follows the claims that peers made under an earlier configuration, without a lease."""
 
     def __init__(
-        self, config: Config, clock: IReactorTime, membership: Membership, journal: Journal
+        self, config: Config, clock: IReactorTime, membership: ClusterMembership, journal: Journal
     ) -> None:
         self._config = config
         self._clock = clock

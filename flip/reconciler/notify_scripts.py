@@ -21,11 +21,11 @@ from flip.journal.journal import Journal
 from flip.journal.store import ProgramFailure
 from flip.log import Logger
 from flip.membership.roster import Change
-from flip.membership.service import Membership
 from flip.programs.call import EventCall, Hook
 from flip.programs.listing import NO_SYSTEMS, ResourceListing, members_of
 from flip.programs.queue import DELAY, TIMEOUT, Job, ProgramQueue, QueueRules
 from flip.programs.runner import HookProcesses
+from flip.reconciler.membership import ClusterMembership
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.replacements import Hooks
 from flip.timers import Timers
@@ -152,7 +152,7 @@ class NotifyScriptRunner:
         clock: IReactorTime,
         runner: HookProcesses,
         reconciler: Reconciler,
-        membership: Membership,
+        membership: ClusterMembership,
         alarm: ReportAlarm | None = None,
     ) -> None:
         self._reconciler = reconciler

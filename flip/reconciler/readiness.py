@@ -10,7 +10,6 @@ from collections.abc import Callable
 from msgspec.structs import replace
 from twisted.internet.interfaces import IReactorTime
 
-from flip.membership.service import Membership
 from flip.process.memories import Memory
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
@@ -26,6 +25,7 @@ from flip.reconciler.lifecycle import (
     deadline,
     step,
 )
+from flip.reconciler.membership import ClusterMembership
 from flip.timers import Timers
 from flip.wire.eligibility import ExclusionCause
 from flip.wire.messages import Status
@@ -54,7 +54,7 @@ class Readiness:
     def __init__(
         self,
         clock: IReactorTime,
-        membership: Membership,
+        membership: ClusterMembership,
         scheduler: PassScheduler,
         eligibility: Eligibility,
         *,

@@ -23,7 +23,6 @@ from flip.log import Logger
 from flip.membership.dissemination import SMALL
 from flip.membership.health import BACKOFF
 from flip.membership.roster import Change
-from flip.membership.service import Membership
 from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import Runner
@@ -44,6 +43,7 @@ from flip.reconciler.failback import Failback
 from flip.reconciler.former_holders import FormerHolders
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.local_ownership import LocalOwnership
+from flip.reconciler.membership import ClusterMembership
 from flip.reconciler.orphaned import OrphanedResources
 from flip.reconciler.overlap import Overlap
 from flip.reconciler.placement import SystemPlacement
@@ -77,7 +77,7 @@ class Reconciler:
         self,
         config: Config,
         clock: IReactorTime,
-        membership: Membership,
+        membership: ClusterMembership,
         journal: Journal,
         runner: Runner,
         hooks: Hooks,
@@ -542,7 +542,7 @@ def propagation_time(config: Config, systems: Iterable[System]) -> float:
     return 2 * config.gossip_interval + _delay(systems)
 
 
-def pass_pause(config: Config, membership: Membership) -> float:
+def pass_pause(config: Config, membership: ClusterMembership) -> float:
     """Return the minimum seconds between reconciliation passes.
 
     In a large cluster, peers' changes can ask for a pass with every datagram. A node that lags, or

@@ -13,9 +13,9 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from flip.log import Logger, few
-from flip.membership.service import Membership
 from flip.programs.queue import ProgramControl
 from flip.reconciler.lifecycle import Departure
+from flip.reconciler.membership import ClusterMembership
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.releases import Release, RetryPolicy, awaited_releases, describe
 from flip.timers import Timers
@@ -38,7 +38,9 @@ class Shutdown:
     :ivar left: whether the node has released everything and announced that it has left.
     """
 
-    def __init__(self, clock: IReactorTime, membership: Membership, reconciler: Reconciler) -> None:
+    def __init__(
+        self, clock: IReactorTime, membership: ClusterMembership, reconciler: Reconciler
+    ) -> None:
         self.policy = RetryPolicy.PERSIST
         self.left = False
         self._clock = clock

@@ -34,7 +34,7 @@ class LinkMonitorTests(SynchronousTestCase):
         self.eligibility = Eligibility(
             self.clock,
             PassScheduler(self.clock, lambda: None),
-            FakeMembership(config(addresses(), other)).as_membership(),
+            FakeMembership(config(addresses(), other)),
             ("ip", "other"),
         )
         self.recovered: list[str] = []

@@ -96,7 +96,7 @@ class AddressesCase(SynchronousTestCase):
         self.reconciler = Reconciler(
             self.config,
             self.clock,
-            self.membership.as_membership(),
+            self.membership,
             self.journal,
             HookDispatcher(self.hooks, provider),
             hooks,

@@ -73,7 +73,7 @@ class HealthCase(SynchronousTestCase):
         membership = FakeMembership(one)
         membership.roster.subscribe(self.changed)
         turn = PassScheduler(self.clock, lambda: self.eligibility.declare())
-        self.eligibility = Eligibility(self.clock, turn, membership.as_membership(), ("ip",))
+        self.eligibility = Eligibility(self.clock, turn, membership, ("ip",))
         self.prober = Prober()
         self.health = HealthChecks(
             one,

@@ -29,9 +29,7 @@ class MembershipLoggerTests(SynchronousTestCase):
         self.others = FakePeers(self.config, self.membership.roster)
         self.journal = open_journal(Path(self.mktemp()), clock)
         self.addCleanup(self.journal.close)
-        self.membership_log = MembershipLogger(
-            self.config, self.membership.as_membership(), self.journal
-        )
+        self.membership_log = MembershipLogger(self.config, self.membership, self.journal)
         for other in ("flip1", "flip2"):
             self.others.publish(other)
         self.seen = len(self.journal.events(100))
@@ -110,7 +108,7 @@ class MembershipLoggerTests(SynchronousTestCase):
         large = config(servers=("me", "flip1", *voters))
         membership = FakeMembership(large)
         others = FakePeers(large, membership.roster)
-        MembershipLogger(large, membership.as_membership(), self.journal)
+        MembershipLogger(large, membership, self.journal)
         others.publish("flip1")
         self.new_events()
         for voter in voters:

@@ -54,7 +54,7 @@ class MovesCase(SynchronousTestCase):
         self.moves = MoveTracker(
             config,
             self.clock,
-            self.membership.as_membership(),
+            self.membership,
             self.journal,
             view.claimants,
             self.reasons.get,

@@ -63,7 +63,7 @@ class ReconcilerTestCase(SynchronousTestCase):
         self.reconciler = Reconciler(
             self.config,
             self.clock,
-            self.membership.as_membership(),
+            self.membership,
             self.journal,
             self.hooks,
             {name: self.hooks_of(name) for name in names},

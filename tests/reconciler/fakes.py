@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
@@ -19,12 +19,10 @@ from flip.exclusive.transport import LeaseTransport
 from flip.guard.interface import Guard
 from flip.journal.disk import StateDirectory
 from flip.journal.journal import Journal
-from flip.membership.datagram import GossipProtocol
 from flip.membership.health import Health
 from flip.membership.own_record import OwnRecord
 from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Claims, Roster
-from flip.membership.service import Membership
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookCall, HookResult
 from flip.wire.claims import claims_hash, data_digest, encode_claims
@@ -132,14 +130,14 @@ class Hooks:
 
 
 class Wire:
-    """A fake gossip protocol for leases that records sent messages and dispatches received ones."""
+    """A `LeaseChannel` that records sent messages and dispatches received ones."""
 
     def __init__(self) -> None:
         self.answers: dict[type[Datagram], Callable[[str, Any], None]] = {}
         self.sent: list[tuple[str, GrantMessage]] = []
         self.version = 1
 
-    def speaks(self, peer: str) -> int:
+    def peer_version(self, peer: str) -> int:
         return self.version
 
     def grant(self, peer: str, message: GrantMessage) -> None:
@@ -156,7 +154,7 @@ class Wire:
 
     def post(self, me: str = "me", room: int = 1100) -> LeaseTransport:
         """Return a lease transport that uses this fake."""
-        return LeaseTransport(me, cast(GossipProtocol, self), room)
+        return LeaseTransport(me, self, room)
 
 
 def make_lease_client(
@@ -189,7 +187,7 @@ def phases(journal: Journal) -> dict[str, str]:
 
 
 class FakeMembership:
-    """A fake membership layer: a real roster and own record, without a network.
+    """A `ClusterMembership` with a real roster and own record, without a network.
 
     :ivar pushes: the number of pushes to all peers.
     """
@@ -203,7 +201,7 @@ class FakeMembership:
         self.detector = SimpleNamespace(monitors=lambda id: False)
         self.concerned: list[str] = []
         self.pushes = 0
-        self._quorum_tracker: list[Callable[[], None]] = []
+        self._quorum_observers: list[Callable[[], None]] = []
         record = Record("me", 5, 0, Status.JOINING, 5, 9, config.digest, config.config_version)
         self.own = OwnRecord(
             self.roster,
@@ -216,10 +214,6 @@ class FakeMembership:
 
     def backoff(self) -> float:
         return self.health.backoff
-
-    def as_membership(self) -> Membership:
-        """Return this fake, typed as the real class."""
-        return cast(Membership, self)
 
     def amend(
         self,
@@ -252,7 +246,7 @@ class FakeMembership:
         return succeed(None)
 
     def on_quorum_change(self, observer: Callable[[], None]) -> None:
-        self._quorum_tracker.append(observer)
+        self._quorum_observers.append(observer)
 
     def on_voted_down(self, observer: Callable[[], None]) -> None:
         self.roster.on_voted_down(observer)
@@ -260,7 +254,7 @@ class FakeMembership:
     def become(self, *, has_quorum: bool, ready: bool) -> None:
         """Set the quorum state and notify the observers."""
         self.has_quorum, self.ready = has_quorum, ready
-        for observer in self._quorum_tracker:
+        for observer in self._quorum_observers:
             observer()
 
     def find_down(self) -> None:

@@ -25,7 +25,7 @@ class EligibilityTests(SynchronousTestCase):
         self.eligibility = Eligibility(
             self.clock,
             PassScheduler(self.clock, self.run_pass),
-            self.membership.as_membership(),
+            self.membership,
             one.systems,
         )
 

@@ -56,7 +56,7 @@ class CauseTests(SynchronousTestCase):
         clock, changes, membership = Clock(), [], FakeMembership(config(system("ip")))
         membership.roster.subscribe(changes.append)
         scheduler = PassScheduler(clock, lambda: None)
-        self.eligibility = Eligibility(clock, scheduler, membership.as_membership(), ("ip",))
+        self.eligibility = Eligibility(clock, scheduler, membership, ("ip",))
         self.eligibility.penalize("ip", "check", penalty)
         for cause in causes:
             self.eligibility.add(cause)

@@ -38,7 +38,7 @@ class ReadinessTests(SynchronousTestCase):
             self.unsettled.append(unsettled)
 
     def build(self, *, new: bool = False, large: bool = False) -> Readiness:
-        membership = self.membership.as_membership()
+        membership = self.membership
         self.eligibility = Eligibility(self.clock, self.scheduler, membership, ("ip",))
         return Readiness(
             self.clock,

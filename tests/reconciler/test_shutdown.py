@@ -21,7 +21,7 @@ class DepartureTests(ReconcilerTestCase):
     """R5: a graceful shutdown releases everything."""
 
     def leave(self) -> Deferred[bool]:
-        membership = self.membership.as_membership()
+        membership = self.membership
         return Deferred.fromCoroutine(leave(self.clock, membership, self.reconciler))
 
     def seconds_until(self, left: Deferred[bool], act: Callable[[], None] = lambda: None) -> float:
