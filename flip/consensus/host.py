@@ -135,8 +135,7 @@ class LocalHost:
         }
 
     def subnets(self, vips: Container[str]) -> Subnets | None:
-        from flip.kernel.blocking import listed
-        from flip.kernel.fib.route_lookup import outgoing
+        from flip.kernel.blocking import listed, outgoing
         from flip.kernel.sockets import HostSockets
 
         try:

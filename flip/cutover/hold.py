@@ -23,13 +23,9 @@ from flip.errors import CutoverFailed
 from flip.kernel.addressing.table import Table
 from flip.kernel.blocking import BlockingRequests, listed
 from flip.kernel.interface import Address, Link, RemoveAddress
-from flip.kernel.netlink.link_messages import read_new_link
 from flip.kernel.netlink.rtnetlink import (
-    ACK,
     HOST,
     LINK_HEADER,
-    SET_LINK,
-    UP,
     Message,
     Request,
     all_links,
@@ -39,6 +35,8 @@ from flip.kernel.netlink.rtnetlink import (
     one_link,
     pack,
     promote_secondaries,
+    read_new_link,
+    set_up,
 )
 from flip.kernel.sockets import HostSockets
 from flip.kernel.unmanaged import CUTOVER_INTERFACE
@@ -124,8 +122,7 @@ def _add_to_device(
             f"Cannot create the interface {CUTOVER_INTERFACE} with /dev/net/tun: {error.strerror}."
         ) from error
     number = socket.if_nametoindex(CUTOVER_INTERFACE)
-    up = Request(SET_LINK, ACK, LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, UP, UP))
-    _change(kernel, up, f"bring up {CUTOVER_INTERFACE}")
+    _change(kernel, set_up(number, up=True), f"bring up {CUTOVER_INTERFACE}")
     for ip, source in {one.ip: one in sources for one in addresses}.items():
         copy = Address(CUTOVER_INTERFACE, ip, 8 * len(pack(ip)))
         request = new_address(copy, number, None, None, HOST, marked=False, source=source)

@@ -20,6 +20,8 @@ from flip.kernel.netlink.rtnetlink import (
     ACK,
     CREATE,
     DUMP,
+    EXCLUSIVE,
+    NESTED,
     Message,
     Request,
     RequestResult,
@@ -32,7 +34,6 @@ from flip.kernel.sockets import NETLINK_NETFILTER, HostSockets
 ATTENTION = 0.005  # seconds between two calls of `attend`
 SPARE_ZONE = b"\xf1\x1b"  # a conntrack zone that no packet is expected to be in
 NEW, GET, DELETE = 0x100, 0x101, 0x102  # IPCTNL_MSG_CT_*
-EXCLUSIVE, NESTED = 0x200, 0x8000  # NLM_F_EXCL, NLA_F_NESTED
 HEADER = 4  # bytes of nfgenmsg, which begins with the address family
 # The attributes of an entry (CTA_*), and the bits of its status (IPS_*).
 ORIGINAL, REPLY, STATUS, PROTOCOL_INFO, HELPER, SOURCE_NAT, TIMEOUT, MARK = range(1, 9)

@@ -18,7 +18,6 @@ from flip.kernel.sockets import HostSockets, listen_to_arp
 
 SOL_PACKET, ADD_MEMBERSHIP, UNICAST = 263, 1, 3
 MEMBERSHIP = struct.Struct("=iHH8s")  # packet_mreq: interface, type, length, MAC address
-SOLICITED = 1 << 30  # flag of an advertisement
 PLACE = struct.Struct("=16sI")  # in6_pktinfo and ipv6_mreq: an address and an interface index
 
 
@@ -91,7 +90,7 @@ class NeighbourResponder:
         name = self._names.get(number, "")
         mac = self._macs.get((name, ip))
         if mac is not None and kind == frames.NEIGHBOUR_SOLICITATION:
-            flags = SOLICITED | frames.OVERRIDE | (frames.ROUTER if forwards(name) else 0)
+            flags = frames.SOLICITED | frames.OVERRIDE | (frames.ROUTER if forwards(name) else 0)
             reply = ADVERTISEMENT.pack(frames.NEIGHBOUR_ADVERTISEMENT, 0, 0, flags, ip)
             place = socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, PLACE.pack(bytes(16), number)
             option = bytes((frames.TARGET_LINK_LAYER, 1)) + mac

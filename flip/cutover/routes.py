@@ -7,36 +7,39 @@ a slightly higher metric, so it neither blocks nor overrides the route that the 
 from __future__ import annotations
 
 import errno
-import socket
 from collections.abc import Collection, Iterator, Mapping
 from ipaddress import ip_interface
 
 from flip.errors import AddressError
 from flip.kernel.blocking import BlockingRequests
-from flip.kernel.fib.routes import GET_RULE, ORIGIN
 from flip.kernel.interface import PROTOCOL, Address
 from flip.kernel.netlink.route_messages import (
+    DELETE_ROUTE,
+    DELETE_RULE,
     DESTINATION,
     GET_ROUTE,
+    GET_RULE,
     INTERFACE,
     KERNEL,
     METRIC,
+    NEW_ROUTE,
+    NEW_RULE,
     ON_LINK,
+    ORIGIN,
     ROUTE_HEADER,
+    route_attributes,
+    route_dump,
 )
 from flip.kernel.netlink.rtnetlink import (
     ACK,
     CREATE,
-    DUMP,
     FAMILIES,
     NUMBER,
     Message,
     Request,
     attribute,
-    attributes,
     unpack,
 )
-from flip.kernel.sockets import DELETE_ROUTE, DELETE_RULE, NEW_ROUTE, NEW_RULE
 
 COPY = PROTOCOL + 1  # the protocol number of the copies
 DAEMONS = (18, 112, PROTOCOL)  # keepalived, its earlier versions, and flip
@@ -110,13 +113,12 @@ def _rules(kernel: BlockingRequests, protocols: Collection[int]) -> list[_Entry]
 
 
 def _dump(kernel: BlockingRequests, kind: int, protocol: int) -> list[_Entry]:
-    header = ROUTE_HEADER.pack(socket.AF_UNSPEC, 0, 0, 0, 0, protocol, 0, 0, 0)
-    return kernel.listing(Request(kind, DUMP, header), _read)
+    return kernel.listing(route_dump(kind, protocol=protocol), _read)
 
 
 def _read(message: Message) -> _Entry | None:
     header = unpack(ROUTE_HEADER, message.payload)
-    found = attributes(message.payload[ROUTE_HEADER.size :])
+    found = route_attributes(message)
     entry = header, {kind: bytes(value) for kind, value in found.items()}
     return entry if header[0] in FAMILIES else None
 

@@ -26,8 +26,7 @@ from flip.kernel.interface import (
     is_copy,
     room_for_label,
 )
-from flip.kernel.netlink.link_messages import LinkMessage, read_new_link
-from flip.kernel.netlink.rtnetlink import RUNNING, UP, one_link
+from flip.kernel.netlink.rtnetlink import RUNNING, UP, LinkMessage, one_link, read_new_link
 from flip.kernel.sockets import FrameSockets, HostSockets
 
 # Errors for an unknown interface name, depending on its length and the kernel version.

@@ -14,11 +14,19 @@ from flip.kernel.addressing.plans import plan
 from flip.kernel.addressing.scope import answers_for_host
 from flip.kernel.addressing.table import Table
 from flip.kernel.interface import AddAddress, RemoveAddress
-from flip.kernel.netlink.link_messages import LinkMessage, read_new_link
 from flip.kernel.netlink.queries import Batch, Listing, NetlinkQuery
+from flip.kernel.netlink.route_messages import (
+    GET_ROUTE,
+    INTERFACE,
+    route_attributes,
+    route_payload,
+)
 from flip.kernel.netlink.rtnetlink import (
+    ACK,
     ADDRESS_HEADER,
+    NUMBER,
     AddressMessage,
+    LinkMessage,
     Message,
     Request,
     RequestResult,
@@ -27,6 +35,7 @@ from flip.kernel.netlink.rtnetlink import (
     frame,
     pack,
     read_new_address,
+    read_new_link,
     split,
     unpack,
 )
@@ -95,9 +104,9 @@ class BlockingRequests:
             all_addresses(socket.AF_INET6 if ":" in ip else socket.AF_INET),
             lambda entry: read_new_address(entry) if packed in bytes(entry.payload) else None,
         )
-        elsewhere = any(entry.number != link.number for entry in addresses)
+        on_other_links = any(entry.number != link.number for entry in addresses)
         return table_of(
-            self.listing(all_links(), read_new_link) if elsewhere else [link], addresses
+            self.listing(all_links(), read_new_link) if on_other_links else [link], addresses
         )
 
     def change(self, change: AddAddress | RemoveAddress, link: LinkMessage) -> RequestResult:
@@ -149,6 +158,22 @@ def listed() -> Table:
     with BlockingRequests(HostSockets()) as kernel:
         links = kernel.listing(all_links(), read_new_link)
         return table_of(links, kernel.listing(all_addresses(), read_new_address))
+
+
+def outgoing(sockets: Sockets, ip: str) -> int | None:
+    """Return the index of the interface for a destination, or None; Linux answers at once."""
+    packed = pack(ip)
+    request = Request(GET_ROUTE, ACK, route_payload(packed, 8 * len(packed), {}))
+    try:
+        with BlockingRequests(sockets) as kernel:
+            return next(iter(kernel.listing(request, _interface)), None)
+    except AddressError:  # there is no route
+        return None
+
+
+def _interface(message: Message) -> int | None:
+    found = route_attributes(message)
+    return NUMBER.unpack(found[INTERFACE])[0] if INTERFACE in found else None
 
 
 def table_of(links: Iterable[LinkMessage], addresses: Iterable[AddressMessage]) -> Table:

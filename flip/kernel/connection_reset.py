@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Hashable, Sequence
-from functools import partial
 
 from flip.kernel.addressing.plans import routing
 from flip.kernel.addressing.table import Table
 from flip.kernel.connections import TcpConnection, TcpConnections
 from flip.kernel.interface import AddAddress, Address, RemoveAddress, Renewal, is_link_local
 from flip.kernel.netlink.exchange import KernelRequests
-from flip.kernel.netlink.route_messages import DESTINATION, INTERFACE, ROUTE_HEADER, TABLE
-from flip.kernel.netlink.rtnetlink import ACK, NUMBER, Request, attribute, new_address, pack
+from flip.kernel.netlink.route_messages import (
+    DELETE_ROUTE,
+    INTERFACE,
+    LOCAL,
+    TABLE,
+    route_payload,
+)
+from flip.kernel.netlink.rtnetlink import ACK, Request, new_address, pack
 from flip.kernel.readers import TimeSlicer
-from flip.kernel.sockets import DELETE_ROUTE
 from flip.log import Logger, few
 
-LOCAL_TABLE, LOCAL = 255, 2  # RT_TABLE_LOCAL, RTN_LOCAL
+LOCAL_TABLE = 255  # RT_TABLE_LOCAL
 ANY_SCOPE = 255  # RT_SCOPE_NOWHERE
 LAST = 1  # seconds; the valid lifetime of an address that has stopped receiving
 TIME_LIMIT = 0.6  # seconds; the next owner and the renewal of other addresses wait meanwhile
@@ -83,9 +86,7 @@ class ConnectionResetter:
         requests = [
             one for address in deaf for one in self._stop_receiving_requests(address, batch)
         ]
-        while requests:
-            some, requests = requests[: self._exchange.batch], requests[self._exchange.batch :]
-            await self._exchange.carry_out(partial(tuple, some))
+        await self._exchange.carry_out_all(requests)
 
     def _leaving(self, changes: Sequence[AddAddress | RemoveAddress]) -> list[Address]:
         """Return the addresses to reset: those present, whose connections no other one serves."""
@@ -110,17 +111,15 @@ class ConnectionResetter:
 
     def _stop_receiving_requests(self, address: Address, batch: set[Hashable]) -> list[Request]:
         """Return the requests that stop an address from receiving packets."""
-        number = self._table.links[address.interface].number
-        packed = pack(address.ip)
-        family = socket.AF_INET6 if address.version == 6 else socket.AF_INET
-        header = (family, 8 * len(packed), 0, 0, LOCAL_TABLE, 0, ANY_SCOPE, LOCAL, 0)
-        route = ROUTE_HEADER.pack(*header) + attribute(DESTINATION, packed)
-        route += attribute(INTERFACE, NUMBER.pack(number))  # the IP may be on other links too
-        if table := self._table.links[address.interface].table:  # a VRF has its own local routes
-            route += attribute(TABLE, NUMBER.pack(table))
-        anchor = self._table.anchors(number, address.ip, address.prefix)[0]
+        link, packed = self._table.links[address.interface], pack(address.ip)
+        # The IP may be on other links too, and a VRF has its own local routes.
+        place = {INTERFACE: link.number, TABLE: link.table or None}
+        route = route_payload(
+            packed, 8 * len(packed), place, table=LOCAL_TABLE, scope=ANY_SCOPE, kind=LOCAL
+        )
+        anchor = self._table.anchors(link.number, address.ip, address.prefix)[0]
         before, after = routing(address, LAST, self._table, batch)
-        ending = new_address(address, number, LAST, None, anchor=anchor)
+        ending = new_address(address, link.number, LAST, None, anchor=anchor)
         return [*before, ending, *after, Request(DELETE_ROUTE, ACK, route)]
 
 

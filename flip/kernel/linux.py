@@ -23,9 +23,9 @@ from flip.kernel.arp_ndp.muting import Muting, close_prolonged
 from flip.kernel.arp_ndp.neighbours import cached_ips, cached_on
 from flip.kernel.arp_ndp.packets import Packets
 from flip.kernel.arp_ndp.probe import AdvertisementReader, ArpReader, PendingProbes, question
+from flip.kernel.blocking import outgoing
 from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.connections import TcpConnections
-from flip.kernel.fib.route_lookup import outgoing
 from flip.kernel.fib.routes import LinuxRouting
 from flip.kernel.fib.routing import Routing
 from flip.kernel.host_settings import flaw, obstacle, sharing_obstacle
@@ -43,11 +43,11 @@ from flip.kernel.interface import (
     parent_of,
 )
 from flip.kernel.macvlan.deletion import MacvlanDeleter
-from flip.kernel.macvlan.devices import Macvlans
+from flip.kernel.macvlan.devices import Macvlans, SettingsWatch
 from flip.kernel.netlink.exchange import KernelRequests
 from flip.kernel.readers import Reader, TimeSlicer
-from flip.kernel.settings_watch import SettingsWatch
-from flip.kernel.sockets import HostSockets, Sockets
+from flip.kernel.sockets import HostSockets, Sockets, socket_error
+from flip.timers import Timers
 
 PROBED = SIZES[ETHERNET]  # hardware address length of links that can be probed
 PROBE_LIMIT = 0.2  # seconds; a neighbour on the same Ethernet answers within a few milliseconds
@@ -101,6 +101,7 @@ class LinuxKernel:
         self._gateways = Gateways(reactor.seconds)
         self._probes = PendingProbes(reactor, self._table.links, probe_limit)
         self._muting = Muting(lambda: self._sockets.netfilter(), self._table.links)
+        self._timers = Timers(reactor)  # of the table, which must not import Twisted
         self._readers: list[Reader] = []
 
     def start(self) -> Deferred[None]:
@@ -243,7 +244,7 @@ class LinuxKernel:
     def supervise_order(self, changed: Callable[[], None]) -> None:
         """Add IPv4 /32 addresses behind the host's own from now on."""
         self._table.order.supervised = True
-        self._table.order.sources.supervise(self._reactor)
+        self._table.order.sources.supervise(self._timers)
         self._table.order_changed = changed
 
     def expect_vips(self, ips: Collection[str]) -> None:
@@ -310,16 +311,12 @@ class LinuxKernel:
             arp = ArpReader(self._reactor, self._sockets.arp(), self._probes)
             self._readers.append(arp)
         except OSError as error:
-            raise AddressError(
-                f"Cannot open a packet socket: {error.strerror}.", error.errno or 0
-            ) from error
+            raise socket_error("Cannot open a packet socket", error) from error
         try:
             sock = self._sockets.advertisements()
         except OSError as error:
             if error.errno != errno.EAFNOSUPPORT:
-                raise AddressError(
-                    f"Cannot open an ICMPv6 socket: {error.strerror}.", error.errno or 0
-                ) from error
+                raise socket_error("Cannot open an ICMPv6 socket", error) from error
             return  # this kernel has no IPv6, so there are no IPv6 addresses to probe
         self._readers.append(
             AdvertisementReader(self._reactor, sock, self._probes, self._table.name)

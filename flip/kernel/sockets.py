@@ -10,8 +10,10 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Protocol
 
+from flip.errors import AddressError
 from flip.kernel.arp_ndp import frames
 from flip.kernel.interface import PROTOCOL
+from flip.kernel.netlink.route_messages import DELETE_RULE, NEW_RULE
 from flip.kernel.netlink.rtnetlink import REPEATED
 
 NETLINK_ROUTE, NETLINK_SOCK_DIAG, NETLINK_NETFILTER = 0, 4, 12
@@ -19,7 +21,6 @@ SOL_NETLINK, NETLINK_CAP_ACK, NETLINK_EXT_ACK = 270, 10, 11
 SO_PRIORITY, SO_ATTACH_FILTER, SO_SNDBUFFORCE, SO_RCVBUFFORCE = 12, 26, 32, 33
 INTERNETWORK_CONTROL = 6  # the socket priority that corresponds to CS6 on a VLAN or in a qdisc
 NETLINK_GET_STRICT_CHK = 12
-NEW_ROUTE, DELETE_ROUTE, NEW_RULE, DELETE_RULE = 24, 25, 32, 33
 HOST_PROTOCOLS = (2, 3, 4, 16)  # route protocols: kernel, boot, static, dhcp
 ICMPV6_FILTER, IPV6_RECVPKTINFO, IPV6_RECVHOPLIMIT = 1, 49, 51
 
@@ -169,6 +170,11 @@ class FrameSockets:
             self._headless.close()
 
 
+def socket_error(failure: str, error: OSError) -> AddressError:
+    """Return the error to raise for a failed system call, with its reason and its errno."""
+    return AddressError(f"{failure}: {error.strerror}.", error.errno or 0)
+
+
 def listen_to_arp(
     sock: Sock, listening: bool, ranges: Sequence[tuple[int, int]] = (), *, probes: bool = False
 ) -> None:
@@ -230,9 +236,6 @@ def listen_to_routing(sock: Sock) -> None:
             (GIVE, 0, 0, WHOLE),
         ],
     )
-
-
-listen_to_removals = listen_to_routing  # alias kept for backward compatibility
 
 
 def assembled(program: Program) -> bytes:

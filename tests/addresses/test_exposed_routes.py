@@ -5,8 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.exposed_routes import leased_only
 from flip.kernel.blocking import table_of
-from flip.kernel.netlink.link_messages import LinkMessage
-from flip.kernel.netlink.rtnetlink import AddressMessage
+from flip.kernel.netlink.rtnetlink import AddressMessage, LinkMessage
 from tests.addresses.case import addresses
 
 LEASE = {"kernel_lease": 5000}

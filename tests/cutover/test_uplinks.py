@@ -9,12 +9,12 @@ from flip.cutover.uplinks import LoopbackCopy, only_sources, yielding
 from flip.errors import CutoverFailed
 from flip.kernel.blocking import table_of
 from flip.kernel.interface import Address
-from flip.kernel.netlink.link_messages import LinkMessage
 from flip.kernel.netlink.rtnetlink import (
     DELETE_ADDRESS,
     LOOPBACK,
     NEW_ADDRESS,
     AddressMessage,
+    LinkMessage,
     RequestResult,
 )
 

@@ -12,8 +12,7 @@ from hamcrest import assert_that, contains_exactly, empty, equal_to, has_item, h
 from flip.kernel.addressing import plans, renewing, subnet_routes
 from flip.kernel.blocking import BlockingRequests
 from flip.kernel.interface import PROTOCOL, AddAddress, Address, RemoveAddress, Renewal
-from flip.kernel.netlink.link_messages import read_new_link
-from flip.kernel.netlink.rtnetlink import one_link
+from flip.kernel.netlink.rtnetlink import one_link, read_new_link
 from tests.kernel.scripted import (
     DELETE_ADDRESS,
     DELETE_ROUTE,

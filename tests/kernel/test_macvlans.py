@@ -22,9 +22,15 @@ from flip.kernel.macvlan import devices as macvlans
 from flip.kernel.macvlan import requests as macvlan_requests
 from flip.kernel.macvlan.damage import AGAIN, routes_of
 from flip.kernel.macvlan.deletion import DELAY
-from flip.kernel.netlink.link_messages import NEW_SETTINGS, LinkMessage
-from flip.kernel.netlink.rtnetlink import NO_ARP, RUNNING, UP, RequestResult
-from flip.kernel.settings_watch import LONGEST, SHORTEST
+from flip.kernel.macvlan.devices import LONGEST, SHORTEST
+from flip.kernel.netlink.rtnetlink import (
+    NEW_SETTINGS,
+    NO_ARP,
+    RUNNING,
+    UP,
+    LinkMessage,
+    RequestResult,
+)
 from tests.kernel.scripted import MACS, Harness, Interface, attribute
 from tests.kernel.test_host_settings import MACVLAN, host
 

@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel.interface import Address, label_fits
-from flip.kernel.netlink import link_messages, rtnetlink
+from flip.kernel.netlink import rtnetlink
 from flip.kernel.netlink import rtnetlink as messages
 from flip.kernel.netlink.rtnetlink import Message, Request, RequestResult
 from tests.samples import examples
@@ -161,7 +161,7 @@ class ReplyTests(SynchronousTestCase):
     def test_other_address_families_are_ignored(self) -> None:
         """Examples are MPLS and bridge messages."""
         assert_that(rtnetlink.read_address(memoryview(bytes(8))), equal_to(None))
-        assert_that(link_messages.read_link(memoryview(b"\7" + bytes(15))), equal_to(None))
+        assert_that(rtnetlink.read_link(memoryview(b"\7" + bytes(15))), equal_to(None))
 
 
 class PropertyTests(SynchronousTestCase):
@@ -245,7 +245,7 @@ class PropertyTests(SynchronousTestCase):
         readers: list[Callable[[memoryview], object]] = [
             messages.attributes,
             rtnetlink.read_address,
-            link_messages.read_link,
+            rtnetlink.read_link,
         ]
         payloads = [memoryview(data)]
         try:

@@ -9,6 +9,7 @@ from flip.kernel.addressing import plans, scope
 from flip.kernel.addressing.sources import PATIENCE, SourceRule
 from flip.kernel.interface import AddAddress, Address, RemoveAddress
 from flip.kernel.netlink.rtnetlink import HOST, UNIVERSE, AddressMessage, pack
+from flip.timers import Timers
 from tests.kernel.fake import ETH0
 from tests.kernel.scripted import NO_ARP, RUNNING, UP, Entry, Interface
 from tests.kernel.test_changes import ADDRESS, ADDRESS6, PLACE, PLACE6, ChangesTestCase
@@ -154,7 +155,7 @@ class SourceTests(ChangesTestCase):
 
     def test_label_does_not_make_a_host_address_a_vip(self):
         rule = SourceRule(lambda: None)
-        rule.supervise(self.harness.reactor)
+        rule.supervise(Timers(self.harness.reactor))
         rule.link_there(ETH0)
         rule.add(AddressMessage(ETH0.number, "10.0.0.200", 32, 0, None, "eth0:0", False))
         assert_that(rule.needs_vip(ETH0.number, 4), equal_to(False))
@@ -193,7 +194,7 @@ class SourceTests(ChangesTestCase):
     def test_parent_decides_whether_a_macvlan_needs_a_source(self):
         """A macvlan never has an address of its own."""
         rule = SourceRule(lambda: None)
-        rule.supervise(self.harness.reactor)
+        rule.supervise(Timers(self.harness.reactor))
         rule.link_there(ETH0)
         rule.link_there(ETH0._replace(number=9, name="flip0a0b0c", lower=ETH0.number))
         assert_that(rule.needs_vip(9, 4), equal_to(True))

@@ -40,8 +40,7 @@ from flip.kernel.interface import (
     Renewal,
 )
 from flip.kernel.linux import LinuxKernel
-from flip.kernel.netlink.link_messages import read_new_link
-from flip.kernel.netlink.rtnetlink import one_link, pack
+from flip.kernel.netlink.rtnetlink import one_link, pack, read_new_link
 from flip.kernel.sockets import HostSockets
 
 NOBODY = 65534

@@ -6,16 +6,20 @@ import socket
 from ipaddress import ip_address, ip_network
 
 from flip.kernel.blocking import BlockingRequests
-from flip.kernel.fib.routes import GATEWAY
 from flip.kernel.fib.routing import MAIN
-from flip.kernel.netlink.route_messages import GET_ROUTE, INTERFACE, METRIC, ROUTE_HEADER
+from flip.kernel.netlink.route_messages import (
+    GATEWAY,
+    INTERFACE,
+    METRIC,
+    ROUTE_HEADER,
+    route_attributes,
+    route_dump,
+)
 from flip.kernel.netlink.rtnetlink import (
-    DUMP,
     NUMBER,
     Message,
-    Request,
     all_addresses,
-    attributes,
+    family_of,
     read_new_address,
     spelling,
     unpack,
@@ -47,8 +51,7 @@ def default_gateways(version: int) -> list[str]:
 
     :raises AddressError: the host's routes cannot be listed.
     """
-    family = socket.AF_INET6 if version == 6 else socket.AF_INET
-    request = Request(GET_ROUTE, DUMP, ROUTE_HEADER.pack(family, 0, 0, 0, 0, 0, 0, 0, 0))
+    request = route_dump(family=family_of(version))
     with BlockingRequests(HostSockets()) as kernel:
         return [gateway for _, gateway in sorted(kernel.listing(request, _default_route))]
 
@@ -58,7 +61,7 @@ def _default_route(message: Message) -> tuple[int, str] | None:
     family, length, _, _, table, *_ = unpack(ROUTE_HEADER, message.payload)
     if length or table != MAIN:
         return None
-    found = attributes(message.payload[ROUTE_HEADER.size :])
+    found = route_attributes(message)
     if GATEWAY not in found:  # a point-to-point or multipath route
         return None
     gateway = spelling(family, found[GATEWAY])

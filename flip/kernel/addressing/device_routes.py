@@ -6,32 +6,30 @@ that need a VIP, as their source or to reach their gateway, are then rejected.
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from flip.kernel.addressing.table import Table
 from flip.kernel.interface import PROTOCOL, AddAddress, RemoveAddress, is_macvlan
 from flip.kernel.netlink.route_messages import (
-    APPEND,
-    GET_ROUTE,
     INTERFACE,
     KERNEL,
+    NEW_ROUTE,
     ON_LINK,
     ROUTE_HEADER,
+    route_dump,
 )
 from flip.kernel.netlink.rtnetlink import (
     ACK,
+    APPEND,
     CREATE,
-    DUMP,
     NUMBER,
     Message,
     Request,
-    attribute,
     attributes,
+    family_of,
     unpack,
 )
-from flip.kernel.sockets import NEW_ROUTE
 
 NEXT_HOP = 30  # RTA_NH_ID: such a route does not depend on the interface's addresses
 
@@ -61,9 +59,7 @@ def emptied(changes: Sequence[AddAddress | RemoveAddress], table: Table) -> set[
 
 def routes_through(number: int, version: int = 4) -> Request:
     """Return a request to dump an interface's routes of one IP version, in all tables."""
-    family = socket.AF_INET if version == 4 else socket.AF_INET6
-    header = ROUTE_HEADER.pack(family, 0, 0, 0, 0, 0, 0, 0, 0)
-    return Request(GET_ROUTE, DUMP, header + attribute(INTERFACE, NUMBER.pack(number)))
+    return route_dump(family=family_of(version), interface=number)
 
 
 def read_route(number: int, message: Message) -> SavedRoute | None:

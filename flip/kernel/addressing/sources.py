@@ -12,25 +12,19 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from flip.kernel.arp_ndp.frames import BROADCAST
 from flip.kernel.interface import Link, is_macvlan, room_for_label
-from flip.kernel.netlink.rtnetlink import TWIN_LIFE, UNIVERSE, AddressMessage
+from flip.kernel.netlink.rtnetlink import DEPRECATED, TWIN_LIFE, UNIVERSE, AddressMessage
 
 if TYPE_CHECKING:  # the hooks must not import Twisted
-    from twisted.internet.interfaces import IDelayedCall, IReactorTime
+    from flip.timers import Timers
 
 PATIENCE = 60.0  # seconds while the link is up; DHCP clients try for about as long
 CUTOVER_LABEL = "cutover"  # of the copy of a VIP that `flip cutover` puts on `lo`
-DEPRECATED = 0x20  # IFA_F_DEPRECATED
 UNKNOWN = ""  # stands for an address that was lost before this process started
 EVERY_INTERFACE = ""  # in place of a name, in the wait for a shared address
-
-
-class _Wait(NamedTuple):
-    lost: set[str]
-    call: IDelayedCall
 
 
 class SourceRule:
@@ -41,22 +35,22 @@ class SourceRule:
 
     def __init__(self, changed: Callable[[], None]) -> None:
         self._changed = changed
-        self._clock: IReactorTime | None = None
+        self._timers: Timers | None = None  # only in a daemon; see `supervise`
         self._links: dict[int, Link] = {}
         # By interface index and IP version.
         self._own: defaultdict[tuple[int, int], set[tuple[str, int]]] = defaultdict(set)
         self._shared: dict[tuple[int, int], set[str]] = {}  # a part of `_own`
         self._numbered: set[tuple[int, int]] = set()  # those that have ever had an address
-        # By interface name, because a network restart may create the interface again.
-        self._waits: dict[tuple[str, int], _Wait] = {}
+        # The lost IPs, by interface name, because a network restart may create the interface again.
+        self._waits: dict[tuple[str, int], set[str]] = {}
         # Whether each single address is usable as a source, by interface index and IP.
         self._usable: defaultdict[int, dict[str, bool]] = defaultdict(dict)
         self._claimed: set[str] = set()
         self._configured: Collection[str] = ()
 
-    def supervise(self, clock: IReactorTime) -> None:
+    def supervise(self, timers: Timers) -> None:
         """Let VIPs become sources; only a daemon can undo that when the host gets an address."""
-        self._clock = clock
+        self._timers = timers
 
     def stop(self) -> None:
         """Cancel the timers."""
@@ -66,7 +60,7 @@ class SourceRule:
     def needs_vip(self, number: int, version: int) -> bool:
         """Return whether the VIPs on an interface are the only source that it has."""
         link = self._carrier(number)
-        if self._clock is None or link is None or leads_nowhere(link):
+        if self._timers is None or link is None or leads_nowhere(link):
             return False
         if self._own[number, version] or self._own[link.number, version]:
             return False
@@ -115,9 +109,9 @@ class SourceRule:
         """Do not wait for a lost address, because it was a VIP."""
         link = self._carrier(number) if self._waits else None
         for name in (link.name, EVERY_INTERFACE) if link else ():
-            if wait := self._waits.get(key := (name, _version(ip))):
-                wait.lost.discard(ip)
-                if not wait.lost:
+            if lost := self._waits.get(key := (name, _version(ip))):
+                lost.discard(ip)
+                if not lost:
                     self._end_wait(key)
                     self._changed()
 
@@ -212,16 +206,14 @@ class SourceRule:
             self._start_wait(key, set())
 
     def _start_wait(self, key: tuple[str, int], lost: set[str]) -> None:
-        if self._clock is not None:
-            lost |= self._end_wait(key)
-            self._waits[key] = _Wait(lost, self._clock.callLater(PATIENCE, self._expired, key))
+        if self._timers is not None:
+            self._waits.setdefault(key, set()).update(lost)
+            self._timers.start(PATIENCE, self._expired, key)
 
-    def _end_wait(self, key: tuple[str, int]) -> set[str]:
-        """End a wait, if there is one, and return the addresses that it was for."""
-        wait = self._waits.pop(key, None)
-        if wait is not None and wait.call.active():
-            wait.call.cancel()
-        return set() if wait is None else wait.lost
+    def _end_wait(self, key: tuple[str, int]) -> None:
+        if self._timers is not None:
+            del self._waits[key]
+            self._timers.cancel(self._expired, key)
 
     def _expired(self, key: tuple[str, int]) -> None:
         if not any(link.name == key[0] and not link.up for link in self._links.values()):

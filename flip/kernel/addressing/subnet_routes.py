@@ -25,14 +25,17 @@ from typing import NamedTuple
 
 from flip.kernel.interface import Address, Link, is_macvlan
 from flip.kernel.netlink.route_messages import (
-    DESTINATION,
+    DELETE_ROUTE,
     EXPIRES,
     INTERFACE,
     KERNEL,
+    LINK_SCOPE,
     METRIC,
-    ROUTE_HEADER,
+    NEW_ROUTE,
+    SOURCE,
     TABLE,
     UNICAST,
+    route_payload,
 )
 from flip.kernel.netlink.rtnetlink import (
     ACK,
@@ -40,6 +43,7 @@ from flip.kernel.netlink.rtnetlink import (
     LAST_RESORT,
     NO_PREFIX_ROUTE,
     NUMBER,
+    PERMANENT,
     REPLACE,
     AddressMessage,
     Request,
@@ -48,13 +52,10 @@ from flip.kernel.netlink.rtnetlink import (
     spelling,
     stand_in,
 )
-from flip.kernel.sockets import DELETE_ROUTE, NEW_ROUTE
 
-PERMANENT = 0x80  # IFA_F_PERMANENT
 KERNEL_METRIC = 256  # IP6_RT_PRIO_ADDRCONF
 FIRST_METRIC = 1 << 30  # of a VIP's route; a hash of the VIP is added
 ADVERTISED, EXPIRING = 0x40000, 0x400000  # RTF_ADDRCONF, RTF_EXPIRES
-PREFERRED_SOURCE, ON_LINK = 7, 253  # RTA_PREFSRC, RT_SCOPE_LINK
 ROUTES = "/proc/net/ipv6_route"  # netlink does not tell whether a router has advertised a route
 MOST_ROUTES = 20_000  # lines read from it; a router may have a million
 
@@ -247,16 +248,12 @@ def restore_route(address: Address, link: Link, valid: int | None) -> Request:
     if subnet := subnet_of(link.number, address.ip, address.prefix):
         return _route(NEW_ROUTE, CREATE | REPLACE, subnet, link, _metric(link, address), valid)
     source, hosts = pack(address.ip), 32 - address.prefix
-    network = int.from_bytes(source, "big") >> hosts << hosts
+    network = (int.from_bytes(source, "big") >> hosts << hosts).to_bytes(4, "big")
     numbers = {INTERFACE: link.number, METRIC: LAST_RESORT, TABLE: link.table}
-    return Request(
-        NEW_ROUTE,
-        ACK | CREATE,
-        ROUTE_HEADER.pack(socket.AF_INET, address.prefix, 0, 0, 0, KERNEL, ON_LINK, UNICAST, 0)
-        + attribute(DESTINATION, network.to_bytes(4, "big"))
-        + attribute(PREFERRED_SOURCE, source)
-        + b"".join(attribute(at, NUMBER.pack(n)) for at, n in numbers.items()),
+    route = route_payload(
+        network, address.prefix, numbers, protocol=KERNEL, scope=LINK_SCOPE, kind=UNICAST
     )
+    return Request(NEW_ROUTE, ACK | CREATE, route + attribute(SOURCE, source))
 
 
 def subnet_of(number: int, ip: str, prefix: int) -> Subnet | None:
@@ -287,10 +284,6 @@ def _route(
 ) -> Request:
     """Return a request about a route with the kernel's protocol, which network managers keep."""
     numbers = {INTERFACE: link.number, METRIC: metric, TABLE: link.table, EXPIRES: valid}
-    return Request(
-        kind,
-        ACK | flags,
-        ROUTE_HEADER.pack(socket.AF_INET6, subnet.prefix, 0, 0, 0, KERNEL, 0, UNICAST, 0)
-        + attribute(DESTINATION, subnet.network.to_bytes(16, "big"))
-        + b"".join(attribute(at, NUMBER.pack(n)) for at, n in numbers.items() if n is not None),
-    )
+    network = subnet.network.to_bytes(16, "big")
+    route = route_payload(network, subnet.prefix, numbers, protocol=KERNEL, kind=UNICAST)
+    return Request(kind, ACK | flags, route)

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from types import MappingProxyType
 
-from flip.kernel.addressing.anchors import UNTIED, AnchorIndex, Anchors
 from flip.kernel.addressing.order import AddressOrder
 from flip.kernel.addressing.subnet_routes import SubnetRoutes
 from flip.kernel.arp_ndp.frames import BROADCAST, SIZES
 from flip.kernel.interface import Address, Assigned, Link
-from flip.kernel.netlink.link_messages import LinkMessage
 from flip.kernel.netlink.rtnetlink import (
     DETECTION_FAILED,
     LOOPBACK,
@@ -21,9 +19,62 @@ from flip.kernel.netlink.rtnetlink import (
     TENTATIVE,
     UP,
     AddressMessage,
+    LinkMessage,
 )
 
 Content = dict[tuple[str, int], Assigned]  # one interface's addresses, by (ip, prefix)
+
+
+Anchors = tuple[str | None, ...]  # None: the address has its own lifetime
+UNTIED: Anchors = (None,)
+
+
+class AnchorIndex:
+    """The anchors of each address, keyed by interface index and IP address.
+
+    Linux treats an IPv4 address whose peer is another address on the same interface as a secondary
+    of that address, its *anchor*, and deletes it together with the primary. The same IP with a
+    different peer, or with none, is a separate address to the kernel. Both exist briefly while flip
+    replaces one with the other.
+
+    :ivar broken: anchors with an address that outlived them or was added before them. Such an
+        address would not expire with its anchor.
+    :ivar retiring: anchors that an address has left. Each is removed unless it is still in use.
+    """
+
+    def __init__(self) -> None:
+        self.broken: set[str] = set()
+        self.retiring: set[tuple[int, str]] = set()
+        self._anchors: dict[tuple[int, str], Anchors] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._anchors)
+
+    def of(self, number: int, ip: str) -> Anchors:
+        """Return the anchors of an address, or `UNTIED` if none are recorded."""
+        return self._anchors.get((number, ip), UNTIED)
+
+    def tied_to(self, number: int, anchors: Set[str]) -> list[str]:
+        """Return the addresses on an interface that depend on one of these anchors."""
+        return [
+            ip
+            for (where, ip), own in self._anchors.items()
+            if where == number and not anchors.isdisjoint(own)
+        ]
+
+    def note(self, number: int, ip: str, anchors: Anchors) -> None:
+        """Replace the anchors of an address, and mark the dropped ones as retiring."""
+        for anchor in self._anchors.get((number, ip), ()):
+            if anchor is not None and anchor not in anchors:
+                self.retiring.add((number, anchor))
+        if any(anchors):
+            self._anchors[number, ip] = anchors
+        else:
+            self._anchors.pop((number, ip), None)
+
+    def clear(self) -> None:
+        """Forget all addresses."""
+        self._anchors.clear()
 
 
 class Table:
@@ -263,8 +314,8 @@ class Table:
         self.revision += 1
         self._touched(name)
         self.unpromoted.discard(number)
-        there = [address for address in self._addresses if address.interface == name]
-        dropped = {(there.ip, there.prefix): self._drop(there) for there in there}
+        assigned_here = [one for one in self._addresses if one.interface == name]
+        dropped = {(one.ip, one.prefix): self._drop(one) for one in assigned_here}
         return {key: assigned for key, assigned in dropped.items() if assigned}
 
     def _link(self, name: str, news: LinkMessage, old: Link | None) -> Link:
@@ -275,6 +326,8 @@ class Table:
         size = SIZES.get(news.hardware)
         announces = size is not None and len(mac) == len(broadcast) == size and not silent
         up = bool(news.flags & UP and news.flags & RUNNING)
-        place = news.port, news.lower, news.mtu, news.vrf, news.table
-        state = bool(news.flags & UP), news.selective
-        return Link(news.number, name, mac, up, announces, broadcast, *place, *state)
+        return Link(
+            news.number, name, mac, up, announces, broadcast,
+            port=news.port, lower=news.lower, mtu=news.mtu, vrf=news.vrf, table=news.table,
+            enabled=bool(news.flags & UP), selective=news.selective,
+        )  # fmt: skip

@@ -16,30 +16,28 @@ from flip.errors import AddressError, MalformedMessage
 from flip.kernel.addressing.table import Table
 from flip.kernel.interface import Address, AddressObserver, Assigned, Link
 from flip.kernel.netlink.exchange import KernelRequests
-from flip.kernel.netlink.link_messages import (
-    DELETE_SETTINGS,
-    NEW_SETTINGS,
-    read_link,
-    read_new_link,
-    read_settings,
-)
 from flip.kernel.netlink.rtnetlink import (
     DELETE_ADDRESS,
     DELETE_LINK,
+    DELETE_SETTINGS,
     IPV4_ADDRESSES,
     IPV6_ADDRESSES,
     LINKS,
     NEW_ADDRESS,
     NEW_LINK,
+    NEW_SETTINGS,
     Message,
     all_addresses,
     all_links,
     read_address,
+    read_link,
     read_new_address,
+    read_new_link,
+    read_settings,
     split,
 )
 from flip.kernel.readers import NetlinkReader, TimeSlicer
-from flip.kernel.sockets import Sock
+from flip.kernel.sockets import Sock, socket_error
 from flip.log import Logger
 
 SETTINGS = 1 << 23 | 1 << 24  # the multicast groups RTNLGRP_IPV4_NETCONF and RTNLGRP_IPV6_NETCONF
@@ -95,9 +93,7 @@ class KernelWatch:
         try:
             sock = self._opened(GROUPS if self._addresses else LINKS)
         except OSError as error:
-            raise AddressError(
-                f"Cannot subscribe to netlink notifications: {error.strerror}.", error.errno or 0
-            ) from error
+            raise socket_error("Cannot subscribe to netlink notifications", error) from error
         self._reader = NetlinkReader(self._reactor, sock, self._pace, self._received, self.doubt)
         self._dumping = self._stale = True
         try:

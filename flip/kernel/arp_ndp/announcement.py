@@ -11,13 +11,28 @@ from __future__ import annotations
 import math
 import socket
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing
 from itertools import islice, repeat
 
-from flip.errors import AddressError
+from flip.errors import MalformedMessage
 from flip.kernel.arp_ndp import frames
-from flip.kernel.arp_ndp.vrf_gateways import gateways_in
 from flip.kernel.interface import Address, AnnouncementKind, Link, parent_of
-from flip.kernel.netlink.rtnetlink import pack
+from flip.kernel.netlink.route_messages import (
+    GATEWAY,
+    INTERFACE,
+    TABLE,
+    route_attributes,
+    route_dump,
+)
+from flip.kernel.netlink.rtnetlink import (
+    DONE,
+    ERROR,
+    NUMBER,
+    frame,
+    pack,
+    split,
+)
+from flip.kernel.sockets import LARGEST, HostSockets, Sock
 
 MOMENT = 5.0  # seconds for which gateways are cached; later announcements pick up changes
 ROUTES = 1000  # most lines read from a routing table: a router may have a million routes
@@ -116,10 +131,31 @@ def gateways4(interface: str) -> list[bytes]:
 
 
 def _in_vrf(link: Link) -> list[bytes]:
+    """Return the distinct IPv4 gateways of a VRF's member, which /proc/net/route omits.
+
+    The kernel replies synchronously, so this does not wait.
+    """
+    wanted = {TABLE: NUMBER.pack(link.table), INTERFACE: NUMBER.pack(link.number)}
     try:
-        return gateways_in(link.table, link.number, ROUTES)
-    except AddressError:
+        with closing(HostSockets().netlink(0)) as sock:
+            sock.send(frame(route_dump(family=socket.AF_INET, table=link.table), 1))
+            found = [
+                bytes(route[GATEWAY])
+                for route in islice(_routes(sock), ROUTES)
+                if GATEWAY in route
+                and all(bytes(route.get(one, b"")) == wanted[one] for one in wanted)
+            ]
+    except (OSError, MalformedMessage):
         return []  # the gratuitous packets must still leave
+    return list(dict.fromkeys(found))
+
+
+def _routes(sock: Sock) -> Iterator[dict[int, memoryview]]:
+    while True:
+        for message in split(memoryview(sock.recv(LARGEST))):
+            if message.kind in (DONE, ERROR):  # an error means that the table does not exist yet
+                return
+            yield route_attributes(message)
 
 
 def gateways6(interface: str) -> list[bytes]:

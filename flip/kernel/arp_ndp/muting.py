@@ -20,8 +20,10 @@ from flip.errors import AddressError, MalformedMessage
 from flip.kernel.arp_ndp import frames
 from flip.kernel.interface import Address, Link, is_link_local, is_macvlan
 from flip.kernel.netlink.rtnetlink import (
+    APPEND,
     CREATE,
     ERROR,
+    NESTED,
     NUMBER,
     Request,
     attribute,
@@ -36,7 +38,7 @@ from flip.kernel.sockets import LARGEST, NETLINK_NETFILTER, Sock
 HEADER = struct.Struct("!BxH")  # family, and the subsystem of a batch
 BEGIN, END, NFTABLES = 16, 17, 10
 NEW_TABLE, DELETE_TABLE, NEW_CHAIN, NEW_RULE, NEW_SET, NEW_ELEMENTS = 0, 2, 3, 6, 9, 12
-NESTED, APPEND, OWNER = 0x8000, 0x800, 2
+OWNER = 2  # NFT_TABLE_F_OWNER
 EXPIRING = 0x10  # NFT_SET_TIMEOUT
 INET, ARP = 1, 3  # table families
 HOOKS = {ARP: 1, INET: 4}  # output; postrouting

@@ -11,7 +11,7 @@ from twisted.internet.task import deferLater
 from flip.errors import AddressError
 from flip.kernel.arp_ndp.announcement import Frame
 from flip.kernel.readers import TimeSlicer
-from flip.kernel.sockets import FrameSockets, Sock
+from flip.kernel.sockets import FrameSockets, Sock, socket_error
 
 PAUSE = 0.005  # seconds between retries on a full queue
 LIMIT = 1.0  # seconds that one frame may wait for room in the queue
@@ -79,7 +79,5 @@ class Packets:
             if error.errno in FULL:
                 return False
             if error.errno not in GONE:
-                raise AddressError(
-                    f"Cannot send on {frame[0]}: {error.strerror}.", error.errno or 0
-                ) from error
+                raise socket_error(f"Cannot send on {frame[0]}", error) from error
         return True

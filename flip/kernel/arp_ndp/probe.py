@@ -15,7 +15,6 @@ from itertools import pairwise
 from typing import Any
 
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IDelayedCall
 
 from flip.kernel.arp_ndp import frames
 from flip.kernel.arp_ndp.announcement import Frame
@@ -23,6 +22,7 @@ from flip.kernel.interface import Address, Link, is_macvlan, parent_of
 from flip.kernel.netlink.rtnetlink import pack, spelling
 from flip.kernel.readers import Reader
 from flip.kernel.sockets import Sock, listen_to_advertisements, listen_to_arp
+from flip.timers import Timers
 
 RANGES = 16  # of IPv4 addresses in the socket filter, which runs for every ARP frame
 READ = 256  # frames read per event-loop iteration
@@ -111,7 +111,7 @@ class PendingProbes:
         self._limit = limit
         self._waiting: dict[_Place, list[Deferred[str | None]]] = {}
         self._asked: deque[tuple[float, _Place, Deferred[str | None]]] = deque()  # by deadline
-        self._timer: IDelayedCall | None = None  # for the earliest deadline
+        self._timers = Timers(reactor)
         self.listen: list[Callable[[bool], None]] = []  # called with whether any probe is pending
         self.ranges: list[tuple[int, int]] = []
         self.watches_ipv6 = False
@@ -145,8 +145,7 @@ class PendingProbes:
             self._listen(True)
         self._waiting.setdefault(key, []).append(answered)
         self._asked.append((self._reactor.seconds() + self._limit, key, answered))
-        if self._timer is None:
-            self._timer = self._reactor.callLater(self._limit, self._expire)
+        self._timers.ensure(self._limit, self._expire)
         return answered
 
     def hear(self, interface: str, mac: bytes, ip: bytes, *, reply: bool = False) -> None:
@@ -172,21 +171,19 @@ class PendingProbes:
         for key, waiting in list(self._waiting.items()):
             self._end(key, waiting, None)
         self._asked.clear()
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        self._timers.clear()
         self.listen.clear()
 
     def _expire(self) -> None:
         """Complete the probes that have timed out."""
-        self._timer, now = None, self._reactor.seconds()
+        now = self._reactor.seconds()
         while self._asked and self._asked[0][0] <= now:
             _, key, answered = self._asked.popleft()
             if not answered.called:
                 self._forget(key, answered)
                 answered.callback(None)
-        if self._asked and self._timer is None:
-            self._timer = self._reactor.callLater(self._asked[0][0] - now, self._expire)
+        if self._asked:
+            self._timers.ensure(self._asked[0][0] - now, self._expire)
 
     def _end(self, key: _Place, waiting: list[Deferred[str | None]], mac: str | None) -> None:
         for answered in list(waiting):

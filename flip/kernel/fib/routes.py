@@ -21,20 +21,32 @@ from flip.kernel.fib.table_names import table_number
 from flip.kernel.interface import PROTOCOL, Link
 from flip.kernel.netlink.exchange import KernelRequests
 from flip.kernel.netlink.route_messages import (
-    APPEND,
+    BLACKHOLE,
+    DELETE_ROUTE,
+    DELETE_RULE,
     DESTINATION,
+    GATEWAY,
     GET_ROUTE,
+    GET_RULE,
     INTERFACE,
     METRIC,
+    NEW_ROUTE,
+    NEW_RULE,
     ON_LINK,
+    ORIGIN,
     ROUTE_HEADER,
+    SOURCE,
     TABLE,
     UNICAST,
+    route_attributes,
+    route_dump,
+    route_payload,
 )
 from flip.kernel.netlink.rtnetlink import (
     ACK,
+    APPEND,
     CREATE,
-    DUMP,
+    EXCLUSIVE,
     FAMILIES,
     NUMBER,
     Message,
@@ -42,29 +54,19 @@ from flip.kernel.netlink.rtnetlink import (
     RequestResult,
     attribute,
     attributes,
+    family_of,
     pack,
+    read_number,
     spelling,
     unpack,
 )
 from flip.kernel.readers import NetlinkReader, TimeSlicer
-from flip.kernel.sockets import (
-    DELETE_ROUTE,
-    DELETE_RULE,
-    NEW_ROUTE,
-    NEW_RULE,
-    Sockets,
-    listen_to_routing,
-)
+from flip.kernel.sockets import Sockets, listen_to_routing, socket_error
 
-GET_RULE = 34
-EXCLUSIVE = 0x200  # NLM_F_EXCL: fail if the entry exists
 # Multicast groups for IPv4 and IPv6 routes and rules.
 GROUPS = 0x40 | 0x400 | 0x80 | 0x40000
-# Attributes of routes and rules; destination, table and priority have the same number in both.
-SOURCE_NETWORK, GATEWAY, SOURCE, ORIGIN = 2, 5, 7, 21
 METRICS, LOCKED, MTU = 8, 1, 2  # RTA_METRICS, which nests RTAX_LOCK and RTAX_MTU
-INPUT, OUTPUT, FWMARK, FWMASK = 3, 17, 10, 16  # attributes of rules
-BLACKHOLE = 6
+SOURCE_NETWORK, INPUT, OUTPUT, FWMARK, FWMASK = 2, 3, 17, 10, 16  # attributes of rules
 # Route types, which are also the numbers of the corresponding rule actions.
 KINDS = {FORWARDS: UNICAST, "blackhole": BLACKHOLE, "unreachable": 7, "prohibit": 8}
 KIND_NAMES = {number: name for name, number in KINDS.items()}
@@ -98,9 +100,7 @@ class LinuxRouting:
             sock = sockets.netlink(GROUPS)
             listen_to_routing(sock)
         except OSError as error:
-            raise AddressError(
-                f"Cannot subscribe to route notifications: {error.strerror}.", error.errno or 0
-            ) from error
+            raise socket_error("Cannot subscribe to route notifications", error) from error
         self._reader = NetlinkReader(
             reactor, sock, TimeSlicer(reactor), lambda datagram: removed(), removed
         )
@@ -113,7 +113,7 @@ class LinuxRouting:
         names = {link.number: name for name, link in self._links.items()}
         installed = await self._list(GET_ROUTE, PROTOCOL, partial(_read_route, names))
         rules = await self._list(GET_RULE, 0, _read_rule)
-        probes = await self._carry_out([_probe(route) for route in routes])
+        probes = await self._exchange.carry_out_all([_probe(route) for route in routes])
         return RoutingState(
             [*installed, *(rule for rule, _ in rules if rule is not None)],
             {one for one, probe in zip(routes, probes, strict=True) if probe.errno == errno.EEXIST},
@@ -121,9 +121,8 @@ class LinuxRouting:
         )
 
     async def _list(self, kind: int, protocol: int, read: Callable[[Message], T | None]) -> list[T]:
-        header = ROUTE_HEADER.pack(socket.AF_UNSPEC, 0, 0, 0, 0, protocol, 0, 0, 0)
         try:
-            return await self._exchange.listing(Request(kind, DUMP, header), read)
+            return await self._exchange.listing(route_dump(kind, protocol=protocol), read)
         except AddressError as error:
             if kind == GET_RULE and error.errno == errno.EOPNOTSUPP:  # no policy routing
                 return []
@@ -135,16 +134,12 @@ class LinuxRouting:
 
     async def _change(self, changes: Sequence[Reroute]) -> list[bool | AddressError]:
         try:
-            ended = await self._carry_out([self._request(change) for change in changes])
+            ended = await self._exchange.carry_out_all(
+                [self._request(change) for change in changes]
+            )
         except AddressError as error:  # netlink is unavailable
             return [error] * len(changes)
         return list(map(_result, changes, ended))
-
-    async def _carry_out(self, requests: Sequence[Request]) -> list[RequestResult]:
-        results: list[RequestResult] = []
-        while some := requests[len(results) : len(results) + self._exchange.batch]:
-            results += await self._exchange.carry_out(partial(tuple, some))
-        return results
 
     def table_number(self, name: str) -> int | None:
         """Look up a table name in iproute2's files."""
@@ -155,14 +150,14 @@ class LinuxRouting:
         self._reader.close()
 
     def _request(self, change: Reroute) -> Request:
-        what, there, last = change
+        what, add, last = change
         if isinstance(what, Rule):
             # With EXCLUSIVE, Linux would take a narrower rule for a duplicate.
-            flags = ACK | CREATE if there else ACK
-            return Request(NEW_RULE if there else DELETE_RULE, flags, _rule(what))
+            flags = ACK | CREATE if add else ACK
+            return Request(NEW_RULE if add else DELETE_RULE, flags, _rule(what))
         link = self._links.get(what.dev or "")
         payload = _route(what, link.number if link is not None else 0)
-        if not there:
+        if not add:
             return Request(DELETE_ROUTE, ACK, payload)
         # Without EXCLUSIVE, IPv6 would merge both routes into one multipath route.
         position = EXCLUSIVE if what.version == 6 else APPEND if last else 0
@@ -175,9 +170,9 @@ def _probe(route: Route) -> Request:
     Listing the host's routes would take seconds on a router with a full table.
     """
     ip, _, length = route.to.partition("/")
-    header = ROUTE_HEADER.pack(socket.AF_INET, int(length), 0, 0, 0, PROTOCOL, 0, BLACKHOLE, 0)
-    key = attribute(DESTINATION, pack(ip)) + attribute(TABLE, NUMBER.pack(route.table))
-    return Request(NEW_ROUTE, ACK | EXCLUSIVE, header + key)
+    numbers = {TABLE: route.table}
+    payload = route_payload(pack(ip), int(length), numbers, protocol=PROTOCOL, kind=BLACKHOLE)
+    return Request(NEW_ROUTE, ACK | EXCLUSIVE, payload)
 
 
 class _Fields:
@@ -185,11 +180,11 @@ class _Fields:
 
     def __init__(self, family: int, message: Message) -> None:
         self._family = family
-        self.found = attributes(message.payload[ROUTE_HEADER.size :])
+        self.found = route_attributes(message)
         self.anywhere = ANYWHERE[6 if family == socket.AF_INET6 else 4]
 
     def number(self, kind: int, default: int = 0) -> int:
-        return unpack(NUMBER, self.found[kind])[0] if kind in self.found else default
+        return read_number(self.found, kind, default)
 
     def ip(self, kind: int) -> str | None:
         return spelling(self._family, self.found[kind]) if kind in self.found else None
@@ -198,8 +193,7 @@ class _Fields:
         return os.fsdecode(bytes(self.found[kind]).rstrip(b"\0")) if kind in self.found else None
 
     def metric(self, kind: int) -> int:
-        nested = attributes(self.found[METRICS]) if METRICS in self.found else {}
-        return unpack(NUMBER, nested[kind])[0] if kind in nested else 0
+        return read_number(attributes(self.found[METRICS]), kind) if METRICS in self.found else 0
 
     def network(self, kind: int, length: int) -> str:
         return f"{self.ip(kind)}/{length}" if length else self.anywhere
@@ -255,7 +249,7 @@ def _route(route: Route, number: int) -> bytes:
     to = ip_network(route.to)
     scope = route.default_scope if route.scope is None else route.scope
     header = ROUTE_HEADER.pack(
-        _family(to.version), to.prefixlen, 0, 0, 0, PROTOCOL,
+        family_of(to.version), to.prefixlen, 0, 0, 0, PROTOCOL,
         scope, KINDS[route.kind], ON_LINK if route.onlink else 0,
     )  # fmt: skip
     lock = attribute(LOCKED, NUMBER.pack(1 << MTU)) if route.mtu_locked else b""
@@ -275,7 +269,7 @@ def _route(route: Route, number: int) -> bytes:
 def _rule(rule: Rule) -> bytes:
     source, to = (None if one is None else ip_network(one) for one in (rule.source, rule.to))
     lengths = (0 if network is None else network.prefixlen for network in (to, source))
-    header = ROUTE_HEADER.pack(_family(rule.version), *lengths, 0, 0, 0, 0, KINDS[rule.kind], 0)
+    header = ROUTE_HEADER.pack(family_of(rule.version), *lengths, 0, 0, 0, 0, KINDS[rule.kind], 0)
     return header + b"".join(
         (
             attribute(DESTINATION, to.network_address.packed) if to else b"",
@@ -289,10 +283,6 @@ def _rule(rule: Rule) -> bytes:
             attribute(OUTPUT, os.fsencode(rule.oif) + b"\0") if rule.oif else b"",
         )
     )
-
-
-def _family(version: int) -> int:
-    return socket.AF_INET6 if version == 6 else socket.AF_INET
 
 
 def _result(change: Reroute, verdict: RequestResult) -> bool | AddressError:

@@ -17,17 +17,22 @@ from flip.kernel.addressing.subnet_routes import restore_route
 from flip.kernel.addressing.table import Table
 from flip.kernel.interface import Address, Link
 from flip.kernel.netlink.exchange import KernelRequests
-from flip.kernel.netlink.route_messages import DESTINATION, INTERFACE, ROUTE_HEADER, UNICAST
+from flip.kernel.netlink.route_messages import (
+    DESTINATION,
+    INTERFACE,
+    LOCAL,
+    ROUTE_HEADER,
+    UNICAST,
+    route_attributes,
+)
 from flip.kernel.netlink.rtnetlink import (
     NUMBER,
     Message,
     Request,
-    attributes,
     pack,
     unpack,
 )
 
-LOCAL = 2  # RTN_LOCAL
 GRACE = 1.5  # seconds for which damage must last; Linux may report a carrier a second late
 SHORTEST, LONGEST = 4.0, 60.0  # seconds between two listings of a macvlan's routes
 SHARE = 0.01  # of the time that listings may take; Linux walks all routes, and a router has many
@@ -121,7 +126,7 @@ def _of_link(link: Link, parent: Link) -> Iterator[str]:
 
 def _read(number: int, message: Message) -> Route | None:
     _, prefix, *_, kind, _ = unpack(ROUTE_HEADER, message.payload)
-    found = attributes(message.payload[ROUTE_HEADER.size :])
+    found = route_attributes(message)
     if bytes(found.get(INTERFACE, b"")) != NUMBER.pack(number):
         return None
     return kind, bytes(found.get(DESTINATION, b"")), prefix

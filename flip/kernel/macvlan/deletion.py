@@ -12,7 +12,6 @@ from contextlib import closing
 from typing import Any
 
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.threads import deferToThreadPool
 
 from flip.kernel.interface import Link
@@ -20,6 +19,7 @@ from flip.kernel.macvlan import requests
 from flip.kernel.netlink.rtnetlink import frame, split, verdict
 from flip.kernel.sockets import LARGEST, Sock
 from flip.log import Logger
+from flip.timers import Timers
 
 DELAY = 0.5  # seconds; a deletion holds a kernel lock that all other address changes need
 
@@ -45,8 +45,8 @@ class MacvlanDeleter:
         self._links = links
         self._opened = opened
         self._due: dict[str, float] = {}  # by name, earliest first
-        self._call: IDelayedCall | None = None
-        self._deleting: dict[str, list[Deferred[None]]] = {}  # in progress, with those who wait
+        self._timers = Timers(reactor)
+        self._deleting: dict[str, list[Deferred[None]]] = {}  # in progress, with their waiters
 
     def schedule(self, name: str) -> None:
         """Delete a macvlan soon, unless `keep` is called first."""
@@ -63,20 +63,18 @@ class MacvlanDeleter:
 
     def flush(self) -> None:
         """Delete all scheduled macvlans now, in the calling thread."""
-        if self._call is not None:
-            self._call.cancel()
-            self._call = None
+        self._timers.clear()
         names, self._due = [*self._deleting, *self._due], {}
         for name in names:
             _report(self._delete(self._unused(name)), name)
 
     def _plan(self) -> None:
-        if self._due and self._call is None and not self._deleting:
+        if self._due and not self._deleting:
             wait = min(self._due.values()) - self._reactor.seconds()
-            self._call = self._reactor.callLater(max(0, wait), self._begin)
+            self._timers.ensure(wait, self._begin)
 
     def _begin(self) -> None:
-        self._call, now = None, self._reactor.seconds()
+        now = self._reactor.seconds()
         name = next((name for name, due in self._due.items() if due <= now), None)
         if name is None:
             self._plan()

@@ -7,8 +7,12 @@ that is damaged, so that it is created again with its addresses.
 from __future__ import annotations
 
 import errno
-from collections.abc import Collection, Iterable, Iterator, Sequence
+import math
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cache
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
 
 from flip.advice import sysctl_name
 from flip.errors import AddressError
@@ -16,20 +20,14 @@ from flip.kernel.addressing.scope import lost_ipv6, sysctl
 from flip.kernel.addressing.table import Table
 from flip.kernel.addressing.watch import KernelWatch
 from flip.kernel.host_settings import Sysctls, for_macvlan, for_parent
-from flip.kernel.interface import (
-    AddAddress,
-    Address,
-    Link,
-    Macvlan,
-    RemoveAddress,
-    is_macvlan,
-)
+from flip.kernel.interface import AddAddress, Address, Link, Macvlan, RemoveAddress, is_macvlan
 from flip.kernel.macvlan import requests
 from flip.kernel.macvlan.damage import DamageCheck
 from flip.kernel.macvlan.deletion import MacvlanDeleter
 from flip.kernel.netlink.exchange import KernelRequests
-from flip.kernel.netlink.rtnetlink import Request, RequestResult, delete_address
+from flip.kernel.netlink.rtnetlink import Request, RequestResult, delete_address, set_up
 from flip.log import Logger
+from flip.timers import Timers
 
 REMEMBERED = 600.0  # seconds for which it counts that a macvlan has lost IPv6
 REPLACING = 1.0  # seconds within which the addresses of a replaced macvlan are reported missing
@@ -39,6 +37,9 @@ HINTS = {
     errno.EBUSY: "the parent must not be a bridge or bond port, or have an ipvlan",
     errno.EADDRINUSE: "a different interface has this MAC address",
 }
+SHORTEST = 0.005  # seconds between two checks, for each macvlan
+LONGEST = 2.0  # seconds between two checks
+SHARE = 0.05  # of the time since the last event, until the next check
 
 _log = Logger()
 
@@ -283,7 +284,7 @@ class Macvlans:
         rename = requests.rename(link.number, macvlan.name)
         (result,) = await self._send(rename)
         if result.errno:
-            down = requests.set_up(link.number, up=False)
+            down = set_up(link.number, up=False)
             await self._require(f"rename {link.name} to {macvlan.name}", down, rename)
 
     async def _configure(self, link: Link, macvlan: Macvlan) -> None:
@@ -298,7 +299,7 @@ class Macvlans:
                 error=str(failed),
             )
         await self._adjust(macvlan, link, sysctl)
-        changes = [requests.set_up(link.number, up=True)]
+        changes = [set_up(link.number, up=True)]
         if link.mac != macvlan.mac:
             changes.insert(0, requests.set_mac(link.number, macvlan.mac))
         await self._require(f"set up {macvlan}", *changes)
@@ -326,3 +327,59 @@ class Macvlans:
         results = await self._exchange.carry_out(lambda: batch)
         self._watch.drain()
         return results
+
+
+class SettingsWatch:
+    """Reconciles the macvlans' settings at each event, and then at growing intervals.
+
+    Linux reports changes of only a few settings. udev applies sysctl.d to a new interface some
+    milliseconds after its creation, or seconds on a busy host, and a program that changes one
+    setting tends to change others.
+    """
+
+    def __init__(self, clock: IReactorTime, macvlans: Macvlans) -> None:
+        self._clock = clock
+        self._macvlans = macvlans
+        self._changed: Callable[[], None] | None = None
+        self._timers = Timers(clock)
+        self._event = self._began = -math.inf  # the times of the last event and the last check
+        self._checking = False
+
+    def notify(self, changed: Callable[[], None]) -> None:
+        """Call a function after each check from now on, even while there is no macvlan."""
+        self._changed, self._timers.stopped = changed, False
+        self._plan()
+
+    def heard(self, number: int) -> None:
+        """Handle a change of the interface with this index; "all" and "default" are negative."""
+        if number < 0 or self._macvlans.concerns(number):
+            self._event, self._timers.stopped = self._clock.seconds(), False
+            self._plan(at_once=True)
+
+    def stop(self) -> None:
+        """Stop checking."""
+        self._timers.stop()
+
+    def _plan(self, *, at_once: bool = False) -> None:
+        if self._checking:
+            return
+        now, count = self._clock.seconds(), len(self._macvlans)
+        wait = 0.0 if at_once else SHARE * (now - self._event) if count else LONGEST
+        wait = min(LONGEST, max(wait, self._began + SHORTEST * count - now))
+        if count or at_once or self._changed is not None or self._timers.pending(self._begin):
+            self._timers.by(now + wait, self._begin)
+
+    def _begin(self) -> None:
+        self._checking, self._began = True, self._clock.seconds()
+        Deferred.fromCoroutine(self._check()).addErrback(
+            lambda failure: _log.failure("unexpected error while checking host settings", failure)
+        )
+
+    async def _check(self) -> None:
+        try:
+            await self._macvlans.reconcile()
+            if self._changed is not None and not self._timers.stopped:
+                self._changed()
+        finally:
+            self._checking = False
+            self._plan()

@@ -14,40 +14,43 @@ from collections.abc import Mapping
 from flip.kernel.arp_ndp.frames import ETHERTYPE_IPV6, ICMPV6
 from flip.kernel.fib.routing import MAIN
 from flip.kernel.interface import Macvlan
-from flip.kernel.netlink.link_messages import MASTER, MTU
 from flip.kernel.netlink.route_messages import (
-    DESTINATION,
     INTERFACE,
+    KERNEL,
     METRIC,
-    ROUTE_HEADER,
+    NEW_ROUTE,
     TABLE,
     UNICAST,
+    route_payload,
 )
 from flip.kernel.netlink.rtnetlink import (
     ACK,
     CONFIGURATION,
     CREATE,
     DELETE_LINK,
+    EXCLUSIVE,
     HARDWARE_ADDRESS,
     KIND,
+    KIND_DATA,
     LAST_RESORT,
-    LINK_HEADER,
     LINK_INFO,
     LOWER,
+    MASTER,
+    MODE,
+    MTU,
     NAME,
     NEW_LINK,
     NUMBER,
     PER_FAMILY,
-    SET_LINK,
-    UP,
     Request,
     attribute,
+    link_header,
     pack,
+    set_link,
 )
-from flip.kernel.sockets import EQUAL, GIVE, LOAD_BYTE, NEW_ROUTE, Program, assembled
+from flip.kernel.sockets import EQUAL, GIVE, LOAD_BYTE, Program, assembled
 
-EXCLUSIVE = 0x200  # NLM_F_EXCL
-KIND_DATA, MODE, PRIVATE = 2, 1, 1  # IFLA_INFO_DATA, IFLA_MACVLAN_MODE, MACVLAN_MODE_PRIVATE
+PRIVATE = 1  # MACVLAN_MODE_PRIVATE
 ADDRESS_GENERATION, NO_GENERATION = 8, 1  # IFLA_INET6_ADDR_GEN_MODE, IN6_ADDR_GEN_MODE_NONE
 IPV4_SETTINGS = {  # IPV4_DEVCONF_*
     "forwarding": 1,
@@ -68,7 +71,6 @@ IPV4_SETTINGS = {  # IPV4_DEVCONF_*
     "bc_forwarding": 32,
 }
 SIGNED = struct.Struct("=i")
-KERNEL = 2  # RTPROT_KERNEL: the origin of the routes that come and go with an interface
 
 # Traffic control: <linux/rtnetlink.h>, <linux/pkt_sched.h> and <linux/pkt_cls.h>.
 NEW_QDISC, NEW_FILTER = 36, 44
@@ -111,7 +113,7 @@ def create(macvlan: Macvlan, parent: int) -> Request:
     """Return a request that creates a macvlan, which is down, on the interface with this index."""
     mode = attribute(KIND_DATA, attribute(MODE, NUMBER.pack(PRIVATE)))
     payload = (
-        _header(0)
+        link_header(0)
         + _name(macvlan.name)
         + attribute(LOWER, NUMBER.pack(parent))
         + attribute(HARDWARE_ADDRESS, macvlan.mac)
@@ -122,27 +124,27 @@ def create(macvlan: Macvlan, parent: int) -> Request:
 
 def delete(number: int) -> Request:
     """Return a request that deletes an interface."""
-    return Request(DELETE_LINK, ACK, _header(number))
+    return Request(DELETE_LINK, ACK, link_header(number))
 
 
 def rename(number: int, name: str) -> Request:
     """Return a request that renames an interface; before Linux 6.2, it must be down."""
-    return Request(SET_LINK, ACK, _header(number) + _name(name))
+    return set_link(number, _name(name))
 
 
 def set_mac(number: int, mac: bytes) -> Request:
     """Return a request that changes the hardware address of an interface."""
-    return Request(SET_LINK, ACK, _header(number) + attribute(HARDWARE_ADDRESS, mac))
+    return set_link(number, attribute(HARDWARE_ADDRESS, mac))
 
 
 def set_mtu(number: int, mtu: int) -> Request:
     """Return a request that changes the MTU of an interface."""
-    return Request(SET_LINK, ACK, _header(number) + attribute(MTU, NUMBER.pack(mtu)))
+    return set_link(number, attribute(MTU, NUMBER.pack(mtu)))
 
 
 def set_vrf(number: int, vrf: int) -> Request:
     """Return a request that moves an interface into the VRF with this index, or with 0 out."""
-    return Request(SET_LINK, ACK, _header(number) + attribute(MASTER, NUMBER.pack(vrf)))
+    return set_link(number, attribute(MASTER, NUMBER.pack(vrf)))
 
 
 def route_link_local(number: int, table: int) -> Request:
@@ -151,21 +153,15 @@ def route_link_local(number: int, table: int) -> Request:
     Linux adds it only with a link-local address. Its metric puts it behind that of a VIP's subnet,
     so that Linux does not mistake the two.
     """
-    header = ROUTE_HEADER.pack(socket.AF_INET6, 64, 0, 0, 0, KERNEL, 0, UNICAST, 0)
     numbers = {INTERFACE: number, METRIC: LAST_RESORT + 1, TABLE: table or MAIN}
-    rest = b"".join(attribute(kind, NUMBER.pack(value)) for kind, value in numbers.items())
-    return Request(NEW_ROUTE, ACK | CREATE, header + attribute(DESTINATION, pack("fe80::")) + rest)
+    route = route_payload(pack("fe80::"), 64, numbers, protocol=KERNEL, kind=UNICAST)
+    return Request(NEW_ROUTE, ACK | CREATE, route)
 
 
 def stop_generating(number: int) -> Request:
     """Return a request that keeps Linux from giving an interface a link-local address."""
     mode = attribute(ADDRESS_GENERATION, bytes([NO_GENERATION]))
     return _per_family(number, socket.AF_INET6, mode)
-
-
-def set_up(number: int, *, up: bool) -> Request:
-    """Return a request that sets an interface up or down."""
-    return Request(SET_LINK, ACK, LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, up * UP, UP))
 
 
 def set_ipv4(number: int, settings: Mapping[str, int]) -> Request:
@@ -198,13 +194,7 @@ def _ipv6_filter(number: int, direction: int, program: Program) -> Request:
 
 
 def _per_family(number: int, family: int, settings: bytes) -> Request:
-    return Request(
-        SET_LINK, ACK, _header(number) + attribute(PER_FAMILY, attribute(family, settings))
-    )
-
-
-def _header(number: int) -> bytes:
-    return LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, 0, 0)
+    return set_link(number, attribute(PER_FAMILY, attribute(family, settings)))
 
 
 def _name(name: str) -> bytes:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, TypeVar
 
 from twisted.internet import defer
@@ -14,7 +15,7 @@ from flip.errors import AddressError, MalformedMessage
 from flip.kernel.netlink.queries import Batch, Listing, NetlinkQuery, UnacknowledgedBatch
 from flip.kernel.netlink.rtnetlink import REPEATED, Message, Request, RequestResult, frame, split
 from flip.kernel.readers import SLICE, NetlinkReader, TimeSlicer
-from flip.kernel.sockets import Sock
+from flip.kernel.sockets import Sock, socket_error
 from flip.log import Logger
 
 BATCH, SMALLEST_BATCH = 25, 5  # requests in one send; more than 25 are no faster
@@ -85,6 +86,13 @@ class KernelRequests:
             results = await self._carry_out(requests)
             seconds = self._reactor.seconds() - began
             self.batch = _next_batch_size(self.batch, BATCH, len(requests), seconds)
+        return results
+
+    async def carry_out_all(self, requests: Sequence[Request]) -> list[RequestResult]:
+        """Like `carry_out`, for any number of requests, in as many batches as necessary."""
+        results: list[RequestResult] = []
+        while some := requests[len(results) : len(results) + self.batch]:
+            results += await self.carry_out(partial(tuple, some))
         return results
 
     async def repeat(self, ask: Callable[[], Sequence[bytes]]) -> bool:
@@ -172,9 +180,7 @@ class KernelRequests:
                 self._ensure_reader().sock.send(data)
             except OSError as error:
                 if error.errno not in CROWDED or self._reactor.seconds() >= deadline:
-                    raise AddressError(
-                        f"Netlink request failed: {error.strerror}.", error.errno or 0
-                    ) from error
+                    raise socket_error("Netlink request failed", error) from error
                 await deferLater(self._reactor, PAUSE)
             else:
                 return
@@ -186,9 +192,7 @@ class KernelRequests:
             try:
                 sock = self._opened()
             except OSError as error:
-                raise AddressError(
-                    f"Cannot open a netlink socket: {error.strerror}.", error.errno or 0
-                ) from error
+                raise socket_error("Cannot open a netlink socket", error) from error
             self._reader = NetlinkReader(
                 self._reactor, sock, self._pace, self._received, self._lost
             )

@@ -1,14 +1,65 @@
-"""The netlink format of a route, as in <linux/rtnetlink.h>."""
+"""The netlink format of routes and rules, as in <linux/rtnetlink.h> and <linux/fib_rules.h>."""
 
 from __future__ import annotations
 
+import socket
 import struct
+from collections.abc import Mapping
 
-GET_ROUTE = 26
-APPEND = 0x800  # NLM_F_APPEND
+from flip.kernel.netlink.rtnetlink import DUMP, NUMBER, Message, Request, attribute, attributes
+
+NEW_ROUTE, DELETE_ROUTE, GET_ROUTE = 24, 25, 26
+NEW_RULE, DELETE_RULE, GET_RULE = 32, 33, 34
 # Family, destination and source prefix lengths, TOS, table, protocol, scope, type, flags.
 ROUTE_HEADER = struct.Struct("=BBBBBBBBI")
-DESTINATION, INTERFACE, METRIC, TABLE, EXPIRES = 1, 4, 6, 15, 23  # attributes
-KERNEL = 2  # the protocol of the route to an address's subnet
-UNICAST = 1
+# Attributes; destination, table and priority have the same number in routes and rules.
+DESTINATION, INTERFACE, GATEWAY, METRIC, SOURCE, TABLE, EXPIRES = 1, 4, 5, 6, 7, 15, 23
+ORIGIN = 21  # FRA_PROTOCOL, of a rule
+KERNEL = 2  # the protocol of the routes that come and go with an address or an interface
+UNICAST, LOCAL, BLACKHOLE = 1, 2, 6  # route types
+LINK_SCOPE = 253  # RT_SCOPE_LINK
 ON_LINK = 4  # RTNH_F_ONLINK: use the gateway even though no route leads to it
+
+
+def route_payload(
+    destination: bytes,
+    prefix: int,
+    numbers: Mapping[int, int | None],
+    *,
+    table: int = 0,
+    protocol: int = 0,
+    scope: int = 0,
+    kind: int = 0,
+) -> bytes:
+    """Encode a route to a packed IP address or network.
+
+    :param numbers: the 32-bit attributes, of which those that are None are omitted.
+    """
+    family = socket.AF_INET if len(destination) == 4 else socket.AF_INET6
+    header = ROUTE_HEADER.pack(family, prefix, 0, 0, table, protocol, scope, kind, 0)
+    return header + attribute(DESTINATION, destination) + _numbers(numbers)
+
+
+def route_dump(
+    kind: int = GET_ROUTE,
+    family: int = socket.AF_UNSPEC,
+    *,
+    protocol: int = 0,
+    interface: int | None = None,
+    table: int | None = None,
+) -> Request:
+    """Return a request to dump routes or rules; before Linux 4.20, the keywords do not filter."""
+    header = ROUTE_HEADER.pack(family, 0, 0, 0, 0, protocol, 0, 0, 0)
+    return Request(kind, DUMP, header + _numbers({INTERFACE: interface, TABLE: table}))
+
+
+def route_attributes(message: Message) -> dict[int, memoryview]:
+    """Return the attributes of a route or rule.
+
+    :raises MalformedMessage: an attribute is truncated.
+    """
+    return attributes(message.payload[ROUTE_HEADER.size :])
+
+
+def _numbers(numbers: Mapping[int, int | None]) -> bytes:
+    return b"".join(attribute(at, NUMBER.pack(n)) for at, n in numbers.items() if n is not None)

@@ -11,7 +11,7 @@ import ipaddress
 import os
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from flip.errors import AddressError, MalformedMessage
@@ -19,6 +19,7 @@ from flip.kernel.interface import LONGEST_LABEL, PROTOCOL, Address, is_macvlan, 
 
 NEW_LINK, DELETE_LINK, GET_LINK, SET_LINK = 16, 17, 18, 19
 NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
+NEW_SETTINGS, DELETE_SETTINGS, SETTINGS_OF = 80, 81, 1  # RTM_*NETCONF, NETCONFA_IFINDEX
 
 # Multicast groups.
 LINKS, IPV4_ADDRESSES, IPV6_ADDRESSES = 0x1, 0x10, 0x100
@@ -33,7 +34,7 @@ PREFIX_ADDRESS, LOCAL_ADDRESS, LABEL, CACHE_INFO, FLAGS, ORIGIN = 1, 2, 3, 6, 8,
 METRIC, LAST_RESORT = 9, 65535  # IFA_RT_PRIORITY, and its value for a macvlan's prefix routes
 # Flags of an address.
 NO_DUPLICATE_DETECTION, DETECTION_FAILED, TENTATIVE, OPTIMISTIC = 0x02, 0x08, 0x40, 0x04
-SECONDARY, NO_PREFIX_ROUTE = 0x01, 0x200
+SECONDARY, DEPRECATED, PERMANENT, NO_PREFIX_ROUTE = 0x01, 0x20, 0x80, 0x200
 FOR_EVER = 0xFFFFFFFF  # the infinite lifetime
 LONGEST_LIFETIME = FOR_EVER - 1  # seconds
 UNIVERSE, HOST = 0, 254  # scopes
@@ -41,8 +42,11 @@ TWIN_LIFE = 2  # seconds
 
 # Attributes of an interface, including nested ones.
 HARDWARE_ADDRESS, HARDWARE_BROADCAST, NAME, LOWER, PER_FAMILY = 1, 2, 3, 5, 26
-ALTERNATIVE_NAME = 53
+MTU, MASTER, ALTERNATIVE_NAME = 4, 10, 53
 LINK_INFO, KIND, MASTER_KIND = 18, 1, 4  # IFLA_LINKINFO, IFLA_INFO_KIND, IFLA_INFO_SLAVE_KIND
+KIND_DATA, MASTER_DATA = 2, 5  # IFLA_INFO_DATA, IFLA_INFO_SLAVE_DATA
+MODE, SOURCE_MODE = 1, 16  # IFLA_MACVLAN_MODE, MACVLAN_MODE_SOURCE
+VRF_TABLE = 1  # IFLA_VRF_TABLE, and also IFLA_VRF_PORT_TABLE
 DETAIL, NO_STATISTICS = 29, 0x8  # IFLA_EXT_MASK, RTEXT_FILTER_SKIP_STATS
 CONFIGURATION = 1  # IFLA_INET_CONF
 PROMOTE_SECONDARIES = 20  # IPV4_DEVCONF_PROMOTE_SECONDARIES
@@ -59,12 +63,13 @@ LARGEST_ERROR = 4095  # MAX_ERRNO: larger values are not error numbers
 # Flags of a request.
 REQUEST, ACK, ROOT, MATCH = 0x1, 0x4, 0x100, 0x200
 DUMP = ROOT | MATCH
-REPLACE, CREATE = 0x100, 0x400
+REPLACE, EXCLUSIVE, CREATE, APPEND = 0x100, 0x200, 0x400, 0x800
 # Flags of a reply.
 DUMP_INTERRUPTED = 0x10  # the data changed during the dump
 CAPPED, TEXTS = 0x100, 0x200  # on ERROR: the request's payload is omitted; attributes follow
 MESSAGE_TEXT = 1  # NLMSGERR_ATTR_MSG: the error text of an extended ACK
 KIND_BITS = 0x3FFF  # an attribute's type; the other bits mark it as nested or big-endian
+NESTED = 0x8000  # NLA_F_NESTED, which netfilter requires
 
 
 class AddressMessage(NamedTuple):
@@ -74,7 +79,7 @@ class AddressMessage(NamedTuple):
     :ivar valid: the remaining valid lifetime in seconds; None: infinite.
     :ivar label: the whole label, including the interface name; empty for IPv6.
     :ivar scope: `UNIVERSE`, `HOST` or a value in between.
-    :ivar anchor: see `flip.kernel.addressing.anchors`.
+    :ivar anchor: see `flip.kernel.addressing.table.AnchorIndex`.
     :ivar metric: of the route to its subnet; 0 for the default.
     """
 
@@ -88,6 +93,29 @@ class AddressMessage(NamedTuple):
     scope: int = UNIVERSE
     anchor: str | None = None
     metric: int = 0
+
+
+class LinkMessage(NamedTuple):
+    """An interface as reported by a netlink notification or dump; omitted attributes are None.
+
+    :ivar promotes: promote_secondaries: whether secondary IPv4 addresses outlive their primary.
+    :ivar broadcast: the link-layer broadcast address.
+    :ivar port: see `flip.kernel.interface.Link`, also for the fields after it.
+    """
+
+    number: int
+    name: str | None
+    mac: bytes | None
+    flags: int
+    hardware: int
+    promotes: bool | None
+    broadcast: bytes | None = None
+    port: str | None = None
+    lower: int | None = None
+    mtu: int = 0
+    vrf: int = 0
+    table: int = 0
+    selective: bool = False
 
 
 def new_address(
@@ -115,9 +143,7 @@ def new_address(
         )
     preferred, flags = lifetime, NO_PREFIX_ROUTE if anchor else 0
     if address.version == 6:
-        flags = (
-            NO_DUPLICATE_DETECTION | NO_PREFIX_ROUTE
-        )  # see `flip.kernel.addressing.subnet_routes`
+        flags = NO_DUPLICATE_DETECTION | NO_PREFIX_ROUTE  # see `addressing.subnet_routes`
         if address.prefix == 128 and not source:
             preferred = 0
     payload = _described(address, number, flags, (preferred, lifetime), scope, marked, anchor)
@@ -160,16 +186,28 @@ def delete_address(address: Address, number: int, anchor: str | None = None) -> 
 def promote_secondaries(number: int) -> Request:
     """Return a request that makes an interface keep secondaries when their primary is deleted."""
     setting = attribute(CONFIGURATION, attribute(PROMOTE_SECONDARIES, NUMBER.pack(1)))
-    payload = LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, 0, 0) + attribute(
-        PER_FAMILY, attribute(socket.AF_INET, setting)
-    )
-    return Request(SET_LINK, ACK, payload)
+    return set_link(number, attribute(PER_FAMILY, attribute(socket.AF_INET, setting)))
+
+
+def set_link(number: int, changes: bytes) -> Request:
+    """Return a request that changes an interface, given the encoded attributes."""
+    return Request(SET_LINK, ACK, link_header(number) + changes)
+
+
+def set_up(number: int, *, up: bool) -> Request:
+    """Return a request that sets an interface up or down."""
+    return Request(SET_LINK, ACK, LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, up * UP, UP))
+
+
+def link_header(number: int) -> bytes:
+    """Return the start of a request about the interface with this index; 0 stands for none."""
+    return LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, 0, 0)
 
 
 def all_links() -> Request:
     """Return a request to dump all interfaces, without statistics, which are most of the data."""
     detail = attribute(DETAIL, NUMBER.pack(NO_STATISTICS))
-    return Request(GET_LINK, DUMP, LINK_HEADER.pack(socket.AF_UNSPEC, 0, 0, 0, 0) + detail)
+    return Request(GET_LINK, DUMP, link_header(0) + detail)
 
 
 def one_link(name: str) -> Request:
@@ -219,6 +257,47 @@ def read_new_address(message: Message) -> AddressMessage | None:
     return read_address(message.payload) if message.kind == NEW_ADDRESS else None
 
 
+def read_link(payload: memoryview) -> LinkMessage | None:
+    """Parse a NEW_LINK or DELETE_LINK payload; return None for other families, such as AF_BRIDGE.
+
+    :raises MalformedMessage: the payload cannot be parsed.
+    """
+    family, hardware, number, flags, _ = unpack(LINK_HEADER, payload)
+    if family != socket.AF_UNSPEC:
+        return None  # an AF_BRIDGE deletion removes a port from its bridge, not from the host
+    found = attributes(payload[LINK_HEADER.size :])
+    name = text(found[NAME]) if NAME in found else None
+    mac = bytes(found[HARDWARE_ADDRESS]) if HARDWARE_ADDRESS in found else None
+    broadcast = bytes(found[HARDWARE_BROADCAST]) if HARDWARE_BROADCAST in found else None
+    promotes = _promotes(found.get(PER_FAMILY))
+    kinds = attributes(found[LINK_INFO]) if LINK_INFO in found else {}
+    master, macvlan = kinds.get(MASTER_KIND), KIND in kinds and text(kinds[KIND]) == "macvlan"
+    lower = unpack(NUMBER, found[LOWER])[0] if macvlan and LOWER in found else None
+    port = text(master) if master and text(master) != "vrf" else None  # a VRF does not take frames
+    data = attributes(kinds[KIND_DATA]) if macvlan and KIND_DATA in kinds else {}
+    return LinkMessage(
+        number, name, mac, flags, hardware, promotes, broadcast, port, lower,
+        mtu=read_number(found, MTU),
+        vrf=0 if port else read_number(found, MASTER),
+        table=_table(kinds),
+        selective=read_number(data, MODE) == SOURCE_MODE,
+    )  # fmt: skip
+
+
+def read_new_link(message: Message) -> LinkMessage | None:
+    """Parse a link dump entry; return None if it is not an interface."""
+    return read_link(message.payload) if message.kind == NEW_LINK else None
+
+
+def read_settings(payload: memoryview) -> int:
+    """Return the interface index in a NEW_SETTINGS payload; "all" and "default" are negative.
+
+    :raises MalformedMessage: the payload cannot be parsed.
+    """
+    number = read_number(attributes(payload[4:]), SETTINGS_OF)
+    return number - (1 << 32) if number >> 31 else number
+
+
 def pack(ip: str) -> bytes:
     """Return the packed form of an IP address.
 
@@ -228,6 +307,11 @@ def pack(ip: str) -> bytes:
         return socket.inet_pton(socket.AF_INET6 if ":" in ip else socket.AF_INET, ip)
     except OSError:
         raise AddressError(f"{ip!r} is not a valid IP address.", errno.EINVAL) from None
+
+
+def family_of(version: int) -> int:
+    """Return the address family of an IP version."""
+    return socket.AF_INET6 if version == 6 else socket.AF_INET
 
 
 def spelling(family: int, packed: bytes | memoryview) -> str:
@@ -272,6 +356,26 @@ def _header(address: Address, number: int, scope: int = UNIVERSE) -> bytes:
         scope = HOST
     family = socket.AF_INET6 if version6 else socket.AF_INET
     return ADDRESS_HEADER.pack(family, address.prefix, 0, scope, number)
+
+
+def _table(kinds: Mapping[int, memoryview]) -> int:
+    """Return the routing table of a VRF or of one of its members, or else 0."""
+    for kind, data in ((KIND, KIND_DATA), (MASTER_KIND, MASTER_DATA)):
+        if kind in kinds and data in kinds and text(kinds[kind]) == "vrf":
+            return read_number(attributes(kinds[data]), VRF_TABLE)
+    return 0
+
+
+def _promotes(per_family: memoryview | None) -> bool | None:
+    """Return promote_secondaries from an interface's IPv4 settings, or None if absent."""
+    if per_family is None:
+        return None
+    inet = attributes(per_family).get(socket.AF_INET)
+    values = attributes(inet).get(CONFIGURATION) if inet is not None else None
+    at = (PROMOTE_SECONDARIES - 1) * NUMBER.size
+    if values is None or len(values) < at + NUMBER.size:
+        return None
+    return bool(NUMBER.unpack_from(values, at)[0])
 
 
 class Request(NamedTuple):
@@ -362,6 +466,14 @@ def unpack(layout: struct.Struct, payload: memoryview) -> tuple[int, ...]:
     if len(payload) < layout.size:
         raise MalformedMessage(f"expected {layout.size} bytes, got {len(payload)}")
     return layout.unpack_from(payload)
+
+
+def read_number(found: Mapping[int, memoryview], kind: int, default: int = 0) -> int:
+    """Return the 32-bit value of one of the `attributes`.
+
+    :raises MalformedMessage: the attribute is too short.
+    """
+    return unpack(NUMBER, found[kind])[0] if kind in found else default
 
 
 def text(value: memoryview) -> str:
