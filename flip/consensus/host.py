@@ -149,7 +149,7 @@ class LocalHost:
     def address_error(self) -> str | None:
         from flip.kernel import capabilities
 
-        return capabilities.complaint(capabilities.missing())
+        return capabilities.problem(capabilities.missing())
 
     def obstacles(self, puts: Iterable[AddAddress], ours: Container[str]) -> Mapping[Address, str]:
         from flip.kernel.blocking import listed

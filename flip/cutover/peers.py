@@ -79,7 +79,7 @@ class CutoverPeers:
                 f" this is the host of {own.id} and that no other cutover runs here, or use --port."
             ) from error
 
-    def tell(self, step: int, failure: str | None = None) -> None:
+    def publish(self, step: int, failure: str | None = None) -> None:
         """Publish a completed step, or a failure, at once."""
         self.own.step = step
         self.own.failure = self.own.failure or (failure and shorten(failure, LONGEST_FAILURE))

@@ -108,21 +108,21 @@ class CutoverScope:
                 " configure a witness."
             )
         placement = plan(cluster, stopped)
-        elsewhere = [
+        moving = [
             (system, datum, id)
-            for system, division in placement.items()
-            for id, data in division.items()
+            for system, system_placement in placement.items()
+            for id, data in system_placement.items()
             for datum in data
             if id != self.me and (system, datum) in points
         ]
-        for system, datum, id in elsewhere:
+        for system, datum, id in moving:
             if cluster.systems[system].failback != math.inf or 1 + voters < cluster.quorum:
                 raise CutoverFailed(
                     f"{datum} is on {self.me}, but flip would move it to {id}, which resets its"
                     f" connections. Move it to {id} first, or put {self.me} first in the order of"
                     f" the system {system} on all hosts."
                 )
-        return bool(elsewhere)
+        return bool(moving)
 
     def _interface(self, ip: str) -> object:
         return self.cluster.config_on(self.me, *self.vips[ip]).get("interface")

@@ -174,7 +174,7 @@ class Cutover:
 
     def _roll_back(self, reason: str) -> None:
         self._offset = ROLLBACK
-        self._peers.tell(ROLLBACK, reason)
+        self._peers.publish(ROLLBACK, reason)
         self._say(f"Rolling back: {reason}")
         try:
             self._replace(self._new, self._old)
@@ -184,7 +184,7 @@ class Cutover:
                 f" {self._old.name} where none does."
             ) from error
         finally:
-            self._peers.tell(ROLLBACK + DONE)
+            self._peers.publish(ROLLBACK + DONE)
 
     def _stop(self, daemon: ManagedDaemon) -> None:
         if daemon not in self._to_stop:
@@ -284,7 +284,7 @@ class Cutover:
         """Publish a step, and wait until the other hosts have completed it too."""
         self._check_aborted()
         peers, step = self._peers, step + self._offset
-        peers.tell(step)
+        peers.publish(step)
         while True:
             self._check_aborted()
             behind = {id for id, state in peers.states.items() if state.step < step}

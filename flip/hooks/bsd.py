@@ -16,7 +16,7 @@ from flip.hooks.request import Address
 from flip.subprocesses import run_command
 
 # Fallback directories, which the PATH of an unprivileged user or a service may lack.
-ELSEWHERE = ("/sbin", "/usr/sbin", "/usr/local/sbin", "/bin", "/usr/bin")
+FALLBACK_DIRECTORIES = ("/sbin", "/usr/sbin", "/usr/local/sbin", "/bin", "/usr/bin")
 DENIED = ("not permitted", "permission denied")
 TIMEOUT = 60.0  # seconds for `ifconfig`; the daemon also applies the hook's own timeout
 
@@ -91,11 +91,11 @@ def _run(*words: str, accepted: str = "\n") -> None:
 
 def _ifconfig() -> str:
     searched = os.environ.get("PATH", "").split(os.pathsep)
-    for directory in (*filter(os.path.isabs, searched), *ELSEWHERE):
+    for directory in (*filter(os.path.isabs, searched), *FALLBACK_DIRECTORIES):
         path = os.path.join(directory, "ifconfig")
         if os.path.isfile(path) and os.access(path, os.X_OK):
             return path
-    raise HookError(f"ifconfig is neither on PATH nor in {', '.join(ELSEWHERE)}")
+    raise HookError(f"ifconfig is neither on PATH nor in {', '.join(FALLBACK_DIRECTORIES)}")
 
 
 def _words(address: Address) -> list[str]:

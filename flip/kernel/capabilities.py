@@ -51,7 +51,7 @@ def marks(release: str = os.uname().release) -> bool:
     return found is not None and (int(found[1]), int(found[2])) >= (5, 18)
 
 
-def complaint(lacking: Iterable[str]) -> str | None:
+def problem(lacking: Iterable[str]) -> str | None:
     """Return an error message for an unsupported platform or missing capabilities, or None."""
     if sys.platform != "linux":
         return "the address provider requires Linux; use the ip_up and ip_down hooks instead"
@@ -59,9 +59,9 @@ def complaint(lacking: Iterable[str]) -> str | None:
     return f"{names} missing: {CAPABILITIES}" if names else None
 
 
-def refusal(address: Address, verdict: RequestResult) -> AddressError:
+def refusal(address: Address, result: RequestResult) -> AddressError:
     """Return the error for an address change that the kernel rejected."""
-    return AddressError(f"{address}: {_reason(address, verdict)}.", verdict.errno)
+    return AddressError(f"{address}: {_reason(address, result)}.", result.errno)
 
 
 def no_interface(address: Address, here: Iterable[str]) -> AddressError:
@@ -84,9 +84,9 @@ def too_late(address: Address) -> AddressError:
     return AddressError(f"{address}: less than 1 s is left until its deadline.", errno.ETIME)
 
 
-def _reason(address: Address, verdict: RequestResult) -> str:
+def _reason(address: Address, result: RequestResult) -> str:
     name = address.interface
-    match verdict.errno:
+    match result.errno:
         case errno.EPERM:
             return f"CAP_NET_ADMIN is missing: {CAPABILITIES}"
         case errno.EACCES if address.version == 6:
@@ -96,7 +96,7 @@ def _reason(address: Address, verdict: RequestResult) -> str:
         case errno.ENODEV:
             return f"{name} no longer exists"
         case errno.ENOBUFS | errno.ENOMEM:
-            return f"the kernel is temporarily out of memory ({verdict})"
+            return f"the kernel is temporarily out of memory ({result})"
         case errno.EAFNOSUPPORT | errno.EOPNOTSUPP if address.version == 6:
-            return f"this kernel does not support IPv6 ({verdict})"
-    return str(verdict)
+            return f"this kernel does not support IPv6 ({result})"
+    return str(result)

@@ -49,7 +49,7 @@ class ConnectionResetter:
         self._exchange = exchange
         self._connections = connections
 
-    async def bid(self, changes: Sequence[AddAddress | RemoveAddress]) -> None:
+    async def reset(self, changes: Sequence[AddAddress | RemoveAddress]) -> None:
         """Reset the connections to the addresses whose removal has `resets` set.
 
         :raises AddressError: netlink is unavailable.
@@ -76,15 +76,17 @@ class ConnectionResetter:
                 self._connections.reset(connections)
             handled.update(listed)
             if self._pace is not None:
-                await self._pace.turn()
+                await self._pace.checkpoint()
 
     async def _stop_receiving(self, addresses: Sequence[Address]) -> None:
         table = self._table
-        deaf = [one for one in addresses if one in table.addresses and one not in table.deaf]
-        table.deaf.update(deaf)
+        stopping = [
+            one for one in addresses if one in table.addresses and one not in table.not_receiving
+        ]
+        table.not_receiving.update(stopping)
         batch: set[Hashable] = set()
         requests = [
-            one for address in deaf for one in self._stop_receiving_requests(address, batch)
+            one for address in stopping for one in self._stop_receiving_requests(address, batch)
         ]
         await self._exchange.carry_out_all(requests)
 

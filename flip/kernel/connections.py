@@ -22,11 +22,11 @@ from flip.kernel.netlink.rtnetlink import (
     Request,
     RequestResult,
     attribute,
+    format_ip,
     frame,
     pack,
-    spelling,
+    read_result,
     split,
-    verdict,
 )
 from flip.kernel.sockets import LARGEST, Sock
 from flip.log import Logger
@@ -127,8 +127,8 @@ class TcpConnections:
                 sock.send(b"".join(requests))
                 while True:  # the kernel does not acknowledge successful resets
                     for answer in split(memoryview(sock.recv(LARGEST))):
-                        if answer.kind == ERROR and verdict(answer).errno not in CLOSED:
-                            return verdict(answer)
+                        if answer.kind == ERROR and read_result(answer).errno not in CLOSED:
+                            return read_result(answer)
         except (OSError, MalformedMessage) as error:
             result = _result(error)
             return None if result.errno in (errno.EAGAIN, errno.ENOBUFS) else result
@@ -191,9 +191,9 @@ def read(message: Message) -> TcpConnection | None:
         return None
     packed = identity[OWN_ADDRESS]
     if family == socket.AF_INET:
-        ip = spelling(family, packed[:4])
+        ip = format_ip(family, packed[:4])
     elif packed.startswith(MAPPED):
-        ip = spelling(socket.AF_INET, packed[len(MAPPED) :])
+        ip = format_ip(socket.AF_INET, packed[len(MAPPED) :])
     else:
-        ip = spelling(socket.AF_INET6, packed)
+        ip = format_ip(socket.AF_INET6, packed)
     return TcpConnection(ip, family, identity)

@@ -73,14 +73,14 @@ def for_parent(read: Sysctls, parent: str, number: int) -> dict[str, int]:
 
 
 def obstacle(
-    read: Sysctls, vips: InterfaceVips, link: Link, there: Iterable[Address]
+    read: Sysctls, vips: InterfaceVips, link: Link, present: Iterable[Address]
 ) -> str | None:
     """Return the setting that keeps VIPs from working although flip makes its own, or None.
 
     :param link: the interface that the configuration names.
-    :param there: the addresses of this host.
+    :param present: the addresses of this host.
     """
-    own = (one for one in there if one.interface == link.name)
+    own = (one for one in present if one.interface == link.name)
     found = None
     if vips.macvlan is not None and not link.announces:
         found = _of_silent_parent(vips, own)
@@ -99,7 +99,7 @@ def flaw(read: Sysctls, vips: InterfaceVips) -> str | None:
     return None
 
 
-def sharing_obstacle(read: Sysctls, vips: InterfaceVips, there: Iterable[Address]) -> str | None:
+def sharing_obstacle(read: Sysctls, vips: InterfaceVips, present: Iterable[Address]) -> str | None:
     """Return why VIPs would not answer ARP as secondaries of an anchor, or None.
 
     With arp_ignore 1, Linux answers only for an address in a subnet of the interface. A plain /32
@@ -110,7 +110,7 @@ def sharing_obstacle(read: Sysctls, vips: InterfaceVips, there: Iterable[Address
         return "its VIPs would not answer ARP from a virtual MAC" if singles else None
     if _greater(read, vips.interface, "arp_ignore") != OWN:
         return None
-    own = (one for one in there if one.interface == vips.interface)
+    own = (one for one in present if one.interface == vips.interface)
     if len(_within(singles, own)) == len(singles):
         return None
     name = _sysctl(

@@ -122,7 +122,7 @@ class AddAddress(NamedTuple):
     :ivar marked: whether to set flip's `PROTOCOL`. Hooks do not, because they remove their own
         addresses.
     :ivar anchor: an address in 127.0.0.0/8. Where the kernel's settings allow it, the lifetime is
-        set on the anchor, and all addresses tied to it on this interface expire with it.
+        set on the anchor, and all addresses anchored to it on this interface expire with it.
     :ivar macvlan: the address's interface, if it is to be created or repaired first. A different
         macvlan with the same parent and MAC address is taken over. The macvlan is deleted soon
         after the last of flip's addresses is removed from it.

@@ -23,7 +23,7 @@ class LinkWatch:
         self._table = table = Table(reactor.seconds, lambda what: self._notifier.touched(what))
         self._notifier = ChangeNotifier(reactor, pace, table.addresses, table.links)
         self._exchange = KernelRequests(
-            reactor, pace, lambda: netlink(0), lambda: self._watch.doubt()
+            reactor, pace, lambda: netlink(0), lambda: self._watch.mark_stale()
         )
         self._watch = KernelWatch(reactor, pace, table, self._exchange, netlink, addresses=False)
 

@@ -74,7 +74,7 @@ class LinuxKernel:
         self._table = Table(reactor.seconds, lambda what: self._notifier.touched(what))
         self._notifier = ChangeNotifier(reactor, pace, self._table.addresses, self._table.links)
         self._exchange = KernelRequests(
-            reactor, pace, lambda: self._sockets.netlink(0), lambda: self._watch.doubt()
+            reactor, pace, lambda: self._sockets.netlink(0), lambda: self._watch.mark_stale()
         )
         self._watch = KernelWatch(reactor, pace, self._table, self._exchange, self._sockets.netlink)
         connections = TcpConnections(self._sockets.diagnosis)
@@ -87,7 +87,7 @@ class LinuxKernel:
         )
         self._macvlans: Macvlans = Macvlans(self._table, self._watch, self._exchange, self._deleter)
         self._settings = SettingsWatch(reactor, self._macvlans)
-        self._watch.reconfigured = self._settings.heard
+        self._watch.reconfigured = self._settings.reconfigured
         self._changes = Changes(
             reactor.seconds,
             pace,
@@ -109,21 +109,21 @@ class LinuxKernel:
         return Deferred.fromCoroutine(self._start())
 
     async def _start(self) -> None:
-        complaint = capabilities.complaint(self._missing())
+        problem = capabilities.problem(self._missing())
         try:
             # Dump even without capabilities, so that releasing an absent address can succeed.
             self._exchange.open()
             await self._watch.open()
-            if not complaint:
+            if not problem:
                 self._open_packets()
                 await self._macvlans.remove_leftovers()
         except AddressError:
             self.stop()
-            if not complaint:
+            if not problem:
                 raise
-        if complaint:
+        if problem:
             self.stop()
-            raise AddressError(f"{complaint}.", errno.EPERM)
+            raise AddressError(f"{problem}.", errno.EPERM)
         self._notifier.open()
 
     def stop(self) -> None:

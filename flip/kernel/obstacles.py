@@ -27,9 +27,9 @@ def obstacles(puts: Iterable[AddAddress], table: Table, ours: Container[str]) ->
     for (name, macvlan, _), addresses in places.items():
         common = _of_interface(table, InterfaceVips(name, macvlan, addresses))
         for address in addresses:
-            there = None if common or address.ip in ours else table.other_prefix(address)
-            if there is not None and not table.addresses[there].marked:
-                found[address] = f"{address} conflicts with {there}"
+            existing = None if common or address.ip in ours else table.other_prefix(address)
+            if existing is not None and not table.addresses[existing].marked:
+                found[address] = f"{address} conflicts with {existing}"
             elif common:
                 found[address] = common
     return found

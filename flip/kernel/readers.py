@@ -130,17 +130,17 @@ class TimeSlicer:
         now = self._reactor.seconds()
         if self._began is None:
             self._began = now
-            self._reactor.callLater(0, self._next_turn)
+            self._reactor.callLater(0, self._next_slice)
         return now - self._began >= SLICE
 
-    async def turn(self) -> None:
+    async def checkpoint(self) -> None:
         """Return at once if time is left in this iteration; otherwise wait for a later one."""
         if self.exhausted:
             waiting: Deferred[None] = Deferred()
             self._waiting.append(waiting)
             await waiting
 
-    def _next_turn(self) -> None:
+    def _next_slice(self) -> None:
         """Start a new time slice, and wake waiters in order until it is used up."""
         self._began = None
         while self._waiting and not self.exhausted:

@@ -46,7 +46,7 @@ def deliver(datagrams, receiver):
 
 def meet(first, second):
     for sender, receiver in [(first, second), (second, first)] * 2:
-        sender.tell(sender.own.step)
+        sender.publish(sender.own.step)
         deliver(sender.sock.sent[-1:], receiver)
 
 
@@ -57,8 +57,8 @@ class PeersTests(SynchronousTestCase):
 
     def test_latest_state_counts_in_any_order_of_arrival(self):
         meet(self.a, self.b)
-        self.b.tell(1)
-        self.b.tell(2, "it failed")
+        self.b.publish(1)
+        self.b.publish(2, "it failed")
         deliver(self.b.sock.sent[::-1], self.a)
         state = self.a.states["b"]
         assert_that([state.step, state.failure, self.a.silent()], equal_to([2, "it failed", []]))
@@ -78,6 +78,6 @@ class PeersTests(SynchronousTestCase):
         meet(self.a, self.b)
         second = command("b")
         meet(self.a, second)
-        self.a.tell(1)
+        self.a.publish(1)
         meet(self.a, command("b"))
         assert_that(self.a.states["b"].run, equal_to(second.own.run))

@@ -40,7 +40,7 @@ class AgreeingPeers:
         self.own = CutoverState("a", "plan", owner=True)
         self.states = {"b": CutoverState("b", "plan", owner=True)}
 
-    def tell(self, step, failure=None):
+    def publish(self, step, failure=None):
         self.own.step = self.states["b"].step = step
         self.own.failure = self.own.failure or failure
 

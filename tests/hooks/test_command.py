@@ -45,7 +45,7 @@ class IfconfigTests(SynchronousTestCase):
         self.addCleanup(directory.cleanup)
         self.bin = Path(directory.name)
         self.patch(os, "environ", {**os.environ, "PATH": f"{self.bin}:/usr/bin:/bin"})
-        self.patch(bsd, "ELSEWHERE", ())
+        self.patch(bsd, "FALLBACK_DIRECTORIES", ())
 
     def fake(self, script: str) -> None:
         path = self.bin / "ifconfig"
@@ -135,7 +135,7 @@ class IfconfigTests(SynchronousTestCase):
         """An ordinary user's PATH lacks /sbin."""
         self.fake("echo 'em0: flags=8843<UP>'")
         self.patch(os, "environ", {"PATH": "relative:"})
-        self.patch(bsd, "ELSEWHERE", ("/nonesuch", str(self.bin)))
+        self.patch(bsd, "FALLBACK_DIRECTORIES", ("/nonesuch", str(self.bin)))
         assert_that(self.run_hook("down", "192.0.2.3"), equal_to((0, "")))
 
     def test_down_succeeds_for_arguments_that_up_refuses(self) -> None:

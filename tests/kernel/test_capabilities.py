@@ -44,13 +44,11 @@ class MessageTests(SynchronousTestCase):
     """The error message for the operator."""
 
     def test_message_names_the_capabilities_and_the_remedy(self) -> None:
-        text = capabilities.complaint(("CAP_NET_ADMIN", "CAP_NET_RAW"))
+        text = capabilities.problem(("CAP_NET_ADMIN", "CAP_NET_RAW"))
         expected = "CAP_NET_ADMIN and CAP_NET_RAW missing: run flip as root, or give its systemd"
         assert_that(text or "", contains_string(expected))
-        assert_that(capabilities.complaint(()), equal_to(None))
+        assert_that(capabilities.problem(()), equal_to(None))
 
     def test_message_suggests_the_hooks_on_other_platforms(self) -> None:
         self.patch(sys, "platform", "freebsd14")
-        assert_that(
-            capabilities.complaint(()) or "", contains_string("the ip_up and ip_down hooks")
-        )
+        assert_that(capabilities.problem(()) or "", contains_string("the ip_up and ip_down hooks"))

@@ -136,13 +136,13 @@ class SubnetRouteTests(ChangesTestCase):
             self.apply(RemoveAddress(VIP))
             assert_that(self.sent(), has_items(f"+{STAND_IN}", "+shared 500"))
 
-    def test_stand_in_avoids_an_address_in_use(self):
+    def test_temporary_address_avoids_an_address_in_use(self):
         self.host.add(place(STAND_IN), DYNAMIC)
         self.host.add(place(VIP.ip), STATIC)
         self.apply(RemoveAddress(VIP))
         assert_that(self.host.addresses, contains_exactly(place(STAND_IN)))
 
-    def test_stand_in_covers_the_removal_of_a_former_prefix(self):
+    def test_temporary_address_covers_the_removal_of_a_former_prefix(self):
         self.host.add(place(VIP.ip), Entry(flags=0x80, protocol=PROTOCOL))
         self.apply(AddAddress(VIP._replace(prefix=128)))
         assert_that(self.sent()[:3], equal_to([f"+{STAND_IN}", f"-{VIP.ip}", f"-{STAND_IN}"]))

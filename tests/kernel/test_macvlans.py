@@ -72,8 +72,8 @@ class MacvlanTests(SynchronousTestCase):
         """Add what the scripted kernel does not report."""
         ethernet = UP | RUNNING, 1, None
         table = self.kernel._table
-        table.link_there(LinkMessage(2, "eth0", MACS["eth0"], *ethernet, **parent))
-        table.link_there(LinkMessage(NUMBER, MACVLAN.name, MACVLAN.mac, *ethernet, lower=2))
+        table.update_link(LinkMessage(2, "eth0", MACS["eth0"], *ethernet, **parent))
+        table.update_link(LinkMessage(NUMBER, MACVLAN.name, MACVLAN.mac, *ethernet, lower=2))
 
     async def record(self, *batch):
         self.requests += batch
@@ -84,7 +84,7 @@ class MacvlanTests(SynchronousTestCase):
 
     def tamper(self, flags, **fields):
         news = LinkMessage(NUMBER, MACVLAN.name, MACVLAN.mac, flags, 1, None, lower=2, **fields)
-        self.kernel._table.link_there(news)
+        self.kernel._table.update_link(news)
         self.report(NUMBER)
 
     def apply(self, change):

@@ -117,7 +117,7 @@ class ReplyTests(SynchronousTestCase):
         )
         message = only(data)
         assert_that((message.kind, message.sequence), equal_to((messages.ERROR, 5)))
-        assert_that(messages.verdict(message), equal_to(RequestResult(0)))
+        assert_that(messages.read_result(message), equal_to(RequestResult(0)))
 
     def test_error_text_is_read_with_or_without_the_echoed_request(self) -> None:
         words = "1300 0100 496e76616c696420707265666978 00 00"  # NLMSGERR_ATTR_MSG
@@ -127,7 +127,7 @@ class ReplyTests(SynchronousTestCase):
             header = bytes_of(f"0200 {flags} 05000000 01000000")
             data = struct.pack("=I", 4 + len(header + body)) + header + body
             expected = RequestResult(errno.EINVAL, "Invalid prefix")
-            assert_that(messages.verdict(only(data)), equal_to(expected))
+            assert_that(messages.read_result(only(data)), equal_to(expected))
 
     def test_result_without_a_text_uses_strerror(self) -> None:
         assert_that(str(RequestResult(errno.EPERM)), equal_to("Operation not permitted"))
@@ -139,10 +139,10 @@ class ReplyTests(SynchronousTestCase):
             for kind in (messages.ERROR, messages.DONE):
                 message = Message(kind, 0, 1, memoryview(struct.pack("=i", number)))
                 if damaged:
-                    self.assertRaises(MalformedMessage, messages.verdict, message)
+                    self.assertRaises(MalformedMessage, messages.read_result, message)
                 else:
-                    assert_that(messages.verdict(message), equal_to(RequestResult(-number)))
-                    assert_that(str(messages.verdict(message)), instance_of(str))
+                    assert_that(messages.read_result(message), equal_to(RequestResult(-number)))
+                    assert_that(str(messages.read_result(message)), instance_of(str))
 
     def test_address_is_decoded_with_label_and_lifetime(self) -> None:
         payload = bytes_of(
@@ -191,7 +191,7 @@ class PropertyTests(SynchronousTestCase):
     @given(addresses6)
     def test_ipv6_spelling_matches_ipaddress(self, ip: str) -> None:
         packed = ipaddress.ip_address(ip).packed
-        assert_that(rtnetlink.spelling(socket.AF_INET6, packed), equal_to(ip))
+        assert_that(rtnetlink.format_ip(socket.AF_INET6, packed), equal_to(ip))
 
     @settings(max_examples=examples(300), deadline=None)
     @given(st.lists(st.tuples(st.integers(0, 0xFFFF), st.integers(0, 0xFFFF), st.binary())))
@@ -251,7 +251,7 @@ class PropertyTests(SynchronousTestCase):
         try:
             for message in messages.split(memoryview(data)):
                 payloads.append(message.payload)
-                assert_that(str(messages.verdict(message)), instance_of(str))
+                assert_that(str(messages.read_result(message)), instance_of(str))
         except MalformedMessage:
             pass
         for payload in payloads:

@@ -149,14 +149,14 @@ class SourceTests(ChangesTestCase):
             (dummy._replace(announces=True), own, False),
         ):
             rule = SourceRule(lambda: None)
-            rule.link_there(link)
+            rule.update_link(link)
             rule.add(news)
             assert_that(rule.has_shared(ETH0, 4), equal_to(expected), str((link, news)))
 
     def test_label_does_not_make_a_host_address_a_vip(self):
         rule = SourceRule(lambda: None)
         rule.supervise(Timers(self.harness.reactor))
-        rule.link_there(ETH0)
+        rule.update_link(ETH0)
         rule.add(AddressMessage(ETH0.number, "10.0.0.200", 32, 0, None, "eth0:0", False))
         assert_that(rule.needs_vip(ETH0.number, 4), equal_to(False))
 
@@ -195,8 +195,8 @@ class SourceTests(ChangesTestCase):
         """A macvlan never has an address of its own."""
         rule = SourceRule(lambda: None)
         rule.supervise(Timers(self.harness.reactor))
-        rule.link_there(ETH0)
-        rule.link_there(ETH0._replace(number=9, name="flip0a0b0c", lower=ETH0.number))
+        rule.update_link(ETH0)
+        rule.update_link(ETH0._replace(number=9, name="flip0a0b0c", lower=ETH0.number))
         assert_that(rule.needs_vip(9, 4), equal_to(True))
         rule.add(AddressMessage(ETH0.number, "10.0.0.200", 24, 0, None, "eth0", False, UNIVERSE))
         assert_that(rule.needs_vip(9, 4), equal_to(False))

@@ -238,7 +238,7 @@ def _not_permitted(config: Config) -> list[Problem]:
     if provided:
         from flip.kernel import capabilities
 
-        missing = capabilities.complaint(capabilities.missing())
+        missing = capabilities.problem(capabilities.missing())
         if missing is not None:
             where = ("cluster", "system", provided[0], "provider")
             found.append(ValidationIssue(where, f"not permitted here: {missing}").problem)

@@ -20,8 +20,8 @@ from flip.kernel.netlink.rtnetlink import (
     Message,
     all_addresses,
     family_of,
+    format_ip,
     read_new_address,
-    spelling,
     unpack,
 )
 from flip.kernel.sockets import HostSockets
@@ -64,7 +64,7 @@ def _default_route(message: Message) -> tuple[int, str] | None:
     found = route_attributes(message)
     if GATEWAY not in found:  # a point-to-point or multipath route
         return None
-    gateway = spelling(family, found[GATEWAY])
+    gateway = format_ip(family, found[GATEWAY])
     if family == socket.AF_INET6 and ip_address(gateway).is_link_local:
         gateway += f"%{socket.if_indextoname(unpack(NUMBER, found[INTERFACE])[0])}"
     return unpack(NUMBER, found[METRIC])[0] if METRIC in found else 0, gateway

@@ -21,7 +21,7 @@ from flip.kernel.addressing.device_routes import (
     routes_through,
 )
 from flip.kernel.addressing.plans import Plan, planner
-from flip.kernel.addressing.renewing import TOLD_WITHIN, BulkRenewer
+from flip.kernel.addressing.renewing import SEND_WITHIN, BulkRenewer
 from flip.kernel.addressing.table import Table
 from flip.kernel.addressing.watch import KernelWatch
 from flip.kernel.capabilities import refusal, too_late
@@ -56,7 +56,7 @@ class Changes:
         table: Table,
         watch: KernelWatch,
         exchange: KernelRequests,
-        farewell: ConnectionResetter,
+        resetter: ConnectionResetter,
         *,
         macvlans: Macvlans,
     ) -> None:
@@ -65,7 +65,7 @@ class Changes:
         self._table = table
         self._watch = watch
         self._exchange = exchange
-        self._resetter = farewell
+        self._resetter = resetter
         self._renewer = BulkRenewer(now, pace, table, watch, exchange)
         self._waiting: deque[tuple[Sequence[AddAddress | RemoveAddress], Deferred[_Results]]] = (
             deque()
@@ -97,7 +97,7 @@ class Changes:
 
     async def _apply(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
         with suppress(AddressError):  # if netlink is down, the removal fails too
-            await self._resetter.bid(changes)
+            await self._resetter.reset(changes)
         unusable = await self._macvlans.prepare(changes)
         saved = await self._routes_at_risk(changes)
         results: _Results = []
@@ -150,12 +150,12 @@ class Changes:
     async def _in_bulk(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
         """Apply changes that are `alike`; return no results if each must be (re)sent by itself."""
         made: Bulk | None = None
-        heard = 0
+        notifications = 0
 
         def build() -> Sequence[bytes]:
-            nonlocal made, heard
+            nonlocal made, notifications
             planned = self._planner()
-            made, heard = bulk(changes, self._table, planned), self._watch.heard
+            made, notifications = bulk(changes, self._table, planned), self._watch.notifications
             return made.messages if made else ()
 
         succeeded = await self._exchange.repeat(build)
@@ -168,7 +168,8 @@ class Changes:
                 partial(self._table.order.add_all, plan.number, primaries, plan.scope)
             )
         self._watch.drain()
-        if succeeded and heard == self._watch.heard:  # otherwise the order of events is unknown
+        # After any notification, the order of events is unknown.
+        if succeeded and notifications == self._watch.notifications:
             return self._record(made.plan, made.addresses)
         if made.plan.anchor is not None:  # deleting these addresses requires their anchor
             for address in made.addresses:
@@ -219,14 +220,14 @@ class Changes:
         now, planned = self._now(), planner(self._table)
         return lambda change: planned(_capped(change, now))
 
-    def _result(self, plan: Plan, verdict: RequestResult) -> AddressError | None:
+    def _result(self, plan: Plan, result: RequestResult) -> AddressError | None:
         address, removes = plan.change.address, isinstance(plan.change, RemoveAddress)
         place = plan.number, address.ip, address.prefix
-        if verdict.errno == 0 or (removes and self._is_gone(place, verdict)):
+        if result.errno == 0 or (removes and self._is_gone(place, result)):
             return self._record(plan, [address])[0]
-        if not removes and verdict.errno == errno.EEXIST and address in self._table.addresses:
+        if not removes and result.errno == errno.EEXIST and address in self._table.addresses:
             return None
-        return refusal(address, verdict)
+        return refusal(address, result)
 
     def _record(self, plan: Plan, addresses: Sequence[Address]) -> _Results:
         """Record in the table that the kernel has executed a plan for these addresses."""
@@ -238,7 +239,7 @@ class Changes:
         label = change.label if change.address.version == 4 else None
         assigned = Assigned(until, label, marked=True)
         self._watch.change(partial(table.put_all, plan.number, addresses, assigned, plan.anchor))
-        if until is not None and change.by is not None and until > change.by + TOLD_WITHIN:
+        if until is not None and change.by is not None and until > change.by + SEND_WITHIN:
             # This process stalled between computing the lifetime and sending the request.
             return [*map(too_late, addresses)]
         return [None] * len(addresses)
@@ -272,22 +273,22 @@ class Changes:
             if (
                 name is not None
                 and ours
-                and self._watch.sure
-                and not table.anchor_index.tied_to(number, {anchor})
+                and self._watch.in_sync
+                and not table.anchor_index.anchored_to(number, {anchor})
             ):
                 await self._attempt([RemoveAddress(Address(name, anchor, 32))])
                 table.revision += 1
 
-    def _is_gone(self, place: tuple[int, str, int], verdict: RequestResult) -> bool:
+    def _is_gone(self, place: tuple[int, str, int], result: RequestResult) -> bool:
         """Return whether an address is absent although its deletion failed.
 
         The kernel can report many errors for an absent address: no such address, no such interface,
         IPv6 disabled or unsupported, permission denied. For ambiguous errors the table decides.
         """
-        if verdict.errno in (errno.EADDRNOTAVAIL, errno.ENODEV):
+        if result.errno in (errno.EADDRNOTAVAIL, errno.ENODEV):
             return True
         self._watch.drain()
-        return self._watch.sure and not self._table.has(*place)
+        return self._watch.in_sync and not self._table.has(*place)
 
 
 def _worse(own: AddressError | None, of_macvlan: AddressError | None) -> AddressError | None:

@@ -46,7 +46,7 @@ def emptied(changes: Sequence[AddAddress | RemoveAddress], table: Table) -> set[
     deleted = {
         change.address
         for change in changes
-        if isinstance(change, RemoveAddress) or change.address in table.deaf
+        if isinstance(change, RemoveAddress) or change.address in table.not_receiving
     }
     names = {one.interface for one in deleted if one.version == 4} & table.links.keys()
     for one in table.addresses:

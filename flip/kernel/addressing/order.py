@@ -68,23 +68,23 @@ class AddressOrder:
             self._claimed.add(ip)
             virtual.setdefault(ip, position)
 
-    def add(self, news: AddressMessage) -> bool:
+    def add(self, message: AddressMessage) -> bool:
         """Record an address that the kernel reports; a known one keeps its position.
 
         Return whether it is a VIP that has appeared with an unexpected scope.
         """
-        self.sources.add(news)
-        if ":" in news.ip or news.anchor or news.flags & SECONDARY:
+        self.sources.add(message)
+        if ":" in message.ip or message.anchor or message.flags & SECONDARY:
             return False
-        own, virtual = self._own[news.number], self._virtual[news.number]
-        if (news.ip, news.prefix) in own or (news.prefix == 32 and news.ip in virtual):
+        own, virtual = self._own[message.number], self._virtual[message.number]
+        if (message.ip, message.prefix) in own or (message.prefix == 32 and message.ip in virtual):
             return False
-        foreign = ":" in news.label or news.scope != UNIVERSE  # perhaps another cluster's VIP
-        if news.prefix == 32 and (foreign or self.sources.is_vip(news)):
-            virtual[news.ip] = _Position(news.scope, next(self._serials))
-            return news.scope != self.scope(news.number, hideable=True)
-        if news.scope == UNIVERSE:
-            own[news.ip, news.prefix] = next(self._serials)
+        foreign = ":" in message.label or message.scope != UNIVERSE  # perhaps another cluster's VIP
+        if message.prefix == 32 and (foreign or self.sources.is_vip(message)):
+            virtual[message.ip] = _Position(message.scope, next(self._serials))
+            return message.scope != self.scope(message.number, hideable=True)
+        if message.scope == UNIVERSE:
+            own[message.ip, message.prefix] = next(self._serials)
             self._changed()
         return False
 

@@ -111,7 +111,7 @@ def misplaced(table: Table) -> Iterator[Address]:
         if claimed := order.claimed(link.number):
             scope = order.scope(link.number, answers_for_host(link.name))
             if ips := {ip for ip in claimed if order.is_misplaced(link.number, ip, scope)}:
-                for ip in (*ips, *table.anchor_index.tied_to(link.number, ips)):
+                for ip in (*ips, *table.anchor_index.anchored_to(link.number, ips)):
                     yield Address(link.name, ip, 32)
 
 
@@ -132,9 +132,9 @@ def _plan_add(
     batch: set[Hashable],
 ) -> Plan:
     address = change.address
-    there = table.other_prefix(address)
-    if there and not table.addresses[there].marked:
-        raise other_prefix(address, there)
+    existing = table.other_prefix(address)
+    if existing and not table.addresses[existing].marked:
+        raise other_prefix(address, existing)
     if change.valid == 0 and change.by is not None:
         raise too_late(address)
     scope, anchor, source = UNIVERSE, None, False
@@ -149,9 +149,9 @@ def _plan_add(
         source = table.order.sources.prefers(number, address.ip)
     valid = None if anchor else change.valid
     add = new_address(address, number, valid, change.label, scope, change.marked, anchor, source)
-    if there:  # from an earlier configuration; an interface can have an IPv6 address only once
-        first, then = _unrouting(there, number, table, batch)
-        return Plan(change, number, [*first, delete_address(there, number), *then, add])
+    if existing:  # from an earlier configuration; an interface can have an IPv6 address only once
+        first, then = _unrouting(existing, number, table, batch)
+        return Plan(change, number, [*first, delete_address(existing, number), *then, add])
     requests, after = _replacing(change, number, table, add, anchor, scope)
     if anchor is None:
         return Plan(change, number, requests, after, scope=scope)
@@ -180,7 +180,7 @@ def _replacing(
     """Return `add` with the requests that replace the present address, and how many follow it."""
     address = change.address
     assigned = table.addresses.get(address)
-    if assigned and (not assigned.serving or address in table.deaf):
+    if assigned and (not assigned.serving or address in table.not_receiving):
         # Duplicate address detection is running or has failed, or the address stopped receiving for
         # a removal that then failed. It only answers again if it is deleted and re-added.
         return [*_deleting(address, number, table), add], 0

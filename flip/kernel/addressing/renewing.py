@@ -18,7 +18,7 @@ from flip.kernel.netlink.exchange import KernelRequests
 from flip.kernel.netlink.rtnetlink import DELETE_ADDRESS, repeated
 from flip.kernel.readers import TimeSlicer
 
-TOLD_WITHIN = 0.1  # seconds allowed between reading the clock and sending the request
+SEND_WITHIN = 0.1  # seconds allowed between reading the clock and sending the request
 AT_ONCE = 100  # addresses packed between checks of the time slice
 LIFETIMES = 6  # lifetimes cached per renewal: the time left on grants varies by a second or so
 
@@ -45,7 +45,7 @@ class _Packed:
         self.losses = table.losses
         return (
             self.revision == table.revision
-            and (not table.deaf or table.deaf.isdisjoint(self.addresses))
+            and (not table.not_receiving or table.not_receiving.isdisjoint(self.addresses))
             and all(promotes(name) is before for name, before in self.promoting.items())
         )
 
@@ -92,7 +92,7 @@ class BulkRenewer:
         while at < len(messages) and self._now() <= latest:
             some = messages[at : at + self._exchange.repetition]
             done = await self._exchange.repeat(partial(tuple, some))
-            if not done or self._now() > latest + TOLD_WITHIN:
+            if not done or self._now() > latest + SEND_WITHIN:
                 return False
             at += len(some)
         return at == len(messages)
@@ -102,7 +102,7 @@ class BulkRenewer:
         table = self._table
         packed, planned = _Packed(table.revision, table.losses), planner(table)
         for at in range(0, len(renewal), AT_ONCE):
-            await self._pace.turn()
+            await self._pace.checkpoint()
             puts = renewal[at : at + AT_ONCE]
             names = {put.address.interface for put in puts if put.anchor or put.address.prefix < 32}
             packed.promoting |= {one: promotes(one) for one in names - packed.promoting.keys()}

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from flip.kernel.arp_ndp.frames import BROADCAST
 from flip.kernel.interface import Link, is_macvlan, room_for_label
-from flip.kernel.netlink.rtnetlink import DEPRECATED, TWIN_LIFE, UNIVERSE, AddressMessage
+from flip.kernel.netlink.rtnetlink import DEPRECATED, TEMPORARY_LIFETIME, UNIVERSE, AddressMessage
 
 if TYPE_CHECKING:  # the hooks must not import Twisted
     from flip.timers import Timers
@@ -72,12 +72,17 @@ class SourceRule:
         holders = (self._links[number] for number, kind in self._shared if kind == version)
         return any(holder.table == link.table for holder in holders)
 
-    def is_vip(self, news: AddressMessage) -> bool:
+    def is_vip(self, message: AddressMessage) -> bool:
         """Return whether an address is known to be a VIP, an anchor or the cutover's copy."""
-        interface, _, label = news.label.partition(":")
+        interface, _, label = message.label.partition(":")
         labels = CUTOVER_LABEL, "flip"[: room_for_label(interface)]
-        known = news.ip in self._claimed or news.ip in self._configured
-        return known or news.marked or bool(label and label in labels) or news.ip.startswith("127.")
+        known = message.ip in self._claimed or message.ip in self._configured
+        return (
+            known
+            or message.marked
+            or bool(label and label in labels)
+            or message.ip.startswith("127.")
+        )
 
     def expect(self, ips: Collection[str]) -> None:
         """Never take these IPs for the host's own single or shared addresses."""
@@ -115,29 +120,29 @@ class SourceRule:
                     self._end_wait(key)
                     self._changed()
 
-    def add(self, news: AddressMessage) -> None:
+    def add(self, message: AddressMessage) -> None:
         """Record an address that the kernel reports."""
-        version = _version(news.ip)
-        if news.anchor or (version == 6 and news.scope != UNIVERSE):
+        version = _version(message.ip)
+        if message.anchor or (version == 6 and message.scope != UNIVERSE):
             return
-        fleeting = news.valid is not None and news.valid <= TWIN_LIFE
-        if version == 6 and news.prefix < 128 and news.flags & DEPRECATED and fleeting:
-            return  # a `stand_in`
-        usable, virtual = news.scope == UNIVERSE, False
-        if news.prefix == (32 if version == 4 else 128):
-            usable = usable and not (version == 6 and news.flags & DEPRECATED)
-            self._usable[news.number][news.ip] = usable
-            virtual = self.is_vip(news)
-        own = self._own[key := (news.number, version)]
-        if usable and not virtual and (news.ip, news.prefix) not in own:
-            own.add((news.ip, news.prefix))
+        fleeting = message.valid is not None and message.valid <= TEMPORARY_LIFETIME
+        if version == 6 and message.prefix < 128 and message.flags & DEPRECATED and fleeting:
+            return  # a `temporary_address`
+        usable, virtual = message.scope == UNIVERSE, False
+        if message.prefix == (32 if version == 4 else 128):
+            usable = usable and not (version == 6 and message.flags & DEPRECATED)
+            self._usable[message.number][message.ip] = usable
+            virtual = self.is_vip(message)
+        own = self._own[key := (message.number, version)]
+        if usable and not virtual and (message.ip, message.prefix) not in own:
+            own.add((message.ip, message.prefix))
             self._numbered.add(key)
-            link = self._links.get(news.number)
-            local = news.ip.startswith("169.254.")
-            if link and leads_nowhere(link) and not (local or self.is_vip(news)):
-                self._shared.setdefault(key, set()).add(news.ip)
+            link = self._links.get(message.number)
+            local = message.ip.startswith("169.254.")
+            if link and leads_nowhere(link) and not (local or self.is_vip(message)):
+                self._shared.setdefault(key, set()).add(message.ip)
             self._changed()
-        elif virtual and version == 6 and usable != self.needs_vip(news.number, 6):
+        elif virtual and version == 6 and usable != self.needs_vip(message.number, 6):
             self._changed()  # Linux reports a new IPv6 address late
 
     def remove(self, number: int, ip: str, prefix: int) -> None:
@@ -150,7 +155,7 @@ class SourceRule:
             self._lost(number, ip)
             self._changed()
 
-    def link_there(self, link: Link) -> None:
+    def update_link(self, link: Link) -> None:
         """Record an interface; a wait begins again when it comes up."""
         before, self._links[link.number] = self._links.get(link.number), link
         if link.up and not (before and before.up):

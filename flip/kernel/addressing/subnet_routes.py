@@ -48,9 +48,9 @@ from flip.kernel.netlink.rtnetlink import (
     AddressMessage,
     Request,
     attribute,
+    format_ip,
     pack,
-    spelling,
-    stand_in,
+    temporary_address,
 )
 
 KERNEL_METRIC = 256  # IP6_RT_PRIO_ADDRCONF
@@ -106,17 +106,17 @@ class SubnetRoutes:
         """Forget the owners, before all addresses are reported again."""
         self._owners.clear()
 
-    def there(self, news: AddressMessage) -> None:
+    def update(self, message: AddressMessage) -> None:
         """Record a new or updated address."""
-        if subnet := subnet_of(news.number, news.ip, news.prefix):
-            until = math.inf if news.valid is None else self._now() + news.valid
-            owner = _Owner(news.metric or KERNEL_METRIC, bool(news.flags & PERMANENT), until)
-            self._record(subnet, news.ip, None if news.flags & NO_PREFIX_ROUTE else owner)
+        if subnet := subnet_of(message.number, message.ip, message.prefix):
+            until = math.inf if message.valid is None else self._now() + message.valid
+            owner = _Owner(message.metric or KERNEL_METRIC, bool(message.flags & PERMANENT), until)
+            self._record(subnet, message.ip, None if message.flags & NO_PREFIX_ROUTE else owner)
 
-    def gone(self, news: AddressMessage) -> None:
+    def remove(self, message: AddressMessage) -> None:
         """Record a deleted address."""
-        if subnet := subnet_of(news.number, news.ip, news.prefix):
-            self._record(subnet, news.ip, None)
+        if subnet := subnet_of(message.number, message.ip, message.prefix):
+            self._record(subnet, message.ip, None)
 
     def _record(self, subnet: Subnet, ip: str, owner: _Owner | None) -> None:
         owners = self._owners.pop(subnet, {})
@@ -198,9 +198,9 @@ class SubnetRoutes:
         after = repair(subnet, link, owner.metric, batch)
         # Another address with the flag keeps Linux from cleaning up after this one.
         for host in reversed(range(1 << 128 - subnet.prefix)[-MOST_ROUTES:]):
-            ip = spelling(socket.AF_INET6, (subnet.network | host).to_bytes(16, "big"))
+            ip = format_ip(socket.AF_INET6, (subnet.network | host).to_bytes(16, "big"))
             if not self._present(link.number, ip):
-                begin, end = stand_in(address._replace(ip=ip), link.number, marked=True)
+                begin, end = temporary_address(address._replace(ip=ip), link.number, marked=True)
                 return Surrounding([begin], [end, *after])
         return Surrounding([], after)
 

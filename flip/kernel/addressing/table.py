@@ -54,7 +54,7 @@ class AnchorIndex:
         """Return the anchors of an address, or `UNTIED` if none are recorded."""
         return self._anchors.get((number, ip), UNTIED)
 
-    def tied_to(self, number: int, anchors: Set[str]) -> list[str]:
+    def anchored_to(self, number: int, anchors: Set[str]) -> list[str]:
         """Return the addresses on an interface that depend on one of these anchors."""
         return [
             ip
@@ -86,7 +86,7 @@ class Table:
         their primary.
     :ivar order_changed: called when addresses may have become misplaced in `order`, or unrouted in
         `subnet_routes`.
-    :ivar deaf: addresses that have stopped receiving in preparation for their removal.
+    :ivar not_receiving: addresses that receive no packets, in preparation for their removal.
     :ivar revision: incremented by each change that may alter the plan for an address that stays
         present. Lifetime changes do not count.
     :ivar losses: incremented for each address that disappears.
@@ -109,7 +109,7 @@ class Table:
         self.order = AddressOrder(self._reordered)
         self.subnet_routes = SubnetRoutes(now, self._reordered, self._has_ip)
         self.order_changed: Callable[[], None] = lambda: None
-        self.deaf: set[Address] = set()
+        self.not_receiving: set[Address] = set()
         self.moved: dict[Address, int] = {}
         self.anchor_index = AnchorIndex()
         self.revision = self.losses = 0
@@ -133,74 +133,81 @@ class Table:
         self.anchor_index.clear()
         self.subnet_routes.clear()
         for link_message in links:
-            self.link_there(link_message)
+            self.update_link(link_message)
         for address_message in addresses:
-            self.address_there(address_message)
+            self.update_address(address_message)
 
-    def link_there(self, news: LinkMessage) -> None:
+    def update_link(self, message: LinkMessage) -> None:
         """Record a new, changed or renamed interface."""
-        old_name = self._names.get(news.number)
-        name = news.name or old_name
+        old_name = self._names.get(message.number)
+        name = message.name or old_name
         if name is None:
             return
-        content: Content = self._orphans.pop(news.number, {})
+        content: Content = self._orphans.pop(message.number, {})
         if old_name is not None and old_name != name:
-            left = self._forget(news.number)
-            self.moved |= {Address(old_name, *place): news.number for place in left}
+            left = self._forget(message.number)
+            self.moved |= {Address(old_name, *place): message.number for place in left}
             content |= left
-        if name in self._links and self._links[name].number != news.number:
+        if name in self._links and self._links[name].number != message.number:
             self._forget(self._links[name].number)  # its deletion was missed, or is reported late
-        self._names[news.number] = name
+        self._names[message.number] = name
         self.revision += 1
-        self._links[name] = self._link(name, news, self._links.get(name))
-        self.order.sources.link_there(self._links[name])
+        self._links[name] = self._link(name, message, self._links.get(name))
+        self.order.sources.update_link(self._links[name])
         self._touched(name)
-        if news.promotes is not None:
-            (self.unpromoted.discard if news.promotes else self.unpromoted.add)(news.number)
+        if message.promotes is not None:
+            (self.unpromoted.discard if message.promotes else self.unpromoted.add)(message.number)
         for (ip, prefix), assigned in content.items():
             self._set(Address(name, ip, prefix), assigned)
 
-    def link_gone(self, news: LinkMessage) -> None:
+    def remove_link(self, message: LinkMessage) -> None:
         """Remove an interface and all its addresses."""
-        self._forget(news.number)
-        self.order.forget(news.number)
-        self._orphans.pop(news.number, None)
-        self.moved = {one: number for one, number in self.moved.items() if number != news.number}
+        self._forget(message.number)
+        self.order.forget(message.number)
+        self._orphans.pop(message.number, None)
+        self.moved = {one: number for one, number in self.moved.items() if number != message.number}
 
-    def address_there(self, news: AddressMessage) -> None:
+    def update_address(self, message: AddressMessage) -> None:
         """Record a new or updated address."""
-        until = None if news.valid is None else self.now() + news.valid
-        flagged = news.flags & (TENTATIVE | DETECTION_FAILED)
-        serving = not flagged or bool(news.flags & OPTIMISTIC and flagged == TENTATIVE)
-        label = news.label.partition(":")[2] or None  # the default label is the interface name
-        if news.prefix == 32 and (news.anchor or self.anchor_index):
-            self._record_anchor(news)
-        self.put(news.number, news.ip, news.prefix, Assigned(until, label, news.marked, serving))
-        self.revision += self.order.add(news)
-        self.subnet_routes.there(news)
-
-    def address_gone(self, news: AddressMessage) -> None:
-        """Record a deletion; the address stays if it is still present with a different anchor."""
-        self.subnet_routes.gone(news)
-        anchors = self.anchors(news.number, news.ip, news.prefix)
-        if others := tuple(anchor for anchor in anchors if anchor != news.anchor):
-            if news.anchor is None:
-                self.order.remove(news.number, news.ip, news.prefix)
-            self.revision += others != anchors
-            self.anchor_index.note(news.number, news.ip, others)
-        else:
-            self.remove(news.number, news.ip, news.prefix)
-
-    def _record_anchor(self, news: AddressMessage) -> None:
-        known = (
-            self.anchor_index.of(news.number, news.ip) if self.has(news.number, news.ip, 32) else ()
+        until = None if message.valid is None else self.now() + message.valid
+        flagged = message.flags & (TENTATIVE | DETECTION_FAILED)
+        serving = not flagged or bool(message.flags & OPTIMISTIC and flagged == TENTATIVE)
+        label = message.label.partition(":")[2] or None  # the default label is the interface name
+        if message.prefix == 32 and (message.anchor or self.anchor_index):
+            self._record_anchor(message)
+        self.put(
+            message.number,
+            message.ip,
+            message.prefix,
+            Assigned(until, label, message.marked, serving),
         )
-        if news.anchor not in known:
+        self.revision += self.order.add(message)
+        self.subnet_routes.update(message)
+
+    def remove_address(self, message: AddressMessage) -> None:
+        """Record a deletion; the address stays if it is still present with a different anchor."""
+        self.subnet_routes.remove(message)
+        anchors = self.anchors(message.number, message.ip, message.prefix)
+        if others := tuple(anchor for anchor in anchors if anchor != message.anchor):
+            if message.anchor is None:
+                self.order.remove(message.number, message.ip, message.prefix)
+            self.revision += others != anchors
+            self.anchor_index.note(message.number, message.ip, others)
+        else:
+            self.remove(message.number, message.ip, message.prefix)
+
+    def _record_anchor(self, message: AddressMessage) -> None:
+        known = (
+            self.anchor_index.of(message.number, message.ip)
+            if self.has(message.number, message.ip, 32)
+            else ()
+        )
+        if message.anchor not in known:
             self.revision += bool(known)
-            self.anchor_index.note(news.number, news.ip, (*known, news.anchor))
-        if news.anchor and not news.flags & SECONDARY:
+            self.anchor_index.note(message.number, message.ip, (*known, message.anchor))
+        if message.anchor and not message.flags & SECONDARY:
             self.revision += 1
-            self.anchor_index.broken.add(news.anchor)
+            self.anchor_index.broken.add(message.anchor)
 
     def anchors(self, number: int, ip: str, prefix: int) -> Anchors:
         """Return the anchors of an address on the interface with this index."""
@@ -208,7 +215,7 @@ class Table:
 
     def treats_alike(self, number: int, addresses: Sequence[Address]) -> bool:
         """Return whether one plan suits all of these IPv4 /32 addresses on one interface."""
-        special = (self.deaf, self.moved.keys())
+        special = (self.not_receiving, self.moved.keys())
         return (
             all(some.isdisjoint(addresses) for some in special if some)
             and len(set(map(self._addresses.__contains__, addresses))) == 1
@@ -245,9 +252,13 @@ class Table:
         self, number: int, addresses: Iterable[Address], assigned: Assigned, anchor: str | None
     ) -> None:
         """Record added addresses with this anchor only; an existing address keeps its label."""
-        name, anchors, tied = self._names.get(number), (anchor,), bool(anchor or self.anchor_index)
+        name, anchors, anchored = (
+            self._names.get(number),
+            (anchor,),
+            bool(anchor or self.anchor_index),
+        )
         for address in addresses:
-            if tied and address.prefix == 32:
+            if anchored and address.prefix == 32:
                 self.anchor_index.note(number, address.ip, anchors)
             old = self._addresses.get(address)
             how = assigned._replace(label=old.label) if old else assigned
@@ -296,7 +307,7 @@ class Table:
 
     def _drop(self, address: Address) -> Assigned | None:
         self._touched(address)
-        self.deaf.discard(address)
+        self.not_receiving.discard(address)
         assigned = self._addresses.pop(address, None)
         if assigned is not None:
             self.losses += 1
@@ -318,16 +329,17 @@ class Table:
         dropped = {(one.ip, one.prefix): self._drop(one) for one in assigned_here}
         return {key: assigned for key, assigned in dropped.items() if assigned}
 
-    def _link(self, name: str, news: LinkMessage, old: Link | None) -> Link:
-        mac = news.mac if news.mac is not None else old.mac if old else b""
-        silent = news.flags & (LOOPBACK | NO_ARP)
+    def _link(self, name: str, message: LinkMessage, old: Link | None) -> Link:
+        mac = message.mac if message.mac is not None else old.mac if old else b""
+        silent = message.flags & (LOOPBACK | NO_ARP)
         known = old.broadcast if old else BROADCAST
-        broadcast = news.broadcast if news.broadcast is not None else known
-        size = SIZES.get(news.hardware)
+        broadcast = message.broadcast if message.broadcast is not None else known
+        size = SIZES.get(message.hardware)
         announces = size is not None and len(mac) == len(broadcast) == size and not silent
-        up = bool(news.flags & UP and news.flags & RUNNING)
+        up = bool(message.flags & UP and message.flags & RUNNING)
         return Link(
-            news.number, name, mac, up, announces, broadcast,
-            port=news.port, lower=news.lower, mtu=news.mtu, vrf=news.vrf, table=news.table,
-            enabled=bool(news.flags & UP), selective=news.selective,
+            message.number, name, mac, up, announces, broadcast,
+            port=message.port, lower=message.lower, mtu=message.mtu,
+            vrf=message.vrf, table=message.table,
+            enabled=bool(message.flags & UP), selective=message.selective,
         )  # fmt: skip

@@ -53,7 +53,7 @@ class KernelWatch:
 
     :param opened: opens a socket that is subscribed to the given multicast groups.
     :param addresses: whether to follow addresses as well as links.
-    :ivar heard: the number of notifications about addresses and links received so far.
+    :ivar notifications: the number of notifications about addresses and links received so far.
     :ivar reconfigured: called with the index of an interface whose attributes or sysctls changed.
     """
 
@@ -73,7 +73,7 @@ class KernelWatch:
         self._table = table
         self._exchange = exchange
         self._opened = opened
-        self.heard = 0
+        self.notifications = 0
         self.reconfigured: Callable[[int], None] = lambda number: None
         self._reader: NetlinkReader | None = None
         self._replay: list[Callable[[], None]] | None = None  # changes to replay after a dump
@@ -81,7 +81,7 @@ class KernelWatch:
         self._dumping = False
 
     @property
-    def sure(self) -> bool:
+    def in_sync(self) -> bool:
         """True if the table reflects every notification, with no resynchronization pending."""
         return self._reader is not None and not self._stale and not self._dumping
 
@@ -94,7 +94,9 @@ class KernelWatch:
             sock = self._opened(GROUPS if self._addresses else LINKS)
         except OSError as error:
             raise socket_error("Cannot subscribe to netlink notifications", error) from error
-        self._reader = NetlinkReader(self._reactor, sock, self._pace, self._received, self.doubt)
+        self._reader = NetlinkReader(
+            self._reactor, sock, self._pace, self._received, self.mark_stale
+        )
         self._dumping = self._stale = True
         try:
             while self._stale:
@@ -119,7 +121,7 @@ class KernelWatch:
             self._replay.append(change)
         change()
 
-    def doubt(self) -> None:
+    def mark_stale(self) -> None:
         """Mark the table as stale after lost notifications, and start a new dump."""
         if not self._reader:
             return
@@ -171,7 +173,7 @@ class KernelWatch:
                 self._dispatch(message)
         except MalformedMessage as error:
             _log.warn("malformed netlink notification: {error}", error=error)
-            self.doubt()
+            self.mark_stale()
 
     def _dispatch(self, message: Message) -> None:
         table = self._table
@@ -179,17 +181,17 @@ class KernelWatch:
             if message.kind == NEW_SETTINGS:
                 self.reconfigured(read_settings(message.payload))
             return
-        self.heard += 1
+        self.notifications += 1
         if message.kind in (NEW_ADDRESS, DELETE_ADDRESS):
             address = read_address(message.payload)
             if address is not None:
-                there = message.kind == NEW_ADDRESS
-                take = table.address_there if there else table.address_gone
-                self.change(lambda: take(address))
+                added = message.kind == NEW_ADDRESS
+                record = table.update_address if added else table.remove_address
+                self.change(lambda: record(address))
         elif message.kind in (NEW_LINK, DELETE_LINK):
             link = read_link(message.payload)
             if link is not None:
-                update = table.link_there if message.kind == NEW_LINK else table.link_gone
+                update = table.update_link if message.kind == NEW_LINK else table.remove_link
                 self.change(lambda: update(link))
                 self.reconfigured(link.number)
 
@@ -249,7 +251,7 @@ class ChangeNotifier:
 
     async def _notify(self) -> None:
         while self._touched:
-            await self._pace.turn()
+            await self._pace.checkpoint()
             for what in list(islice(self._touched, AT_ONCE)):
                 if what not in self._touched:
                     break  # an observer has closed this notifier

@@ -29,8 +29,8 @@ from flip.kernel.netlink.rtnetlink import (
     attribute,
     frame,
     pack,
+    read_result,
     split,
-    verdict,
 )
 from flip.kernel.sockets import LARGEST, NETLINK_NETFILTER, Sock
 
@@ -125,7 +125,9 @@ def _errors(sock: Sock) -> Iterator[str]:
             received = sock.recv(LARGEST)
         except BlockingIOError:
             return
-        yield from (str(verdict(one)) for one in split(memoryview(received)) if one.kind == ERROR)
+        yield from (
+            str(read_result(one)) for one in split(memoryview(received)) if one.kind == ERROR
+        )
 
 
 def _transaction(

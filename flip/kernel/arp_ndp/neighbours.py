@@ -14,7 +14,7 @@ from flip.kernel.netlink.rtnetlink import (
     Message,
     Request,
     attributes,
-    spelling,
+    format_ip,
     unpack,
 )
 
@@ -45,7 +45,7 @@ def _ip_on(interfaces: Collection[int], message: Message) -> str | None:
     family, interface, state, _, _ = unpack(NEIGHBOUR_HEADER, message.payload)
     if family not in FAMILIES or interface not in interfaces or state & NO_ARP:
         return None
-    return spelling(family, attributes(message.payload[NEIGHBOUR_HEADER.size :])[DESTINATION])
+    return format_ip(family, attributes(message.payload[NEIGHBOUR_HEADER.size :])[DESTINATION])
 
 
 def _ip_of(mac: str, message: Message) -> str | None:
@@ -53,4 +53,4 @@ def _ip_of(mac: str, message: Message) -> str | None:
     found = attributes(message.payload[NEIGHBOUR_HEADER.size :])
     if family not in FAMILIES or bytes(found.get(LINK_LAYER, b"")).hex(":") != mac:
         return None
-    return spelling(family, found[DESTINATION])
+    return format_ip(family, found[DESTINATION])

@@ -48,7 +48,7 @@ class Packets:
             if frame[0] in failed:
                 continue
             if self._pace.exhausted:
-                await self._pace.turn()
+                await self._pace.checkpoint()
             try:
                 if not self._sent(frame):
                     await self._send_later(frame)

@@ -19,7 +19,7 @@ from twisted.internet.defer import Deferred
 from flip.kernel.arp_ndp import frames
 from flip.kernel.arp_ndp.announcement import Frame
 from flip.kernel.interface import Address, Link, is_macvlan, parent_of
-from flip.kernel.netlink.rtnetlink import pack, spelling
+from flip.kernel.netlink.rtnetlink import format_ip, pack
 from flip.kernel.readers import Reader
 from flip.kernel.sockets import Sock, listen_to_advertisements, listen_to_arp
 from flip.timers import Timers
@@ -132,7 +132,7 @@ class PendingProbes:
     def overhear(self, interface: str, ip: bytes, *, claimed: bool) -> None:
         """Report an address that a neighbour has claimed or asked for."""
         family = socket.AF_INET if len(ip) == 4 else socket.AF_INET6
-        self._heard(interface, spelling(family, ip), claimed)
+        self._heard(interface, format_ip(family, ip), claimed)
 
     def wait(self, address: Address, *, replies: bool = False) -> Deferred[str | None]:
         """Return a Deferred that fires with the responder's MAC, or with None on timeout.

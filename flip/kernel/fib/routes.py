@@ -55,9 +55,9 @@ from flip.kernel.netlink.rtnetlink import (
     attribute,
     attributes,
     family_of,
+    format_ip,
     pack,
     read_number,
-    spelling,
     unpack,
 )
 from flip.kernel.readers import NetlinkReader, TimeSlicer
@@ -187,7 +187,7 @@ class _Fields:
         return read_number(self.found, kind, default)
 
     def ip(self, kind: int) -> str | None:
-        return spelling(self._family, self.found[kind]) if kind in self.found else None
+        return format_ip(self._family, self.found[kind]) if kind in self.found else None
 
     def name(self, kind: int) -> str | None:
         return os.fsdecode(bytes(self.found[kind]).rstrip(b"\0")) if kind in self.found else None
@@ -285,11 +285,11 @@ def _rule(rule: Rule) -> bytes:
     )
 
 
-def _result(change: Reroute, verdict: RequestResult) -> bool | AddressError:
-    if verdict.errno == 0:
+def _result(change: Reroute, result: RequestResult) -> bool | AddressError:
+    if result.errno == 0:
         return True
-    if verdict.errno == errno.EEXIST:
+    if result.errno == errno.EEXIST:
         return AddressError("a different route has the same metric", errno.EEXIST)
-    if verdict.errno in ABSENT and not change.there:
+    if result.errno in ABSENT and not change.there:
         return False
-    return AddressError(str(verdict), verdict.errno)
+    return AddressError(str(result), result.errno)

@@ -83,10 +83,10 @@ class DamageCheck:
         for version in {one.version for one in vips}:
             request = routes_through(link.number, version)
             routes.update(await self._exchange.listing(request, partial(_read, link.number)))
-        there, deaf = self._table.addresses, self._table.deaf
+        present, not_receiving = self._table.addresses, self._table.not_receiving
         missing, unrouted = [], dict[Route, Address]()
         for one in sorted(vips):
-            if one in there and there[one].serving and one not in deaf:
+            if one in present and present[one].serving and one not in not_receiving:
                 local, *subnet = routes_of(one)
                 if local not in routes:
                     missing.append(f"the local route of {one.ip} is missing")

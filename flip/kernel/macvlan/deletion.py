@@ -16,7 +16,7 @@ from twisted.internet.threads import deferToThreadPool
 
 from flip.kernel.interface import Link
 from flip.kernel.macvlan import requests
-from flip.kernel.netlink.rtnetlink import frame, split, verdict
+from flip.kernel.netlink.rtnetlink import frame, read_result, split
 from flip.kernel.sockets import LARGEST, Sock
 from flip.log import Logger
 from flip.timers import Timers
@@ -101,7 +101,7 @@ class MacvlanDeleter:
         try:
             with closing(self._opened()) as sock:  # the kernel replies before `send` returns
                 sock.send(frame(requests.delete(link.number), 1))
-                result = verdict(next(split(memoryview(sock.recv(LARGEST)))))
+                result = read_result(next(split(memoryview(sock.recv(LARGEST)))))
         except OSError as error:
             return str(error)
         return None if result.errno in (0, errno.ENODEV) else str(result)

@@ -117,19 +117,19 @@ class Macvlans:
         because it would compete with the next owner for its MAC address.
         """
         if names := set(filter(is_macvlan, interfaces)):
-            there = self._table.addresses
-            self._added &= there.keys()
-            used = {one.interface for one in there if there[one].marked or one in self._added}
-            occupied = {one.interface for one in there}
+            present = self._table.addresses
+            self._added &= present.keys()
+            used = {one.interface for one in present if present[one].marked or one in self._added}
+            occupied = {one.interface for one in present}
             for name in sorted(names - occupied):
                 self._deleter.schedule(name)
             await self._delete((names & occupied) - used)
 
     def is_taken(self, name: str) -> bool:
         """Return whether a macvlan has a VIP of another node on this host."""
-        there = self._table.addresses
-        others = (one for one in there if one.interface == name and one not in self._added)
-        return any(there[one].marked for one in others)
+        present = self._table.addresses
+        others = (one for one in present if one.interface == name and one not in self._added)
+        return any(present[one].marked for one in others)
 
     async def remove_leftovers(self) -> None:
         """Delete flip's macvlans that have no address at all, such as those of a killed process."""
@@ -350,7 +350,7 @@ class SettingsWatch:
         self._changed, self._timers.stopped = changed, False
         self._plan()
 
-    def heard(self, number: int) -> None:
+    def reconfigured(self, number: int) -> None:
         """Handle a change of the interface with this index; "all" and "default" are negative."""
         if number < 0 or self._macvlans.concerns(number):
             self._event, self._timers.stopped = self._clock.seconds(), False

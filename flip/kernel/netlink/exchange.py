@@ -24,7 +24,7 @@ LARGEST_REPETITION = 200  # pre-packed requests in one send
 ANSWER_LIMIT = 5.0  # seconds; the kernel normally replies before send() returns
 PAUSE = 0.01  # seconds before a retry
 ATTEMPTS = 5  # after lost replies or an interrupted dump
-CROWDED = {errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM, errno.EINTR}  # transient errors
+TRANSIENT = {errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM, errno.EINTR}
 
 T = TypeVar("T")
 _log = Logger()
@@ -36,7 +36,7 @@ class KernelRequests:
     :ivar batch: how many requests to send at once, adapted to the duration of the last batch.
     :ivar repetition: the same for pre-packed requests.
     :param opened: opens the socket.
-    :param doubtful: called when replies were lost or late. Notifications may then have been read
+    :param resync: called when replies were lost or late. Notifications may then have been read
         before the reply that preceded them.
     """
 
@@ -45,12 +45,12 @@ class KernelRequests:
         reactor: Any,
         pace: TimeSlicer,
         opened: Callable[[], Sock],
-        doubtful: Callable[[], None],
+        resync: Callable[[], None],
     ) -> None:
         self._reactor = reactor
         self._pace = pace
         self._opened = opened
-        self._resync = doubtful
+        self._resync = resync
         self._lock = DeferredLock()
         self.batch = self.repetition = FIRST_BATCH
         self._sequence = 0
@@ -80,7 +80,7 @@ class KernelRequests:
         :raises AddressError: netlink is unavailable, or this object is closed.
         """
         async with self._lock:
-            await self._pace.turn()
+            await self._pace.checkpoint()
             began = self._reactor.seconds()
             requests = ask()
             results = await self._carry_out(requests)
@@ -103,7 +103,7 @@ class KernelRequests:
         """
         task = UnacknowledgedBatch()
         async with self._lock:
-            await self._pace.turn()
+            await self._pace.checkpoint()
             began = self._reactor.seconds()
             if packed := ask():
                 await self._finish(task, b"".join(packed))
@@ -121,7 +121,7 @@ class KernelRequests:
         """
         for _ in range(ATTEMPTS):
             async with self._lock:
-                await self._pace.turn()
+                await self._pace.checkpoint()
                 task = Listing(self._next(), read)
                 await self._finish(task, frame(request, task.sequence))
             if task.refused.errno:
@@ -179,7 +179,7 @@ class KernelRequests:
             try:
                 self._ensure_reader().sock.send(data)
             except OSError as error:
-                if error.errno not in CROWDED or self._reactor.seconds() >= deadline:
+                if error.errno not in TRANSIENT or self._reactor.seconds() >= deadline:
                     raise socket_error("Netlink request failed", error) from error
                 await deferLater(self._reactor, PAUSE)
             else:

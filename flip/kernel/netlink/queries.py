@@ -12,7 +12,7 @@ from flip.kernel.netlink.rtnetlink import (
     REPEATED,
     Message,
     RequestResult,
-    verdict,
+    read_result,
 )
 
 T = TypeVar("T")
@@ -35,13 +35,13 @@ class Batch:
     """A batch of requests that the kernel acknowledges individually.
 
     :ivar awaited: the position of each unacknowledged request, by sequence number.
-    :param verdicts: receives the results, by position.
+    :param results: receives the results, by position.
     """
 
-    def __init__(self, awaited: dict[int, int], verdicts: dict[int, RequestResult]) -> None:
+    def __init__(self, awaited: dict[int, int], results: dict[int, RequestResult]) -> None:
         self.awaited = awaited
         self.lost = False
-        self._verdicts = verdicts
+        self._results = results
 
     @property
     def over(self) -> bool:
@@ -49,7 +49,7 @@ class Batch:
 
     def take(self, message: Message) -> None:
         if message.kind == ERROR and message.sequence in self.awaited:
-            self._verdicts[self.awaited[message.sequence]] = verdict(message)
+            self._results[self.awaited[message.sequence]] = read_result(message)
             del self.awaited[message.sequence]
 
 
@@ -91,7 +91,7 @@ class Listing(Generic[T]):
         self.interrupted = self.interrupted or bool(message.flags & DUMP_INTERRUPTED)
         if message.kind in (ERROR, DONE):
             self._ended = True
-            self.refused = verdict(message)
+            self.refused = read_result(message)
             return
         entry = self._read(message)
         if entry is not None:

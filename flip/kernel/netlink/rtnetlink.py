@@ -38,7 +38,7 @@ SECONDARY, DEPRECATED, PERMANENT, NO_PREFIX_ROUTE = 0x01, 0x20, 0x80, 0x200
 FOR_EVER = 0xFFFFFFFF  # the infinite lifetime
 LONGEST_LIFETIME = FOR_EVER - 1  # seconds
 UNIVERSE, HOST = 0, 254  # scopes
-TWIN_LIFE = 2  # seconds
+TEMPORARY_LIFETIME = 2  # seconds
 
 # Attributes of an interface, including nested ones.
 HARDWARE_ADDRESS, HARDWARE_BROADCAST, NAME, LOWER, PER_FAMILY = 1, 2, 3, 5, 26
@@ -162,15 +162,15 @@ def new_address(
 
 def twin(address: Address, number: int, marked: bool) -> tuple[Request, Request]:
     """Return requests to add and delete a copy of an IPv4 address, to answer during a re-add."""
-    return stand_in(address._replace(prefix=31), number, marked)
+    return temporary_address(address._replace(prefix=31), number, marked)
 
 
-def stand_in(address: Address, number: int, marked: bool) -> tuple[Request, Request]:
+def temporary_address(address: Address, number: int, marked: bool) -> tuple[Request, Request]:
     """Return requests to add and delete an address that is needed only within one batch.
 
     It has no prefix route, is never a source address, and expires if it is left behind.
     """
-    lifetimes = 0 if address.version == 6 else TWIN_LIFE, TWIN_LIFE
+    lifetimes = 0 if address.version == 6 else TEMPORARY_LIFETIME, TEMPORARY_LIFETIME
     payload = _described(address, number, NO_PREFIX_ROUTE, lifetimes, HOST, marked)
     return Request(NEW_ADDRESS, ACK | CREATE, payload), delete_address(address, number)
 
@@ -244,10 +244,10 @@ def read_address(payload: memoryview) -> AddressMessage | None:
         valid = None if seconds == FOR_EVER else seconds
     label = text(found[LABEL]) if LABEL in found else ""
     marked = ORIGIN in found and bytes(found[ORIGIN]) == bytes((PROTOCOL,))
-    ip = spelling(family, packed)
+    ip = format_ip(family, packed)
     peer = bytes(found.get(PREFIX_ADDRESS, packed))
-    tied = prefix == 32 and len(peer) == size == 4 and peer[0] == 127 and peer != packed
-    anchor = spelling(family, peer) if tied else None
+    anchored = prefix == 32 and len(peer) == size == 4 and peer[0] == 127 and peer != packed
+    anchor = format_ip(family, peer) if anchored else None
     metric = unpack(NUMBER, found[METRIC])[0] if METRIC in found else 0
     return AddressMessage(number, ip, prefix, flags, valid, label, marked, scope, anchor, metric)
 
@@ -314,7 +314,7 @@ def family_of(version: int) -> int:
     return socket.AF_INET6 if version == 6 else socket.AF_INET
 
 
-def spelling(family: int, packed: bytes | memoryview) -> str:
+def format_ip(family: int, packed: bytes | memoryview) -> str:
     """Format a packed address exactly as `ipaddress` does, in a third of the time."""
     ip = socket.inet_ntop(family, packed)
     if family == socket.AF_INET6 and "." in ip:
@@ -481,7 +481,7 @@ def text(value: memoryview) -> str:
     return os.fsdecode(bytes(value).partition(b"\0")[0])
 
 
-def verdict(message: Message) -> RequestResult:
+def read_result(message: Message) -> RequestResult:
     """Parse the result in an `ERROR` or `DONE` message.
 
     :raises MalformedMessage: the error number is missing or out of range.
