@@ -76,6 +76,8 @@ class Network:
 class DetectorTestCase(ClockTestCase):
     """Node a."""
 
+    never_seen: tuple[str, ...] = ()  # members that have never been started
+
     def prepare(
         self, servers: tuple[str, ...] = FIVE, per_interval: int = 3, seed: int = 1
     ) -> Detector:
@@ -97,7 +99,9 @@ class DetectorTestCase(ClockTestCase):
             judged=self.judge,
         )
         for member in servers:
-            self.roster.merge((Update(member, record(member)),), member)
+            if member not in self.never_seen:
+                self.roster.merge((Update(member, record(member)),), member)
+        self.network.dead.update(self.never_seen)
         self.addCleanup(self.finish)
         return self.detector
 

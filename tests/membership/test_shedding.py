@@ -1,9 +1,11 @@
 """`flip.membership.shedding`, through the failure detector that it limits."""
 
-from hamcrest import assert_that, empty, equal_to, has_item, less_than
+from hamcrest import assert_that, empty, equal_to, greater_than_or_equal_to, has_item, less_than
 
+from flip.membership.health import Health
+from flip.membership.probe import ENOUGH
 from flip.membership.quorum import STARTUP_GAP
-from flip.membership.shedding import HESITATION
+from flip.membership.shedding import HESITATION, STARTING
 from tests.membership.test_detector import TIMEOUT, DetectorTestCase
 
 LARGE = ("a", *(f"n{number}" for number in range(12)))
@@ -75,4 +77,27 @@ class SheddingTests(DetectorTestCase):
         self.run_for(STARTUP_GAP * TIMEOUT - 0.1)
         assert_that(self.voters("n0"), empty())
         self.run_for(2 * TIMEOUT + 0.2)
+        assert_that(self.voters("n0"), has_item("a"))
+
+    def test_no_vote_after_a_single_ping_although_the_overload_has_ended(self):
+        self.start(LARGE)
+        self.lag_for(4)
+        self.network.dead.add("n0")
+        self.network.pings.clear()
+        self.detector.probe_soon(["n0"])
+        self.patch(Health, "keeps_up", True)
+        self.seconds_until(lambda: self.quorum_tracker.reachable["n0"] is False, 5 * TIMEOUT)
+        assert_that(self.voters("n0"), empty())
+        self.seconds_until(lambda: self.voters("n0"), 5 * TIMEOUT)
+        pings = [one.tries for one in self.network.forgotten if one.target == "n0"]
+        assert_that(pings[-2], equal_to(1))
+        assert_that(pings[-1], greater_than_or_equal_to(ENOUGH))
+
+    def test_overloaded_node_eventually_votes_against_a_member_that_it_has_never_seen(self):
+        self.never_seen = ("n0",)
+        self.start(LARGE)
+        self.lag_for(STARTING * TIMEOUT)
+        assert_that(self.voters("n0"), empty())
+        self.lag_for(3 * len(LARGE) + 8 * TIMEOUT)
+        assert_that(self.roster["n0"].record, equal_to(None))
         assert_that(self.voters("n0"), has_item("a"))
