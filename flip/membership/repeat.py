@@ -16,7 +16,7 @@ def repeating(clock: IReactorTime, call: Callable[[], None], name: str) -> Loopi
     """Return a LoopingCall that logs exceptions from `call` and keeps running.
 
     An exception stops a plain LoopingCall permanently, which could end failure detection while the
-    rest of the node keeps running.
+    rest of the node keeps running. Stopping this one is harmless if it is not running.
     """
     loop = _SynchronousLoop(call, name)
     loop.clock = clock
@@ -30,6 +30,10 @@ class _SynchronousLoop(LoopingCall):
         super().__init__(call)
         self._name = name
 
+    def stop(self) -> None:
+        if self.running:
+            super().stop()
+
     def __call__(self) -> None:
         self.call = None
         try:
@@ -37,4 +41,12 @@ class _SynchronousLoop(LoopingCall):
         except Exception:  # noqa: BLE001
             _log.failure("unexpected error in {name}", name=self._name)
         if self.running and self.call is None:  # unless the call restarted the loop
-            self._scheduleFrom(self.clock.seconds())
+            self.call = self.clock.callLater(self._delay(), self)
+
+    def _delay(self) -> float:
+        """Return the seconds until the next whole number of intervals since the start."""
+        now, began, interval = self.clock.seconds(), self.starttime, self.interval
+        if began is None or not interval:
+            return 0.0
+        delay = interval - (now - began) % interval
+        return delay if now + delay > now else interval  # rounding must not repeat this call

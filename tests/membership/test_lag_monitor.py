@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import random
+
 from hamcrest import assert_that, close_to, empty, equal_to, has_length
+from twisted.internet.task import Clock, LoopingCall
 
 from flip.membership.health import LagMonitor
 from flip.membership.repeat import repeating
@@ -101,3 +104,34 @@ class RepeatingTests(ClockTestCase):
         loop.stop()
         assert_that(rounds, equal_to([1000, 1001, 1002, 1003]))
         assert_that(self.errors(ZeroDivisionError), has_length(1))
+
+    def test_schedule_is_that_of_a_plain_looping_call(self):
+        def schedule(make, start, interval):
+            clock, rng, times = Clock(), random.Random(1), []
+            clock.advance(start)
+            loop = make(clock, lambda: times.append(clock.seconds()))
+            loop.clock = clock
+            loop.start(interval)
+            for _ in range(300):
+                (call,) = clock.getDelayedCalls()
+                lag = rng.choice([0, 0, 0, rng.uniform(0, 3 * interval)])
+                clock.advance(call.getTime() - clock.seconds() + lag)
+                if rng.random() < 0.02:
+                    loop.reset()
+            return times
+
+        for case in ((0, 1.0), (1000, 0.1), (1e6, 0.05), (1.7e9, 1 / 3)):
+            plain = schedule(lambda clock, call: LoopingCall(call), *case)
+            found = schedule(lambda clock, call: repeating(clock, call, "the test"), *case)
+            assert_that(found, equal_to(plain), str(case))
+
+    def test_call_that_restarts_the_loop_leaves_one_timer(self):
+        def restart():
+            loop.stop()
+            loop.start(2.0, now=False)
+
+        loop = repeating(self.clock, restart, "the test")
+        loop.start(1.0)
+        assert_that([call.getTime() for call in self.clock.getDelayedCalls()], equal_to([1002]))
+        loop.stop()
+        loop.stop()  # harmless
