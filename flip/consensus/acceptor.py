@@ -7,6 +7,7 @@ A promise and an accepted proposal are durable before they are acknowledged.
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Protocol
 
 from twisted.python.failure import Failure
 
@@ -18,25 +19,38 @@ from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, Requ
 _log = Logger()
 
 
+class RevisionFormat(Protocol):
+    """What Paxos has to know about the encoded revisions, which are otherwise opaque to it."""
+
+    def number(self, document: bytes, /) -> int:
+        """Return the number of a revision."""
+
+    def follows(self, later: bytes, earlier: bytes, /) -> bool:
+        """Return whether the first of two revisions descends from the second."""
+
+    def same_file(self, before: bytes, after: bytes, /) -> bool:
+        """Return whether two revisions have the same file; `before` is empty if there is none."""
+
+    def base(self, state: AcceptorState, document: bytes, /) -> bytes:
+        """Return the `AcceptorState.base` to store together with a new revision."""
+
+
 class Acceptor:
     """Votes on proposals, and stores the committed revision.
 
     :param learnt: called with the number and bytes of each newly committed revision.
-    :param step: returns whether two revisions have the same file.
-    :param base: returns the `AcceptorState.base` to store together with a new revision.
     """
 
     def __init__(
         self,
         acceptor_store: AcceptorStore,
+        *,
+        revisions: RevisionFormat,
         learnt: Callable[[int, bytes], None],
-        step: Callable[[bytes, bytes], bool],
-        base: Callable[[AcceptorState, bytes], bytes],
     ) -> None:
         self._acceptor_store = acceptor_store
+        self._revisions = revisions
         self._learnt = learnt
-        self._step = step
-        self._base = base
 
     def exchange_revision(self, question: ConsensusRequest) -> ConsensusResponse:
         """Answer `RequestType.TELL`: adopt the sender's revision, or return a later one.
@@ -104,14 +118,15 @@ class Acceptor:
     def adopt(self, number: int, document: bytes) -> None:
         """Store a committed revision, and reset the acceptor state for the next one."""
         state = self._acceptor_store.state
+        same_file = self._revisions.same_file(state.document, document)
         written = self._acceptor_store.write(
             number=number,
             document=document,
-            former=state.former if self._step(state.document, document) else state.document,
+            former=state.former if same_file else state.document,
             promised=NO_BALLOT,
             accepted=None,
             proposal=b"",
-            base=self._base(state, document),
+            base=self._revisions.base(state, document),
             founders={id: one for id, one in state.founders.items() if one == state.disk},
         )
         written.addErrback(

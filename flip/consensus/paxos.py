@@ -3,28 +3,40 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Awaitable, Callable, Iterable
-from typing import Any
+from collections.abc import Awaitable, Iterable
+from typing import Any, Protocol
 
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IReactorTime
 
-from flip.consensus.acceptor import Acceptor
-from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
-from flip.consensus.proposer import Ask, Decision, Members, Outcome, Proposer, ignore_no_response
+from flip.consensus.acceptor import Acceptor, RevisionFormat
+from flip.consensus.acceptor_store import NO_BALLOT, AcceptorStore
+from flip.consensus.proposer import Ask, Members, Proposer, ignore_no_response
 from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType
 
-__all__ = ["Decision", "Members", "Outcome", "Paxos"]
 
-Annotate = Callable[[ConsensusRequest, ConsensusResponse], Awaitable[ConsensusResponse]]
+class PaxosNode(Protocol):
+    """The node on whose behalf `Paxos` proposes, votes and learns."""
+
+    def members(self, document: bytes, /) -> Members:
+        """Return the acceptors of the revision that follows the given one."""
+
+    def learnt(self, number: int, document: bytes, /) -> None:
+        """Handle a newly committed revision."""
+
+    def objections(self, document: bytes, /) -> Awaitable[tuple[str, ...]]:
+        """Return the reasons why this host cannot use a revision."""
+
+    async def annotate(
+        self, question: ConsensusRequest, answer: ConsensusResponse, /
+    ) -> ConsensusResponse:
+        """Add facts about this node to its response to TELL or EXAMINE."""
 
 
 class Paxos:
-    """Connects an `Acceptor` and a `Proposer`, which document most parameters, to the peers.
+    """Connects an `Acceptor` and a `Proposer` to the peers.
 
     :param ask: sends a request to a peer; fails if there is no response.
-    :param examine: returns the reasons why this host cannot use a revision.
-    :param annotate: adds facts about this node to its responses to TELL and EXAMINE.
     """
 
     def __init__(
@@ -34,25 +46,28 @@ class Paxos:
         clock: IReactorTime,
         rng: random.Random,
         acceptor_store: AcceptorStore,
+        *,
         ask: Ask,
-        members: Callable[[bytes], Members],
-        number: Callable[[bytes], int],
-        follows: Callable[[bytes, bytes], bool],
-        learnt: Callable[[int, bytes], None],
-        examine: Callable[[bytes], Awaitable[tuple[str, ...]]],
-        step: Callable[[bytes, bytes], bool] = lambda before, now: False,
-        annotate: Annotate | None = None,
-        base: Callable[[AcceptorState, bytes], bytes] = lambda state, document: state.base,
+        revisions: RevisionFormat,
+        node: PaxosNode,
     ) -> None:
         self._me = me
         self._acceptor_store = acceptor_store
         self._ask = ask
-        self._examine = examine
-        self._annotate = annotate
-        self._acceptor = acceptor = Acceptor(acceptor_store, learnt, step, base)
+        self._node = node
+        acceptor = Acceptor(acceptor_store, revisions=revisions, learnt=node.learnt)
         proposer = Proposer(
-            me, boot, clock, rng, acceptor_store, acceptor, self._ask_any, members, number, follows
+            me,
+            boot,
+            clock,
+            rng,
+            acceptor_store,
+            acceptor=acceptor,
+            ask=self._ask_any,
+            members=node.members,
+            revisions=revisions,
         )
+        self._acceptor = acceptor
         self.learn, self.adopt = acceptor.learn, acceptor.adopt
         self.decide, self.confirm = proposer.decide, proposer.confirm
 
@@ -69,7 +84,7 @@ class Paxos:
         if question.matter is RequestType.TELL:
             answer = self._acceptor.exchange_revision(question)
         elif question.matter is RequestType.EXAMINE:
-            complaints = await self._examine(question.document)
+            complaints = await self._node.objections(question.document)
             answer = self._acceptor.reply(question, complaints=complaints)
         else:
             try:
@@ -77,7 +92,7 @@ class Paxos:
             except OSError as error:
                 complaint = f"cannot write to its state directory ({error})"
                 return self._acceptor.reply(question, complaints=(complaint,))
-        return answer if self._annotate is None else await self._annotate(question, answer)
+        return await self._node.annotate(question, answer)
 
     async def fetch(self, member: str) -> None:
         """Adopt a peer's committed revision if it is later than this node's."""

@@ -14,8 +14,9 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
-from flip.consensus.acceptor import Acceptor
+from flip.consensus.acceptor import Acceptor, RevisionFormat
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorStore
+from flip.durations import backoff
 from flip.errors import FlipError
 from flip.log import Logger
 from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, RequestType
@@ -69,8 +70,6 @@ class Proposer:
 
     :param ask: sends a request to any acceptor, including the local one.
     :param members: returns the acceptors of the revision that follows the given one.
-    :param number: returns the number of a revision.
-    :param follows: returns whether the first of two revisions descends from the second.
     """
 
     def __init__(
@@ -80,11 +79,11 @@ class Proposer:
         clock: IReactorTime,
         rng: random.Random,
         acceptor_store: AcceptorStore,
+        *,
         acceptor: Acceptor,
         ask: Ask,
         members: Callable[[bytes], Members],
-        number: Callable[[bytes], int],
-        follows: Callable[[bytes, bytes], bool],
+        revisions: RevisionFormat,
     ) -> None:
         self._me = me
         self._boot = boot
@@ -94,8 +93,7 @@ class Proposer:
         self._acceptor = acceptor
         self._ask = ask
         self._members = members
-        self._number = number
-        self._follows = follows
+        self._revisions = revisions
         self._errors: dict[str, str] = {}  # the last error that each acceptor reported
         self._highest = 0  # the highest ballot number seen
 
@@ -123,7 +121,7 @@ class Proposer:
         while True:
             state = self._acceptor_store.state
             if mine is not None and state.number >= mine[0]:
-                if state.document == mine[1] or self._follows(state.document, mine[1]):
+                if state.document == mine[1] or self._revisions.follows(state.document, mine[1]):
                     return Decision(Outcome.DECIDED)
                 decision, mine = Decision(Outcome.UNCHANGED), None  # a different one was chosen
             if self._clock.seconds() - began >= LIMIT:
@@ -142,7 +140,7 @@ class Proposer:
                 answers = await self._broadcast(members, RequestType.ACCEPT, ballot, value)
                 self._note_missing(decision, members, answers)
                 if _is_quorum(answers, ballot, members) and self._is_at(state.document):
-                    self._acceptor.adopt(self._number(value), value)
+                    self._acceptor.adopt(self._revisions.number(value), value)
             if self._is_at(state.document):
                 await deferLater(self._clock, self._pause(attempt))
 
@@ -187,7 +185,7 @@ class Proposer:
         return Ballot(self._highest, self._boot, self._me)
 
     def _pause(self, attempt: int) -> float:
-        return self._rng.uniform(0.1, 1.0) * min(LONGEST_PAUSE, PAUSE * 2.0**attempt)
+        return self._rng.uniform(0.1, 1.0) * backoff(attempt, PAUSE, LONGEST_PAUSE)
 
 
 def _is_quorum(answers: Answers, ballot: Ballot, members: Members) -> bool:

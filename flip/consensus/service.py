@@ -16,7 +16,7 @@ from typing import Any
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
-from twisted.internet.task import LoopingCall, deferLater
+from twisted.internet.task import deferLater
 
 from flip.alarms import Alarm
 from flip.consensus import divergence
@@ -60,7 +60,7 @@ _log = Logger()
 
 
 class ConsensusService:
-    """Commits, learns and applies configuration revisions on one node.
+    """Commits, learns and applies configuration revisions on one node; a `PaxosNode`.
 
     :param warn: logs a warning and records it as an event of the given kind.
     :ivar acceptor_set: this node's view of the acceptors.
@@ -100,15 +100,9 @@ class ConsensusService:
             clock,
             rng,
             acceptor_store,
-            membership.sync.ask,
-            self._members,
-            lambda document: decode(document).number,
-            lambda later, earlier: digest(earlier) in decode(later).earlier,
-            self._learnt,
-            lambda document: host.examine(decode(document)),
-            lambda before, now: bool(before) and decode(before).file == decode(now).file,
-            self._annotate,
-            carried_over,
+            ask=membership.sync.ask,
+            revisions=_EncodedRevisions(),
+            node=self,
         )
         self.poll = paxos.poll
         self._applier = applier = RevisionApplier(
@@ -119,7 +113,7 @@ class ConsensusService:
         )
         self._fences = FenceWatch(acceptor_set, clock.seconds, paxos.poll)
         self.founders = Founders(acceptor_store, membership.roster, paxos.poll, self._own_answer)
-        self._loop: LoopingCall = repeating(clock, self._tick, "consensus maintenance")
+        self._loop = repeating(clock, self._tick, "consensus maintenance")
 
     def start(self) -> None:
         """Start answering consensus requests and running the periodic maintenance."""
@@ -132,8 +126,7 @@ class ConsensusService:
     def stop(self) -> None:
         """Stop answering consensus requests and running the periodic maintenance."""
         self._membership.sync.answers = None
-        if self._loop.running:
-            self._loop.stop()
+        self._loop.stop()
 
     @property
     def shared(self) -> Mapping[str, Any]:
@@ -154,7 +147,7 @@ class ConsensusService:
     @property
     def predecessor(self) -> bytes:
         """The base of the next change: the committed revision, or a forced reconfiguration."""
-        return self._members(self._acceptor_store.state.document).base
+        return self.members(self._acceptor_store.state.document).base
 
     @property
     def alarm(self) -> Alarm | None:
@@ -308,7 +301,8 @@ class ConsensusService:
             error = NoFirstRevision if final else CannotAgree
             raise error("; ".join(reasons) or "A concurrent change is in progress; try again.")
 
-    def _members(self, document: bytes) -> Members:
+    def members(self, document: bytes) -> Members:
+        """Return the acceptors of the revision that follows the given one."""
         return self.acceptor_set.deciding(document) if document else self._initial_members
 
     def _own_answer(self) -> ConsensusResponse:
@@ -335,9 +329,14 @@ class ConsensusService:
         if self._loop.running:
             self._host.reannounce()
 
-    async def _annotate(
+    async def objections(self, document: bytes) -> tuple[str, ...]:
+        """Return the reasons why this host cannot use a revision."""
+        return await self._host.examine(decode(document))
+
+    async def annotate(
         self, question: ConsensusRequest, answer: ConsensusResponse
     ) -> ConsensusResponse:
+        """Add facts about this node to its response to TELL or EXAMINE."""
         if question.matter is RequestType.EXAMINE and not answer.complaints:
             unservable, forecast = await self._host.foresee(decode(question.document))
             answer = replace(answer, unservable=unservable, forecast=forecast)
@@ -359,7 +358,8 @@ class ConsensusService:
             ended
         )
 
-    def _learnt(self, number: int, document: bytes) -> None:
+    def learnt(self, number: int, document: bytes) -> None:
+        """Start applying a newly committed revision, and report a divergence from it."""
         replaced, self._document = self._document, document
         if divergence.has_diverged(replaced, document):
             self.discarded = divergence.report(replaced, document)
@@ -428,6 +428,21 @@ class ConsensusService:
         wanted = await self._acceptor_store.in_thread(step)
         if not await self._applier.blockers(wanted):
             await self._propose(base, wanted)
+
+
+class _EncodedRevisions:
+    """The `RevisionFormat` of `flip.consensus.revision`."""
+
+    def number(self, document: bytes) -> int:
+        return decode(document).number
+
+    def follows(self, later: bytes, earlier: bytes) -> bool:
+        return digest(earlier) in decode(later).earlier
+
+    def same_file(self, before: bytes, after: bytes) -> bool:
+        return bool(before) and decode(before).file == decode(after).file
+
+    base = staticmethod(carried_over)
 
 
 class _Overtaken(Exception):

@@ -8,6 +8,7 @@ from typing import Protocol
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.config.values import ConfigSource
 from flip.membership.dissemination import SMALL
 from flip.membership.health import Health
 from flip.membership.quorum import QuorumTracker
@@ -28,53 +29,56 @@ class Digests(Protocol):
         """The time since which each diverged peer's packets have carried a different digest."""
 
 
+class StateExchanges(Protocol):
+    """The progress of the state exchanges that this node has started."""
+
+    @property
+    def errors(self) -> Collection[str]:
+        """The peers whose last exchange failed."""
+
+    @property
+    def busy(self) -> bool:
+        """True while an exchange is in progress."""
+
+
 class AntiEntropy:
     """Starts rate-limited state exchanges where gossip alone does not converge.
 
+    A peer is overdue if its digest still differs in a reply to a request sent two gossip intervals
+    after it first differed. A failed or ineffective exchange is retried after one interval.
+
     :param health: the local health multiplier lengthens the pause between attempts.
-    :param interval: the gossip interval, in seconds. A peer is overdue if its digest still differs
-        in a reply to a request sent two intervals after it first differed. A failed or ineffective
-        exchange is retried after one interval.
     :param begin: starts an exchange with a peer, unless one is in progress.
-    :param failing: returns the peers whose last exchange failed.
-    :param busy: returns whether an exchange is in progress. In a large cluster, exchanges then
-        follow one another, so that they slow down when the nodes do.
     :param probe: probes peers outside the rotation.
     """
 
     def __init__(
         self,
+        config: ConfigSource,
         clock: IReactorTime,
         rng: random.Random,
         roster: Roster,
         quorum_tracker: QuorumTracker,
         health: Health,
-        digests: Digests,
-        interval: float,
-        begin: Callable[[str], None],
         *,
-        failing: Callable[[], Collection[str]],
-        busy: Callable[[], bool] = lambda: False,
-        probe: Callable[[Iterable[str]], None] = lambda peers: None,
+        digests: Digests,
+        exchanges: StateExchanges,
+        begin: Callable[[str], None],
+        probe: Callable[[Iterable[str]], None],
     ) -> None:
+        self._config = config
         self._clock = clock
         self._rng = rng
         self._roster = roster
         self._quorum_tracker = quorum_tracker
         self._health = health
         self._digests = digests
-        self._interval = interval
+        self._exchanges = exchanges
         self._begin = begin
-        self._failing = failing
-        self._busy = busy
         self._probe = probe
         self._tried: dict[str, float] = {}
         self._asked = self._began = float("-inf")
         self._fetches: dict[str, tuple[tuple[int, int], float]] = {}
-
-    def switch(self, interval: float) -> None:
-        """Apply a new gossip interval."""
-        self._interval = interval
 
     def acked(self, peer: str) -> None:
         """Handle an ack from `peer`, which may be needed for the initial sync with a quorum."""
@@ -89,14 +93,18 @@ class AntiEntropy:
     def start_due(self) -> None:
         """Start the exchanges that are due: for divergence, lost quorum, retries and claims."""
         if self._quorum_tracker.ready and not (
-            self._digests.differing or self._failing() or self._roster.unread
+            self._digests.differing or self._exchanges.errors or self._roster.unread
         ):
             return
         if self._large:
-            if self._busy() and self._now - self._began < self._pause:
+            # Exchanges follow one another, so that they slow down when the nodes do.
+            if self._exchanges.busy and self._now - self._began < self._pause:
                 return
             self._continue_initial_sync()
-        replies, patience = self._quorum_tracker.last_direct_reply, 2 * self._interval
+        replies, patience = (
+            self._quorum_tracker.last_direct_reply,
+            2 * self._config.current.gossip_interval,
+        )
         overdue = [
             (since, peer)
             for peer, since in self._digests.differing.items()
@@ -113,7 +121,7 @@ class AntiEntropy:
             if self._roster.others:  # a single-node cluster has no quorum after leaving
                 self._begin(self._rng.choice(self._roster.others))
         # Retry failed peers, so that the error clears once an operator has unblocked TCP.
-        for peer in list(self._failing()):
+        for peer in list(self._exchanges.errors):
             if self._quorum_tracker.reachable.get(peer) and self._may_try(peer, RECHECK):
                 self._try(peer)
         for member in self._roster.unread:
@@ -141,7 +149,7 @@ class AntiEntropy:
             return
         stamp, since = self._fetches.get(member.id, (None, 0.0))
         if stamp == member.record.stamp:
-            if self._now - since < self._interval:
+            if self._now - since < self._config.current.gossip_interval:
                 return
             source = member.id  # the peer asked earlier did not have this record's claims
         peer = self._first_reachable(source, member.id)
@@ -163,7 +171,7 @@ class AntiEntropy:
     @property
     def _pause(self) -> float:
         """Seconds between attempts, scaled by the local health multiplier."""
-        return self._interval * self._health.multiplier
+        return self._config.current.gossip_interval * self._health.multiplier
 
     def _try(self, peer: str) -> None:
         if self._may_try(peer):

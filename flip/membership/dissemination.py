@@ -18,10 +18,11 @@ from collections.abc import Callable, Iterator
 from itertools import chain
 
 from msgspec.structs import replace
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.membership.member import OUTSIDERS
 from flip.membership.roster import Change, Roster
+from flip.timers import Timers
 from flip.wire.claims import deflated
 from flip.wire.messages import Update, encode
 
@@ -186,7 +187,7 @@ class GossipBatcher:
         self._backoff = backoff
         self._concerned: set[str] = set()
         self._last = float("-inf")
-        self._next: IDelayedCall | None = None
+        self._timers = Timers(clock)
 
     def soon(self, concerned: frozenset[str], *, relayed: bool = False) -> None:
         """Schedule a push to the `concerned` members and a few random peers.
@@ -200,19 +201,15 @@ class GossipBatcher:
         if len(self._roster.others) > SMALL:
             pause = max(pause, self._backoff())
         wait = max(0.0, self._last + pause - self._clock.seconds())
-        if self._next is None:
-            self._next = self._clock.callLater(wait, self._push)
-        elif self._next.getTime() - self._clock.seconds() > wait:
-            self._next.reset(wait)
+        due = self._timers.deadline(self._push)
+        if due is None or due - self._clock.seconds() > wait:
+            self._timers.start(wait, self._push)
 
     def stop(self) -> None:
         """Cancel the pending push."""
-        if self._next is not None:
-            self._next.cancel()
-            self._next = None
+        self._timers.clear()
 
     def _push(self) -> None:
-        self._next = None
         self._last = self._clock.seconds()
         others = self._roster.others
         chosen = set(others)

@@ -12,12 +12,13 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from twisted.internet.defer import Deferred, succeed
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.membership.datagram import GossipProtocol
 from flip.membership.probe import TRIES, Probe
 from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Roster
+from flip.timers import Timers
 from flip.wire.messages import Ack, Gossip, Nack, Ping, PingReq
 
 # Limit of concurrent indirect probes for one requester, which has four indirect tries per probe and
@@ -40,7 +41,6 @@ class _IndirectProbe:
     nonce: int
     target: str
     sent: float
-    timer: IDelayedCall
 
 
 class Exchange:
@@ -81,6 +81,7 @@ class Exchange:
         self._heard_from = heard_from
         self._acked = acked
         self._pinged = pinged
+        self._timers = Timers(clock)
         self._challenges: dict[str, int] = {}
         self._consulted: set[Probe] = set()
         self._requests: dict[int, _Request] = {}
@@ -142,7 +143,6 @@ class Exchange:
             ping.stop()
         for nonce, indirect in list(self._indirect_probes.items()):
             if indirect.client not in self._roster or indirect.target not in self._roster:
-                indirect.timer.cancel()
                 self._end_indirect(nonce)
 
     def stop(self) -> None:
@@ -150,8 +150,7 @@ class Exchange:
         for ping in list(self._consulted):
             ping.stop()
         self._requests.clear()
-        for indirect in self._indirect_probes.values():
-            indirect.timer.cancel()
+        self._timers.clear()
         self._indirect_probes.clear()
         self._indirect_counts.clear()
 
@@ -210,9 +209,9 @@ class Exchange:
             return
         nonce = self._rng.getrandbits(63)
         self._indirect_counts[sender] += 1
-        timer = self._clock.callLater(self._timeout / TRIES, self._send_nack, nonce)
+        self._timers.start(self._timeout / TRIES, self._send_nack, nonce)
         self._indirect_probes[nonce] = _IndirectProbe(
-            sender, request.nonce, request.target, self._clock.seconds(), timer
+            sender, request.nonce, request.target, self._clock.seconds()
         )
         self._ping(request.target, nonce)
         self._asked_about(request.target)
@@ -220,14 +219,15 @@ class Exchange:
     def _send_nack(self, nonce: int) -> None:
         """Send a nack because the target has not responded yet, and keep waiting for its ack."""
         indirect = self._indirect_probes[nonce]
-        indirect.timer = self._clock.callLater(self._timeout, self._end_indirect, nonce)
+        self._timers.start(self._timeout, self._end_indirect, nonce)
         self._protocol.nack(indirect.client, indirect.nonce)
 
     def _relay_ack(self, indirect: _IndirectProbe, ack: Ack) -> None:
-        indirect.timer.cancel()
         self._end_indirect(ack.nonce)
         self._quorum_tracker.acked(indirect.target, indirect.sent)
         self._protocol.ack(indirect.client, indirect.nonce, indirect.target, ack.target_incarnation)
 
     def _end_indirect(self, nonce: int) -> None:
+        self._timers.cancel(self._send_nack, nonce)
+        self._timers.cancel(self._end_indirect, nonce)
         self._indirect_counts[self._indirect_probes.pop(nonce).client] -= 1

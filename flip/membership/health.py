@@ -13,7 +13,7 @@ from collections.abc import Callable
 from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config
-from flip.durations import Durations
+from flip.durations import Durations, backoff
 from flip.log import Logger
 from flip.membership.repeat import repeating
 
@@ -68,7 +68,7 @@ class Health:
         """Record that the event loop was stalled for up to `stall` seconds."""
         now = self._seconds()
         if now - self._late < 2 * self._calm:
-            self._calm = min(LONGEST_CALM, 2 * self._calm)
+            self._calm = backoff(1, self._calm, LONGEST_CALM)
         else:
             self._calm = CALM
         self._late = now
@@ -125,8 +125,7 @@ class LagMonitor:
 
     def stop(self) -> None:
         """Stop the timer."""
-        if self._loop.running:
-            self._loop.stop()
+        self._loop.stop()
 
     def check(self) -> None:
         """Check for a stall now, because after one the socket may be read before the next tick."""

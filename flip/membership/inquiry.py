@@ -18,13 +18,13 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.error import ConnectError
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
-from twisted.internet.protocol import ClientCreator, connectionDone
-from twisted.python.failure import Failure
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.protocol import ClientCreator
 
 from flip.errors import RevokedKeyPacket, SyncFailed, UnknownSender, WireError
+from flip.membership.datagram import Address
 from flip.membership.port import MarkingConnector
-from flip.membership.sync import LAST, Address, SyncProtocol
+from flip.membership.sync import LAST, SyncProtocol
 from flip.wire.messages import (
     Ballot,
     ConsensusRequest,
@@ -123,7 +123,6 @@ class _Inquiry(SyncProtocol):
     def __init__(self, clock: IReactorTime, seal: Seal, pause: float) -> None:
         super().__init__(clock, seal)
         self._pause = pause
-        self._rest: IDelayedCall | None = None
         self._complete = self._replied = False
 
     @property
@@ -134,18 +133,12 @@ class _Inquiry(SyncProtocol):
     def sendString(self, string: bytes) -> None:
         """Send all of a frame but its last byte."""
         self._write(struct.pack(self.structFormat, len(string)) + string[:-1])
-        self._rest = self._clock.callLater(self._pause, self._finish, string[-1:])
+        self._timers.start(self._pause, self._finish, string[-1:])
 
     def dataReceived(self, data: bytes) -> None:
         """Note that the peer has replied, and parse the reply."""
         self._replied = True
         super().dataReceived(data)
-
-    def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """Discard the last byte if it has not been sent."""
-        if self._rest is not None and self._rest.active():
-            self._rest.cancel()
-        super().connectionLost(reason)
 
     def _finish(self, last: bytes) -> None:
         self._complete = True

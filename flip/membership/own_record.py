@@ -8,7 +8,6 @@ would outbid each other forever, so the one that started later must exit.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any
 
 import msgspec
 
@@ -76,27 +75,20 @@ class OwnRecord:
         concerns: frozenset[str] = frozenset(),
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed."""
-        changes: dict[str, Any] = {}
-        if status is not None:
-            changes["status"] = status
-        if ineligible is not None:
-            changes["ineligible"] = ineligible
-        if standings is not None:
-            changes["standings"] = standings
-        if revision is not None:
-            changes["revision"] = revision
-        if restart is not None:
-            changes["restart"] = int(restart)
-        if impairments is not None:
-            changes["impairments"] = impairments
+        given = {
+            "status": status,
+            "ineligible": ineligible,
+            "standings": standings,
+            "revision": revision,
+            "restart": None if restart is None else int(restart),
+            "impairments": impairments,
+        }
+        changes = {name: value for name, value in given.items() if value is not None}
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding
             self.claims = claims
             self._body = encode_claims(claims, self._data)
             changes["claims_hash"] = claims_hash(self._body)
-        amended = msgspec.structs.replace(self.record, **changes)
-        if amended != self.record:
-            self.record = msgspec.structs.replace(amended, version=self.record.version + 1)
-            self._declare(concerns)
+        self._publish(concerns, **changes)
 
     def switch(
         self, data: Mapping[str, tuple[str, ...]], config_digest: bytes, config_version: int
@@ -104,15 +96,18 @@ class OwnRecord:
         """Publish a new active configuration, with the claims re-encoded for its data points."""
         self._data = data
         self._body = encode_claims(self.claims, data)
-        amended = msgspec.structs.replace(
-            self.record,
+        self._publish(
+            frozenset(),
             config_digest=config_digest,
             config_version=config_version,
             claims_hash=claims_hash(self._body),
         )
+
+    def _publish(self, concerns: frozenset[str], **changes: object) -> None:
+        amended = msgspec.structs.replace(self.record, **changes)
         if amended != self.record:
             self.record = msgspec.structs.replace(amended, version=self.record.version + 1)
-            self._declare(frozenset())
+            self._declare(concerns)
 
     def _declare(self, concerns: frozenset[str]) -> None:
         self._roster.merge((Update(self.record.member, self.record, self._body),), self._roster.me)

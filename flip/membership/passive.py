@@ -47,6 +47,7 @@ class PassiveMonitor:
         self._challenge: tuple[str, int] | None = None
         self._sent = 0.0  # when the challenge was sent
         self._jitter = 0.0
+        # Not `Timers`, whose bookkeeping would add to the cost of every ack of an idle node.
         self._timer: IDelayedCall | None = None
 
     def pinged(self, peer: str, response: int, interval: float, timeout: float) -> int:

@@ -13,7 +13,7 @@ from typing import Any
 from twisted.internet import tcp
 from twisted.internet.defer import gatherResults, maybeDeferred
 from twisted.internet.error import CannotListenError, ConnectionDone
-from twisted.internet.interfaces import IDelayedCall, IListeningPort, IReactorFDSet
+from twisted.internet.interfaces import IListeningPort, IReactorFDSet
 from twisted.internet.protocol import DatagramProtocol, Factory
 from twisted.internet.udp import Port
 from twisted.python.failure import Failure
@@ -21,6 +21,7 @@ from twisted.python.failure import Failure
 from flip.config import Config
 from flip.errors import CannotListen
 from flip.log import Logger
+from flip.timers import Timers
 
 LARGEST = 8192  # bytes; `max_packet` cannot be set higher
 BURST = 512  # datagrams read from the socket at once; a burst of junk costs 2 ms
@@ -54,7 +55,7 @@ class GossipPort(Port):
         self._seconds = self.reactor.seconds  # type: ignore[attr-defined]
         self._waiting: deque[tuple[float, tuple[bytes, Any]]] = deque()  # with the time of reading
         self._backlog_since = math.inf
-        self._rest: IDelayedCall | None = None
+        self._timers = Timers(self.reactor)  # type: ignore[arg-type]
 
     def startListening(self) -> None:
         """Open the socket with a large receive buffer and CS6 marking, where the host allows."""
@@ -89,8 +90,8 @@ class GossipPort(Port):
                 now = self._seconds()
         finally:
             self._backlog_since = min(self._backlog_since, began) if waiting else math.inf
-            if waiting and self._rest is None:
-                self._rest = self.reactor.callLater(0, self._resume)  # type: ignore[attr-defined]
+            if waiting:
+                self._timers.ensure(0, self.doRead)
 
     def _receive(self, count: int, now: float) -> None:
         """Move up to `count` datagrams from the socket to the queue, which keeps the newest."""
@@ -108,10 +109,6 @@ class GossipPort(Port):
         except OSError as error:
             self.protocol.receive_failed(error)
 
-    def _resume(self) -> None:
-        self._rest = None
-        self.doRead()
-
     def connectionLost(self, reason: Failure | None = None) -> None:
         """Close the port, unless the reactor mistook a pending socket error for a disconnect.
 
@@ -121,9 +118,7 @@ class GossipPort(Port):
             self.startReading()
             self.doRead()
         else:
-            if self._rest is not None:
-                self._rest.cancel()
-                self._rest = None
+            self._timers.clear()
             self._waiting.clear()
             super().connectionLost(reason)
 

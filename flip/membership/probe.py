@@ -78,6 +78,7 @@ class Probe:
         self._overdue = overdue
         self._alert = alert
         self.once = once
+        # Not `Timers`, whose bookkeeping would add to the cost of every ping of an idle node.
         self._timer: IDelayedCall | None = None
 
     @property

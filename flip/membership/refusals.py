@@ -119,8 +119,7 @@ class Refusals:
     def stop(self) -> None:
         """Abort all inquiries."""
         self._running = False
-        if self._loop.running:
-            self._loop.stop()
+        self._loop.stop()
         for inquiry in list(self._pending):
             inquiry.cancel()
 
@@ -130,8 +129,7 @@ class Refusals:
         for known in (self._reactions, self._asked, self._known):
             for peer in known.keys() - config.servers.keys():
                 del known[peer]
-        if self._loop.running:
-            self._loop.stop()
+        self._loop.stop()
         self._watch()
 
     def ready(self) -> None:
@@ -183,7 +181,7 @@ class Refusals:
                 self._record(peer, None)
             elif peer not in self._reactions or self._asked[peer] <= overdue:
                 self._ask(peer)
-        if self._loop.running and not (self._may_need_witness or self._reactions):
+        if not (self._may_need_witness or self._reactions):
             self._loop.stop()
 
     def _ask(self, peer: str) -> None:

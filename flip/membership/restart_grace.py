@@ -5,9 +5,10 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.membership.roster import Change, State
+from flip.timers import Timers
 from flip.wire.messages import RestartState, Status
 
 
@@ -28,12 +29,11 @@ class RestartGrace:
         self._clock = clock
         self._duration = duration
         self._changed = changed
-        self._timers: dict[str, IDelayedCall] = {}
+        self._timers = Timers(clock)
         self._returning: dict[str, tuple[int, float]] = {}  # the run that ends, and the deadline
-        self._stopped = False
 
     def __contains__(self, member: str) -> bool:
-        return member in self._timers
+        return self._timers.pending(self._changed, member)
 
     def restarts(self, member: str) -> bool:
         """Return whether a member is exempt, or is back within its grace period but not active.
@@ -46,30 +46,21 @@ class RestartGrace:
     def learn(self, change: Change) -> None:
         """Apply a change of a peer's record or state."""
         member, record, before = change.member, change.record, change.record_before
-        if self._stopped or record is None:
+        if self._timers.stopped or record is None:
             return
         if record.restart != RestartState.RESTARTING or change.state is not State.ALIVE:
             boot, _ = self._returning.get(member, (record.boot, 0.0))
             if record.boot == boot or record.status != Status.JOINING:
                 self._returning.pop(member, None)
-            self._end(member)
+            if member in self:
+                self._timers.cancel(self._changed, member)
+                self._changed(member)
         elif before is None or before.stamp != record.stamp:
-            if member in self._timers:
-                self._timers[member].cancel()
-            self._timers[member] = self._clock.callLater(self._duration(), self._end, member)
-            self._returning[member] = record.boot, self._timers[member].getTime()
+            duration = self._duration()
+            self._timers.start(duration, self._changed, member)
+            self._returning[member] = record.boot, self._clock.seconds() + duration
             self._changed(member)
 
     def stop(self) -> None:
         """Cancel all timers."""
-        self._stopped = True
-        for timer in self._timers.values():
-            timer.cancel()
-        self._timers.clear()
-
-    def _end(self, member: str) -> None:
-        timer = self._timers.pop(member, None)
-        if timer is not None:
-            if timer.active():
-                timer.cancel()
-            self._changed(member)
+        self._timers.stop()

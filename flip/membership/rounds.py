@@ -11,10 +11,11 @@ import math
 import random
 from collections.abc import Callable, Sequence
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.membership.repeat import repeating
 from flip.membership.roster import Change, Roster
+from flip.timers import Timers
 
 JITTER = 0.1  # of the distance between two nodes' rounds
 
@@ -76,7 +77,7 @@ class RoundTimer:
         self._roster = roster
         self._shifted = shifted
         self._loop = repeating(clock, step, "the probe rotation")
-        self._restart: IDelayedCall | None = None
+        self._timers = Timers(clock)
         self._last_ping = -math.inf
         self._form_ring()
         roster.subscribe(self._changed)
@@ -101,19 +102,14 @@ class RoundTimer:
 
     def stop(self) -> None:
         """Begin no further round."""
-        if self._restart is not None:
-            self._restart.cancel()
-            self._restart = None
-        if self.running:
-            self._loop.stop()
+        self._timers.clear()
+        self._loop.stop()
 
     def restart_in(self, seconds: float) -> None:
         """Begin a round after `seconds`, and count the intervals from there."""
-        if self._restart is None:
-            self._restart = self._clock.callLater(seconds, self._begin_now)
+        self._timers.ensure(seconds, self._begin_now)
 
     def _begin_now(self) -> None:
-        self._restart = None
         self.stop()
         self._shifted()
         self._loop.start(self.interval)

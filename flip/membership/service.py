@@ -14,6 +14,7 @@ from twisted.application.service import Service
 from twisted.internet.defer import Deferred, maybeDeferred
 
 from flip.config import Config
+from flip.config.values import ConfigHolder
 from flip.log import Logger
 from flip.membership.anti_entropy import AntiEntropy
 from flip.membership.confirmations import Confirmations
@@ -65,6 +66,7 @@ class Membership(Service):
         echo: Echo | None = None,
     ) -> None:
         self.config = config
+        self._active = ConfigHolder(config)
         self._reactor = reactor
         self._rng = rng
         self._raised = raised
@@ -128,16 +130,15 @@ class Membership(Service):
         self.sync.yields = self.refusals.yields_to
         self._listening = NodeSockets(reactor, self.protocol, self.sync)
         self._anti_entropy = AntiEntropy(
+            self._active,
             reactor,
             rng,
             self.roster,
             self.quorum_tracker,
             self.health,
-            self.protocol,
-            config.gossip_interval,
-            self._exchange_states,
-            failing=lambda: self.sync.errors,
-            busy=lambda: self.sync.busy,
+            digests=self.protocol,
+            exchanges=self.sync,
+            begin=self._exchange_states,
             probe=self.detector.probe_soon,
         )
         self.push = GossipBatcher(reactor, rng, self.roster, self.protocol.gossip, self.backoff)
@@ -162,7 +163,7 @@ class Membership(Service):
             self.roster,
             record,
             _data(config),
-            published=self._push,
+            published=self.push_soon,
             raised=self._own_raised,
             duplicate_found=self._duplicate_found,
         )
@@ -269,7 +270,7 @@ class Membership(Service):
             timeout=config.ping_timeout,
             ask_witness=witness.ask if witness else None,
         )
-        self._anti_entropy.switch(config.gossip_interval)
+        self._active.current = config
         self.lag_monitor.switch(lag_period(config))
 
     def switched(self) -> None:
@@ -336,9 +337,10 @@ class Membership(Service):
         self.confirmations.confirm(ids)
         self.judge()
 
-    def push_soon(self, concerned: frozenset[str]) -> None:
+    def push_soon(self, concerned: frozenset[str], *, relayed: bool = False) -> None:
         """Push queued updates to `concerned` and a few random peers, ahead of the next probe."""
-        self._push(concerned)
+        if self.running:
+            self.push.soon(concerned, relayed=relayed)
 
     def consult(self, member: str) -> Deferred[object]:
         """Wait until `member` has this node's current record; see `Exchange.consult`."""
@@ -409,13 +411,10 @@ class Membership(Service):
             # Only the suspect can refute a vote, but relaying hundreds to it would flood it.
             relayed = change.source != self.roster.me
             notify_suspect = bool(change.new_votes) and (moved or not relayed)
-            self._push(frozenset((change.member,) if notify_suspect else ()), relayed=relayed)
+            concerned = frozenset((change.member,) if notify_suspect else ())
+            self.push_soon(concerned, relayed=relayed)
         if moved:
             self.judge()
-
-    def _push(self, concerned: frozenset[str], *, relayed: bool = False) -> None:
-        if self.running:
-            self.push.soon(concerned, relayed=relayed)
 
     def _own_raised(self, incarnation: int, voters: frozenset[str]) -> None:
         self._raised(incarnation)

@@ -30,8 +30,10 @@ from flip.errors import (
     WireError,
 )
 from flip.log import Logger
+from flip.membership.datagram import Address
 from flip.membership.port import MarkingConnector, mark
 from flip.membership.roster import Roster
+from flip.timers import Timers
 from flip.wire.messages import (
     ConsensusRequest,
     ConsensusResponse,
@@ -47,7 +49,6 @@ from flip.wire.seal import Seal, Transport
 
 CONNECTIONS = 32  # concurrent inbound connections; each buffers at most one unauthenticated frame
 
-Address = tuple[str, int]
 CHUNK = 60_000  # bytes
 SHARE = 30  # members merged per event-loop iteration; about 5 ms of CPU
 LARGEST = 16 * 1024 * 1024  # maximum bytes of one message from an authenticated peer
@@ -323,7 +324,7 @@ class SyncProtocol(Int32StringReceiver):
     def __init__(self, clock: IReactorTime, seal: Seal) -> None:
         self.message: Deferred[tuple[str, SyncMessage]] = Deferred(lambda _: self.abort())
         self.ended: Deferred[None] = Deferred()
-        self._clock = clock
+        self._timers = Timers(clock)
         self._seal = seal
         self.peer: tuple[str, int] | None = None
         self._key = b""  # the key that decrypted the incoming message
@@ -331,15 +332,14 @@ class SyncProtocol(Int32StringReceiver):
 
     def connectionMade(self) -> None:
         """Start the exchange's time limit, and mark the socket CS6."""
-        self._limit = self._clock.callLater(TIME_LIMIT, self._time_out)
+        self._timers.start(TIME_LIMIT, self._time_out)
         handle = getattr(self.transport, "getHandle", lambda: None)()
         if isinstance(handle, socket.socket):  # simulated networks have no socket
             mark(handle)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Fail `message` if it is still pending, and fire `ended`."""
-        if self._limit.active():
-            self._limit.cancel()
+        self._timers.clear()
         self._fail(SyncFailed(f"({reason.getErrorMessage()})"))
         self.ended.callback(None)
 

@@ -18,9 +18,10 @@ import random
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.membership.repeat import repeating
+from flip.timers import Timers
 
 FIRST = 5
 RATE = 200  # probes per second, so that a hundred simultaneous failures cause no storm
@@ -102,7 +103,7 @@ class ProbeRateLimiter:
         self._tokens = float(BURST)
         self._counted = self._slowed = clock.seconds()
         self._least = float(RATE)  # the rate just after the last slowdown
-        self._resumption: IDelayedCall | None = None
+        self._timers = Timers(clock)
 
     @property
     def rate(self) -> float:
@@ -136,9 +137,7 @@ class ProbeRateLimiter:
     def stop(self) -> None:
         """Clear the queue."""
         self._queue.clear()
-        if self._resumption is not None:
-            self._resumption.cancel()
-            self._resumption = None
+        self._timers.clear()
 
     def _count(self) -> None:
         now = self._clock.seconds()
@@ -152,14 +151,8 @@ class ProbeRateLimiter:
             self._tokens -= 1
             if not self._start(member):
                 self._tokens += 1
-        if self._queue and self._resumption is None:
-            self._resumption = self._clock.callLater(
-                max(BURST / RATE / 2, 1 / self.rate), self._resume
-            )
-
-    def _resume(self) -> None:
-        self._resumption = None
-        self._drain()
+        if self._queue:
+            self._timers.ensure(max(BURST / RATE / 2, 1 / self.rate), self._drain)
 
 
 class PeerSearch:
@@ -180,5 +173,4 @@ class PeerSearch:
 
     def stop(self) -> None:
         """Stop searching."""
-        if self._loop.running:
-            self._loop.stop()
+        self._loop.stop()

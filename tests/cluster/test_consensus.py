@@ -23,7 +23,7 @@ from flip.consensus import successors
 from flip.consensus import successors as default_owners
 from flip.consensus.acceptor_store import AGREEMENT, read
 from flip.consensus.founders import Founders
-from flip.consensus.paxos import Decision, Outcome
+from flip.consensus.proposer import Decision, Outcome
 from flip.consensus.revision import Revision, first, shared
 from flip.consensus.service import ConsensusService
 from flip.consensus.successors import with_file, with_new_seal, without_old_key

@@ -7,7 +7,7 @@ import copy
 from hamcrest import assert_that, contains_string, equal_to
 from twisted.internet.defer import Deferred
 
-from flip.consensus.paxos import Outcome
+from flip.consensus.proposer import Outcome
 from flip.consensus.revision import Revision
 from flip.errors import CannotAgree
 from flip.reconfiguration.reload import Reload

@@ -9,14 +9,16 @@ from typing import Any
 from zlib import crc32
 
 from hamcrest import assert_that, empty, equal_to, has_length
-from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.defer import Deferred, fail
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.consensus.acceptor_store import AcceptorStore, read
-from flip.consensus.paxos import Decision, Members, Outcome, Paxos
+from flip.consensus.paxos import Paxos
+from flip.consensus.proposer import Decision, Members, Outcome
 from flip.errors import SyncFailed
 from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, RequestType
+from tests.consensus.fakes import JsonRevisions
 from tests.samples import sampled
 
 TIMEOUT = 1.0  # seconds until a request fails
@@ -63,12 +65,9 @@ class Host:
             world.clock,
             rng,
             self.acceptor_store,
-            ask,
-            world.members,
-            lambda document: len(json.loads(document)["earlier"]),
-            lambda later, earlier: crc32(earlier) in json.loads(later)["earlier"],
-            world.learnt,
-            lambda document: succeed(()),
+            ask=ask,
+            revisions=JsonRevisions(),
+            node=world,
         )
 
     def name(self) -> str:
@@ -111,6 +110,12 @@ class World:
             self.violations.append(
                 f"two revisions {number}: {self.decided[number]!r}, {document!r}"
             )
+
+    async def objections(self, document):
+        return ()
+
+    async def annotate(self, question, answer):
+        return answer
 
     def ask(
         self, source: str, target: str, request: ConsensusRequest

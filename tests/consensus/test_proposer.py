@@ -12,6 +12,7 @@ from flip.consensus.acceptor_store import AcceptorState, AcceptorStore
 from flip.consensus.proposer import Members, Outcome, Proposer
 from flip.errors import SyncFailed
 from flip.wire.messages import Ballot
+from tests.consensus.fakes import NumberedRevisions
 
 
 class ProposerTests(SynchronousTestCase):
@@ -31,9 +32,8 @@ class ProposerTests(SynchronousTestCase):
         self.acceptors = {
             id: Acceptor(
                 acceptor_store,
-                lambda *news: self.learnt.append(news[1]),
-                lambda *_: False,
-                lambda *_: b"",
+                revisions=NumberedRevisions(),
+                learnt=lambda *news: self.learnt.append(news[1]),
             )
             for id, acceptor_store in self.stores.items()
         }
@@ -43,11 +43,10 @@ class ProposerTests(SynchronousTestCase):
             self.clock,
             random.Random(1),
             self.stores["a"],
-            self.acceptors["a"],
-            self.ask,
-            lambda document: Members({id: id for id in "abc"}, 2, document),
-            lambda document: int(document[:1]),
-            lambda later, earlier: False,
+            acceptor=self.acceptors["a"],
+            ask=self.ask,
+            members=lambda document: Members({id: id for id in "abc"}, 2, document),
+            revisions=NumberedRevisions(),
         )
 
     def ask(self, id, request):

@@ -12,6 +12,7 @@ from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Roster
 from flip.wire.claims import Phase
 from flip.wire.messages import Update
+from tests.configuration import config
 from tests.membership.samples import FIVE, ClockTestCase, record, roster, with_claims
 
 INTERVAL = 1.0
@@ -28,6 +29,14 @@ class FakeDigests:
         return peer in self.agreeing
 
 
+class FakeExchanges:
+    """The progress of the state exchanges."""
+
+    def __init__(self) -> None:
+        self.errors: set[str] = set()
+        self.busy = False
+
+
 class AntiEntropyTestCase(ClockTestCase):
     """Node a among `servers`."""
 
@@ -38,8 +47,7 @@ class AntiEntropyTestCase(ClockTestCase):
         self.digests = FakeDigests()
         self.begun: list[str] = []
         self.probed: list[str] = []
-        self.busy = False
-        self.failing: set[str] = set()
+        self.exchanges = FakeExchanges()
         self.anti_entropy = self.build(roster(servers=self.servers))
 
     def build(self, members: Roster) -> AntiEntropy:
@@ -48,16 +56,15 @@ class AntiEntropyTestCase(ClockTestCase):
         self.quorum_tracker = QuorumTracker(members, 1.5, self.clock.seconds)
         self.health = Health(self.clock.seconds)
         return AntiEntropy(
+            config(gossip_interval=INTERVAL),
             self.clock,
             random.Random(1),
             members,
             self.quorum_tracker,
             self.health,
-            self.digests,
-            INTERVAL,
-            self.begun.append,
-            failing=lambda: self.failing,
-            busy=lambda: self.busy,
+            digests=self.digests,
+            exchanges=self.exchanges,
+            begin=self.begun.append,
             probe=self.probed.extend,
         )
 
@@ -92,7 +99,7 @@ class LargeClusterTests(AntiEntropyTestCase):
     def test_running_exchange_postpones_the_next(self):
         self.gain_quorum()
         self.anti_entropy.start_due()
-        self.busy = True
+        self.exchanges.busy = True
         self.clock.advance(INTERVAL / 2)
         self.anti_entropy.start_due()
         assert_that(self.begun, has_length(1))
@@ -124,7 +131,7 @@ class AntiEntropyTests(AntiEntropyTestCase):
 
     def test_failed_sync_is_retried_while_the_peer_is_reachable(self) -> None:
         self.gain_quorum()
-        self.failing.add("b")
+        self.exchanges.errors.add("b")
         for _ in range(6):
             self.anti_entropy.start_due()
             self.clock.advance(RECHECK / 2)
@@ -254,3 +261,18 @@ class AntiEntropyTests(AntiEntropyTestCase):
         self.roster.merge((Update("a", record("a", claims_hash=b"whatever")),), "c")
         self.anti_entropy.start_due()
         assert_that(self.begun, empty())
+
+
+class ReleasedConstructorTests(AntiEntropyTestCase):
+    def test_interval_can_be_given_and_switched(self):
+        parts = self.roster, self.quorum_tracker, self.health, self.digests
+        released = AntiEntropy(
+            self.clock, random.Random(1), *parts, 5.0, self.begun.append, failing=set
+        )
+        released.start_due()
+        self.clock.advance(2)
+        released.start_due()
+        assert_that(self.begun, has_length(1))
+        released.switch(2.0)
+        released.start_due()
+        assert_that(self.begun, has_length(2))

@@ -3,8 +3,8 @@
 from twisted.internet.defer import Deferred
 
 from flip.kernel.interface import AddAddress
+from flip.membership import detector
 from flip.membership.quorum import QuorumTracker
-from flip.membership.restart_grace import RestartGrace
 from flip.membership.roster import Roster
 from flip.reconciler.shutdown import Shutdown
 from flip.simulation.faults import read, schedule_faults
@@ -46,7 +46,7 @@ class GraceTests(PlantedFaultCase):
 
     def test_grace_period_that_never_ends_is_a_violation(self):
         world = self.begin(system())
-        self.patch(RestartGrace, "_end", nothing)
+        self.patch(detector, "RESTART_GRACE", 3600.0)
         self.restart("flip1", 60)
         world.run(15)
         self.assert_violated(violation_of("MissedDown", "flip1 as alive"), world.run, 2)

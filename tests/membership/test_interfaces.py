@@ -1,0 +1,29 @@
+"""The fakes of the membership tests have the interfaces that they stand in for."""
+
+from twisted.internet.interfaces import ITransport
+from twisted.trial.unittest import SynchronousTestCase
+from zope.interface.verify import verifyObject
+
+from flip.membership.anti_entropy import Digests, StateExchanges
+from flip.membership.detector import ProbeTransport
+from flip.membership.witness import Echo
+from tests.interfaces import verify
+from tests.membership.test_anti_entropy import FakeDigests, FakeExchanges
+from tests.membership.test_detector import Network
+from tests.membership.test_frames import Wire
+from tests.membership.test_witness import FakeEcho
+
+
+class FakeTests(SynchronousTestCase):
+    def test_network_implements_probe_transport(self):
+        verify(Network(self), ProbeTransport)
+
+    def test_wire_implements_transport(self):
+        verifyObject(ITransport, Wire())
+
+    def test_digests_and_exchanges_serve_anti_entropy(self):
+        verify(FakeDigests(), Digests)
+        verify(FakeExchanges(), StateExchanges)
+
+    def test_echo_implements_echo(self):
+        verify(FakeEcho(), Echo)
