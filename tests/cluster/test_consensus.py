@@ -20,7 +20,6 @@ from twisted.internet.defer import Deferred, maybeDeferred
 
 from flip.config.values import ERA
 from flip.consensus import successors
-from flip.consensus import successors as default_owners
 from flip.consensus.acceptor_store import AGREEMENT, read
 from flip.consensus.founders import Founders
 from flip.consensus.proposer import Decision, Outcome
@@ -210,12 +209,14 @@ class LoopTests(ConsensusCase):
             finally:
                 in_thread.pop()
 
-        def at_home(before: Revision, now: Revision) -> dict[str, dict[str, str]]:
+        compute = successors.default_owners_after
+
+        def observed(before: Revision, now: Revision) -> dict[str, dict[str, str]]:
             found.add((bool(in_thread), len(now.members)))
-            return default_owners.at_home(before, now)
+            return compute(before, now)
 
         self.patch(daemon, "maybeDeferred", run_in_thread)
-        self.patch(successors, "at_home", at_home)
+        self.patch(successors, "default_owners_after", observed)
         world = self.running(larger(4, 8))
         self.expect_committed(world, self.apply(world, "n3", larger(3, 8)))
         world.run(15)
