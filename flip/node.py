@@ -312,9 +312,9 @@ class Node(OrderedService):
         voter = Voter(
             config,
             journal,
-            patience=config.ping_timeout,
+            timeout=config.ping_timeout,
             now=reactor.seconds(),
-            silent_until=hold_down.until,
+            hold_down_until=hold_down.until,
             barred=(lambda: False) if consensus is None else consensus.acceptor_set.has_lost_vote,
             unleased=lambda point: reconciler.former_holders.awaited(*point),
         )
@@ -421,7 +421,7 @@ class Node(OrderedService):
             await self._runner.end_all()
 
     def _maintain(self) -> None:
-        self.journal.tend()  # retries failed writes
+        self.journal.write_pending()  # retries failed writes
         self._alarms.publish()
 
     def _duplicate_id(self, younger: bool) -> None:

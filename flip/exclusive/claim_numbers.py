@@ -16,13 +16,13 @@ class ClaimNumberSource:
     """The generator of claim numbers for one run of this node.
 
     :param birth: the initial incarnation of this run.
-    :param risen: called with each generation jumped to, so that the next run starts above it.
+    :param on_raised: called with each generation jumped to, so that the next run starts above it.
     """
 
-    def __init__(self, birth: int, rng: random.Random, risen: Callable[[int], None]) -> None:
+    def __init__(self, birth: int, rng: random.Random, on_raised: Callable[[int], None]) -> None:
         self.last = ClaimNumber(birth, 0)
         self._rng = rng
-        self._risen = risen
+        self._on_raised = on_raised
 
     def follow(self, incarnation: int) -> None:
         """Raise the generation to this node's new incarnation, if that is higher.
@@ -52,4 +52,4 @@ class ClaimNumberSource:
             leap = self._rng.randrange(1, LEAP)
             generation = min(number.generation + leap, INCARNATIONS - 1)
             self.last = ClaimNumber(generation, 0)
-            self._risen(generation)
+            self._on_raised(generation)

@@ -6,18 +6,20 @@ E1 to E9 are defined in docs/internals/leases.md.
 
 from __future__ import annotations
 
+import math
 import random
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain, islice
 from typing import NamedTuple
 
+from flip.durations import backoff
 from flip.exclusive.claim_numbers import ClaimNumberSource
 from flip.exclusive.lease import NOTICE, LeaseTerms
 from flip.exclusive.renewal_batches import NEVER, Claims, RenewalBatch, RenewalBatches
 from flip.wire.messages import ClaimNumber, Numbered
 
-FEWEST_TRIES = 6  # requests to an unresponsive voter within `patience`
+FEWEST_TRIES = 6  # requests to an unresponsive voter within `timeout`
 EARLIER = 0.1  # fraction of the renewal interval; applied once for jitter and once for batching
 MOST_DOUBLINGS = 4  # limit of the exponential backoff after a claim fails to get a quorum
 
@@ -45,7 +47,7 @@ class Claimant:
     """This node's claims to the data points of one exclusive system.
 
     :param data: the system's data points.
-    :param patience: seconds after which a contested claim without a quorum is withdrawn (E6). An
+    :param timeout: seconds after which a contested claim without a quorum is withdrawn (E6). An
         uncontested claim is kept, because it is only waiting for a slow voter.
     """
 
@@ -56,46 +58,46 @@ class Claimant:
         numbers: ClaimNumberSource,
         rng: random.Random,
         *,
-        patience: float,
+        timeout: float,
     ) -> None:
         self.terms = terms
         self._numbers = numbers
         self._rng = rng
-        self._patience = patience
-        self._lots = RenewalBatches()
+        self._timeout = timeout
+        self._batches = RenewalBatches()
         self._begun: set[str] = set()  # `alive` was started, so only `down` ends these claims
         self._rivals: dict[str, float] = {}  # when each data point was last contested
         self._paused: dict[str, float] = {}  # backing off until the given time
         self._failures: dict[str, int] = {}
         self._data = frozenset(data)
-        self._left = set(data)  # possibly left by an earlier run; `down` has not run yet
-        self._questions: dict[int, _Request] = {}
+        self._leftovers = set(data)  # possibly left by an earlier run; `down` has not run yet
+        self._requests: dict[int, _Request] = {}
         self._fresh: dict[str, None] = {}  # claims not yet sent to any voter
         self._unanswered: dict[str, float] = {}  # per voter, time of the first unanswered request
 
-    def switch(self, terms: LeaseTerms, data: Iterable[str], patience: float) -> None:
+    def switch(self, terms: LeaseTerms, data: Iterable[str], timeout: float) -> None:
         """Apply a new configuration.
 
         Existing leases stay valid until their deadlines. If the terms change, grants from the
         remaining voters still count, and all voters are asked again at once. New data points are
         treated as possibly left active by an earlier run.
         """
-        self._patience = patience
-        self._left |= set(data) - self._data
+        self._timeout = timeout
+        self._leftovers |= set(data) - self._data
         self._data = frozenset(data)
         if terms == self.terms:
             return
         # A grant lasts for the lease that was requested. Shifting the send times by the difference
         # preserves each expiry under the new lease.
         earlier, self.terms = terms.lease - self.terms.lease, terms
-        for batch in self._lots:
+        for batch in self._batches:
             batch.granted = {
                 id: at - earlier for id, at in batch.granted.items() if id in terms.voters
             }
             batch.due.clear()
-        self._questions = {
+        self._requests = {
             nonce: replace(request, sent=request.sent - earlier)
-            for nonce, request in self._questions.items()
+            for nonce, request in self._requests.items()
         }
         self._unanswered = {id: at for id, at in self._unanswered.items() if id in terms.voters}
 
@@ -105,24 +107,24 @@ class Claimant:
         After a forced reconfiguration, old grants from the smaller voter set could form a quorum
         that does not intersect a quorum of the former set.
         """
-        for batch in self._lots:
+        for batch in self._batches:
             batch.granted.clear()
             batch.due.clear()
-        self._questions.clear()
+        self._requests.clear()
 
     @property
     def active(self) -> bool:
         """True if any claim is requested, held or backing off."""
-        return bool(self._lots or self._paused)
+        return bool(self._batches or self._paused)
 
     @property
     def count(self) -> int:
         """The number of current claims."""
-        return len(self._lots.of)
+        return len(self._batches.of)
 
     def pursue(self, datum: str) -> None:
         """Claim a data point until it is relinquished."""
-        if datum not in self._lots.of and datum not in self._paused:
+        if datum not in self._batches.of and datum not in self._paused:
             self._begin(datum)
 
     def begin(self, datum: str) -> None:
@@ -135,12 +137,12 @@ class Claimant:
         self._failures.pop(datum, None)
         self._rivals.pop(datum, None)
         self._begun.discard(datum)
-        number = self._lots.remove(datum)
+        number = self._batches.remove(datum)
         if number is not None:
-            self._left.discard(datum)
+            self._leftovers.discard(datum)
             return number
-        if datum in self._left:
-            self._left.discard(datum)
+        if datum in self._leftovers:
+            self._leftovers.discard(datum)
             return self._numbers.floor
         return None
 
@@ -149,22 +151,22 @@ class Claimant:
         for datum in [datum for datum, until in self._paused.items() if until <= now]:
             del self._paused[datum]
             self.pursue(datum)
-        self._lots.join(now, now - self.terms.permit)
+        self._batches.join(now, now - self.terms.permit)
         over = []
-        for batch in self._lots:
+        for batch in self._batches:
             if not batch.granted or _permits(batch, now):
                 batch.split = None
             elif batch.split is None:
                 batch.split = now
-            elif now - batch.split >= self._patience:
+            elif now - batch.split >= self._timeout:
                 over += [one for one in batch.claims.items() if self._blocks_rival(one[0], now)]
         for datum, _ in over:
             self._pause(datum, now)
-        self._forget_questions(now)
+        self._forget_requests(now)
         return over
 
     def _blocks_rival(self, datum: str, now: float) -> bool:
-        return datum not in self._begun and now - self._rivals.get(datum, NEVER) < self._patience
+        return datum not in self._begun and now - self._rivals.get(datum, NEVER) < self._timeout
 
     def fresh(self) -> list[Numbered]:
         """Return and clear the claims that have not been sent yet; every voter must get them."""
@@ -180,26 +182,26 @@ class Claimant:
         due = self._due(voter, now)
         if not due:
             return {}, []
-        if len(self._lots) == 1 and _permits(due[0], now) and self.is_mute(voter, now):
-            return self._lots.claims(due), []  # the cheapest way to detect the voter's return
+        if len(self._batches) == 1 and _permits(due[0], now) and self.is_unresponsive(voter, now):
+            return self._batches.claims(due), []  # the cheapest way to detect the voter's return
         oldest = now - self.terms.permit
-        granted = [batch for batch in self._lots if batch.granted.get(voter, NEVER) > oldest]
+        granted = [batch for batch in self._batches if batch.granted.get(voter, NEVER) > oldest]
         lacking = [batch for batch in due if batch.granted.get(voter, NEVER) <= oldest]
-        whole = self._lots.claims(granted) if len(lacking) < len(due) else {}
+        whole = self._batches.claims(granted) if len(lacking) < len(due) else {}
         return whole, self._most_urgent(voter, lacking, most, now)
 
     def by_name(self, voter: str, nonce: int, now: float, most: int) -> list[Numbered]:
         """Return up to `most` claims to request by name after a renewal's hash did not match."""
         request = self._request(voter, nonce)
-        batches = [] if request is None else self._lots.apart(request.claims)
+        batches = [] if request is None else self._batches.apart(request.claims)
         return self._most_urgent(voter, batches, most, now)
 
     def _due(self, voter: str, now: float) -> list[RenewalBatch]:
         """Return the batches that are due, plus those nearly due, so that they stay aligned."""
-        if all(batch.due.get(voter, now) > now for batch in self._lots):
+        if all(batch.due.get(voter, now) > now for batch in self._batches):
             return []
         soon = now + self.terms.renewal * EARLIER
-        return [batch for batch in self._lots if batch.due.get(voter, now) <= soon]
+        return [batch for batch in self._batches if batch.due.get(voter, now) <= soon]
 
     def _most_urgent(
         self, voter: str, batches: list[RenewalBatch], most: int, now: float
@@ -215,13 +217,13 @@ class Claimant:
 
     def asked(self, nonce: int, voter: str, claims: Claims, now: float) -> None:
         """Record that a request for `claims` is being sent, with a unique nonce (E2)."""
-        self._questions[nonce] = _Request(voter, now, claims)
+        self._requests[nonce] = _Request(voter, now, claims)
         self._unanswered.setdefault(voter, now)
-        for batch in self._lots.apart(claims):
-            batch.due[voter] = now + self._patience / FEWEST_TRIES
+        for batch in self._batches.apart(claims):
+            batch.due[voter] = now + self._timeout / FEWEST_TRIES
 
     def _request(self, voter: str, nonce: int) -> _Request | None:
-        request = self._questions.get(nonce)
+        request = self._requests.get(nonce)
         return request if request is not None and request.voter == voter else None
 
     def heard(self, voter: str, nonce: int) -> None:
@@ -229,16 +231,16 @@ class Claimant:
         if self._request(voter, nonce) is not None:
             self._unanswered.pop(voter, None)
 
-    def is_mute(self, voter: str, now: float) -> bool:
-        """Return whether a voter has been unresponsive for more than half of `patience`."""
-        return now - self._unanswered.get(voter, now) > self._patience / 2
+    def is_unresponsive(self, voter: str, now: float) -> bool:
+        """Return whether a voter has been unresponsive for more than half of `timeout`."""
+        return now - self._unanswered.get(voter, now) > self._timeout / 2
 
-    def silent(self, now: float) -> dict[str, float]:
+    def unreachable(self, now: float) -> dict[str, float]:
         """Return the voters that have not responded for a whole lease, each with the seconds."""
         return {
             voter: now - since
             for voter, since in sorted(self._unanswered.items())
-            if self._lots and now - since > self.terms.lease
+            if self._batches and now - since > self.terms.lease
         }
 
     def answered(
@@ -248,18 +250,14 @@ class Claimant:
 
         :param granted: the granted claims, or None for all claims in the request.
         """
-        request, gain, quorum = (
-            self._request(voter, nonce),
-            LeaseExtension([], []),
-            self.terms.quorum,
-        )
+        request, extension = self._request(voter, nonce), LeaseExtension([], [])
         if request is None:
-            return gain
-        claims, sent = request.claims, request.sent
+            return extension
+        claims, sent, quorum = request.claims, request.sent, self.terms.quorum
         if granted is not None:
             claims = {datum: number for datum, number in granted if claims.get(datum) == number}
         again = sent + self.terms.renewal * self._rng.uniform(1.0 - EARLIER, 1.0)
-        for batch in self._lots.apart(claims):
+        for batch in self._batches.apart(claims):
             before = _permits(batch, now)
             batch.granted[voter] = max(sent, batch.granted.get(voter, sent))
             batch.due[voter] = max(again, batch.due.get(voter, again))
@@ -267,15 +265,15 @@ class Claimant:
                 deadline = sorted(batch.granted.values())[-quorum] + self.terms.permit
                 if deadline > batch.deadline:
                     batch.deadline = deadline
-                    gain.prolonged.append(batch.claims.keys())
+                    extension.prolonged.append(batch.claims.keys())
             if _permits(batch, now):
                 batch.split = None
-                gain.permitted.extend(() if before else batch.claims)
+                extension.permitted.extend(() if before else batch.claims)
             elif batch.split is None:
                 batch.split = now
-        for datum in gain.permitted:
+        for datum in extension.permitted:
             self._failures.pop(datum, None)
-        return gain
+        return extension
 
     def refused(self, refused: Iterable[Numbered], now: float) -> list[Numbered]:
         """Replace claims numbered below what a voter has seen; return the replaced ones (E1)."""
@@ -306,68 +304,68 @@ class Claimant:
         for datum, number in points:
             self._numbers.rise_above(number)
             present = self.number(datum)
-            if datum not in self._left and (present is None or number < present):
+            if datum not in self._leftovers and (present is None or number < present):
                 over.append((datum, number))
         return over
 
     def permitted(self, datum: str, now: float) -> bool:
         """Return whether `alive` may run, and the resource may stay active (E5)."""
-        batch = self._lots.of.get(datum)
+        batch = self._batches.of.get(datum)
         return batch is not None and _permits(batch, now)
 
     def deadline(self, datum: str) -> float | None:
         """Return the latest time to start `down`, or None if no quorum has granted the lease."""
-        batch = self._lots.of.get(datum)
+        batch = self._batches.of.get(datum)
         return None if batch is None or batch.deadline == NEVER else batch.deadline
 
     def alike(self) -> Iterator[Collection[str]]:
         """Iterate over the data points by batch; those in a batch have the same lease state."""
-        return (batch.claims.keys() for batch in self._lots)
+        return (batch.claims.keys() for batch in self._batches)
 
     def forfeit(self, data: Collection[str] | None = None) -> None:
         """Void the grants, deadlines and pending requests of `data`, or of all data points."""
         if data is None:
-            batches = list(self._lots)
-            self._questions.clear()
+            batches = list(self._batches)
+            self._requests.clear()
         else:
-            batches = self._lots.apart(
+            batches = self._batches.apart(
                 {one: number for one in data if (number := self.number(one))}
             )
-            for nonce, request in self._questions.items():
+            for nonce, request in self._requests.items():
                 claims = dict(request.claims)
                 for datum in data:
                     claims.pop(datum, None)
-                self._questions[nonce] = replace(request, claims=claims)
+                self._requests[nonce] = replace(request, claims=claims)
         for batch in batches:
             batch.granted, batch.due, batch.deadline = {}, {}, NEVER
 
     def grants(self, datum: str) -> Mapping[str, float]:
         """Return the voters that granted the current claim, each with the request's send time."""
-        batch = self._lots.of.get(datum)
+        batch = self._batches.of.get(datum)
         return batch.granted if batch is not None else {}
 
     def number(self, datum: str) -> ClaimNumber | None:
         """Return the number of the current claim, or None if there is none."""
-        batch = self._lots.of.get(datum)
+        batch = self._batches.of.get(datum)
         return batch.claims[datum] if batch is not None else None
 
     def _begin(self, datum: str) -> None:
-        self._lots.add(datum, self._numbers.next())
+        self._batches.add(datum, self._numbers.next())
         self._rivals.pop(datum, None)
         self._fresh[datum] = None
 
     def _pause(self, datum: str, now: float) -> None:
         failures = self._failures[datum] = self._failures.get(datum, 0) + 1
-        self._lots.remove(datum)
-        longest = self._patience / 4 * 2.0 ** min(failures, MOST_DOUBLINGS)
+        self._batches.remove(datum)
+        longest = backoff(min(failures, MOST_DOUBLINGS), self._timeout / 4, math.inf)
         self._paused[datum] = now + self._rng.uniform(longest / 4, longest)
 
-    def _forget_questions(self, now: float) -> None:
+    def _forget_requests(self, now: float) -> None:
         """Drop the requests that are too old for a grant to permit anything."""
-        for nonce, request in list(self._questions.items()):
+        for nonce, request in list(self._requests.items()):
             if now - request.sent <= self.terms.permit:
                 break  # requests are in send order
-            del self._questions[nonce]
+            del self._requests[nonce]
 
 
 def _permits(batch: RenewalBatch, now: float) -> bool:

@@ -1,24 +1,21 @@
-"""The hold-down of a lease voter that may have lost grants (E4), and clock jump detection.
+"""The hold-down of a lease voter that may have lost grants (E4).
 
 After losing its state, or after a forced reconfiguration, a voter cannot know which leases were
-granted, so it does not vote until all of them have expired. Similarly, a lease holder cannot trust
-its leases after the wall clock and the monotonic clock diverge, which indicates a pause or a clock
-step.
+granted, so it does not vote until all of them have expired.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config
 from flip.exclusive.lease import kept
 from flip.journal.journal import Journal
 from flip.log import Logger
 from flip.process.memories import Memory
-
-TOLERANCE = 0.5  # seconds; time synchronization corrects a clock in smaller steps
+from flip.timers import Timers
 
 _log = Logger()
 
@@ -58,7 +55,7 @@ class VoterHoldDown:
         self._name = _name(config)
         self._resumed = False
         self._forced = False  # the cause is a forced reconfiguration
-        self._timer: IDelayedCall | None = None
+        self._timers = Timers(clock)
         self._complete = journal.has_grants_of(self._name)
         self._began = clock.seconds()
         self.until = self._began + self._needed(config)
@@ -81,7 +78,7 @@ class VoterHoldDown:
         self._complete |= later and until <= now
         if until > max(self.until, now):
             self.until = until
-            self.stop()
+            self._timers.clear()
             self.begin()
         elif until <= now and any(config.id in one.voters for one in config.systems.values()):
             self._end()  # earlier runs' grants have expired, and this run's are in the journal
@@ -118,15 +115,13 @@ class VoterHoldDown:
             text = self._describe(left)
             _log.warn("{text}", text=text)
             self._journal.note_event("silent", text)
-            self._timer = self._clock.callLater(left, self._end)
+            self._timers.start(left, self._end)
         elif self._resumed:
             self._end()  # it ended between the two runs
 
     def stop(self) -> None:
         """Cancel the timer without completing the hold-down."""
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
-        self._timer = None
+        self._timers.stop()
 
     def _describe(self, seconds: float) -> str:
         return f"lease voter hold-down: this node grants no leases for {seconds:.1f} s: {self._why}"
@@ -150,22 +145,3 @@ class VoterHoldDown:
 def _name(config: Config) -> str:
     """Return this voter's identity in the journal, which a forced reconfiguration changes."""
     return f"{config.id}\n{config.era}" if config.era else config.id
-
-
-class ClockJumpDetector:
-    """Detects jumps of the wall clock relative to the monotonic clock.
-
-    The monotonic clock of a virtual machine may not advance while it is paused. Its leases may then
-    have expired, and only the wall clock reveals the pause.
-    """
-
-    def __init__(self, seconds: Callable[[], float], wall: Callable[[], float]) -> None:
-        self._seconds = seconds
-        self._wall = wall
-        self._apart = wall() - seconds()
-
-    def look(self) -> float:
-        """Return the wall clock's jump in seconds since the last call, or 0 within `TOLERANCE`."""
-        apart = self._wall() - self._seconds()
-        step, self._apart = apart - self._apart, apart
-        return step if abs(step) > TOLERANCE else 0.0

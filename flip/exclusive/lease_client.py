@@ -14,7 +14,6 @@ from twisted.internet.interfaces import IReactorTime
 from flip.config import Config
 from flip.exclusive.claim_numbers import ClaimNumberSource
 from flip.exclusive.claimant import FEWEST_TRIES, Claimant, LeaseExtension
-from flip.exclusive.hold_down import ClockJumpDetector
 from flip.exclusive.lease import LeaseTerms, claims_hash, kept, voters_hash
 from flip.exclusive.lease_permit import LeasePermit
 from flip.exclusive.renewal_batches import Claims
@@ -39,6 +38,7 @@ from flip.wire.messages import (
 # unresponsive one.
 BURST, SAMPLE = 1500, 50
 SLICE = 150  # data points requested from a voter per event-loop iteration
+TOLERANCE = 0.5  # seconds; time synchronization corrects a clock in smaller steps
 
 
 class LeaseClient:
@@ -47,7 +47,7 @@ class LeaseClient:
     :param guards: per system, the guard that runs its hooks and releases at the deadline.
     :param wall: the wall clock, in seconds.
     :param note: records an event for operators; see `Journal.note_event`.
-    :ivar rights: the permit of each system.
+    :ivar permits: the permit of each system.
     """
 
     def __init__(
@@ -55,17 +55,17 @@ class LeaseClient:
         config: Config,
         clock: IReactorTime,
         rng: random.Random,
-        post: LeaseTransport,
+        transport: LeaseTransport,
         numbers: ClaimNumberSource,
         guards: Mapping[str, Guard],
         *,
         wall: Callable[[], float],
         note: Callable[[str, str, EventDetails], None],
     ) -> None:
-        self.rights: dict[str, LeasePermit] = {}
+        self.permits: dict[str, LeasePermit] = {}
         self._clock = clock
         self._rng = rng
-        self._post = post
+        self._transport = transport
         self._note = isolated(note)
         self._numbers = numbers
         self._observers: list[Callable[[str, Sequence[str]], None]] = []
@@ -78,42 +78,40 @@ class LeaseClient:
         self._held_down: dict[str, float] = {}  # by voter: when its hold-down was first seen
         self._era = config.era
         self.switch(config, guards)
-        post.answer(GrantAnswer, self._answered)
-        post.answer(AllGranted, self._all_granted)
-        post.answer(GrantQuery, self._queried)
+        transport.answer(GrantAnswer, self._answered)
+        transport.answer(AllGranted, self._all_granted)
+        transport.answer(GrantQuery, self._queried)
 
     def switch(self, config: Config, guards: Mapping[str, Guard]) -> None:
         """Apply a new configuration; existing leases stay valid until their deadlines.
 
         :param guards: see `LeaseClient`. An existing system keeps its guard.
         """
-        self._patience = config.ping_timeout
+        self._timeout = config.ping_timeout
         leases = (system.lease for system in config.systems.values() if system.exclusive)
         self._hold_down = kept(max(leases, default=0.0))
         if config.era != self._era:
             self._era = config.era
-            for known in self.rights.values():
+            for known in self.permits.values():
                 known.claimant.disregard()
         for system in (config.systems[name] for name in config.me.systems):
             if not system.exclusive:
                 continue
             terms = LeaseTerms.of(system)
             self._hashes[system.name] = voters_hash(terms.voters)
-            permit = self.rights.get(system.name)
+            permit = self.permits.get(system.name)
             if permit is not None:
-                permit.claimant.switch(terms, system.data, self._patience)
+                permit.claimant.switch(terms, system.data, self._timeout)
                 continue
-            claimant = Claimant(
-                terms, system.data, self._numbers, self._rng, patience=self._patience
-            )
+            claimant = Claimant(terms, system.data, self._numbers, self._rng, timeout=self._timeout)
             guard = guards[system.name]
-            self.rights[system.name] = LeasePermit(
+            self.permits[system.name] = LeasePermit(
                 system.name,
                 claimant,
                 guard,
                 self._now,
-                asked=self._act_soon,
-                watched=self._watch,
+                on_pending=self._act_soon,
+                on_deadline=self._watch,
             )
             if guard not in self._guards:
                 self._guards.append(guard)
@@ -121,14 +119,14 @@ class LeaseClient:
 
     def retire(self, system: str) -> None:
         """Forget a system whose resources have all been released."""
-        self.rights.pop(system, None)
+        self.permits.pop(system, None)
         self._hashes.pop(system, None)
 
     def on_changed(self, observer: Callable[[str, Sequence[str]], None]) -> None:
         """Call `observer` with a system and the data points whose lease was gained or lost."""
         self._observers.append(observer)
 
-    def heed(self, change: Change) -> None:
+    def member_changed(self, change: Change) -> None:
         """Note when a voter begins a hold-down, during which it ignores requests (E4)."""
         before, after = change.record_before, change.record
         if after is not None and reported(after).no_grants:
@@ -137,32 +135,32 @@ class LeaseClient:
                 self._held_down[change.member] = self._clock.seconds()
 
     def unreachable(self, system: str) -> dict[str, float]:
-        """Return `Claimant.silent`, without the voters that a hold-down may still keep silent."""
+        """Return `Claimant.unreachable`, without the voters that may still be in hold-down."""
         now = self._clock.seconds()
-        began = now - self._hold_down - self._patience
+        began = now - self._hold_down - self._timeout
         return {
             voter: seconds
-            for voter, seconds in self.rights[system].claimant.silent(now).items()
+            for voter, seconds in self.permits[system].claimant.unreachable(now).items()
             if self._held_down.get(voter, began) <= began
         }
 
     def act(self) -> None:
         """Send the pending releases and new requests to the voters."""
         now = self._now()
-        for name, permit in self.rights.items():
-            over, permit.over = permit.over, []
+        for name, permit in self.permits.items():
+            over, permit.unsent_releases = permit.unsent_releases, []
             fresh = permit.claimant.fresh()
             for voter in permit.claimant.terms.voters if over or fresh else ():
-                self._post.release(voter, name, over)
+                self._transport.release(voter, name, over)
                 self._ask(name, voter, fresh, now)
         self._wait()
 
     def _ask_again(self) -> None:
         now = self._now()
-        for permit in self.rights.values():
-            permit.over += permit.claimant.expire(now)
+        for permit in self.permits.values():
+            permit.unsent_releases += permit.claimant.expire(now)
         self.act()
-        for name, permit in self.rights.items():
+        for name, permit in self.permits.items():
             for voter in permit.claimant.terms.voters:
                 self._renew(name, permit.claimant, voter, now)
         self._wait()
@@ -173,8 +171,8 @@ class LeaseClient:
 
     def _renew(self, name: str, claimant: Claimant, voter: str, now: float) -> None:
         """Send a voter the requests that are due, with renewals in one message if possible."""
-        if self._post.renews(voter):
-            most = SAMPLE if claimant.is_mute(voter, now) else BURST
+        if self._transport.renews(voter):
+            most = SAMPLE if claimant.is_unresponsive(voter, now) else BURST
             whole, named = claimant.renewal(voter, now, most)
         else:
             whole, named = {}, claimant.due(voter, now)
@@ -183,23 +181,25 @@ class LeaseClient:
         self._ask(name, voter, named, now)
 
     def _ask_for_all(self, name: str, voter: str, claims: Claims, now: float) -> None:
-        claimant = self.rights[name].claimant
+        claimant = self.permits[name].claimant
         known, digest = self._digests.get(name, ({}, b""))
         if claims is not known and claims != known:
             digest = claims_hash(claims)
         self._digests[name] = claims, digest
         nonce, lease = self._rng.getrandbits(63), claimant.terms.asked_for()
         claimant.asked(nonce, voter, claims, now)
-        self._post.send(voter, GrantRenewal(0, 0, nonce, name, self._hashes[name], lease, digest))
+        self._transport.send(
+            voter, GrantRenewal(0, 0, nonce, name, self._hashes[name], lease, digest)
+        )
 
     def _all_granted(self, sender: str, answer: AllGranted) -> None:
-        permit = self.rights.get(answer.system)
+        permit = self.permits.get(answer.system)
         if permit is None:
             return
         claimant, now = permit.claimant, self._now()
         claimant.heard(sender, answer.nonce)
         if answer.same:
-            self._gained(answer.system, claimant.answered(sender, answer.nonce, None, now))
+            self._extended(answer.system, claimant.answered(sender, answer.nonce, None, now))
         else:
             named = claimant.by_name(sender, answer.nonce, now, BURST)
             self._ask(answer.system, sender, named, now)
@@ -211,52 +211,52 @@ class LeaseClient:
         if len(points) > SLICE:
             self._unasked.setdefault((name, voter), {}).update(points[SLICE:])
             self._timers.by(now, self._ask_for_more)
-        claimant, digest = self.rights[name].claimant, self._hashes[name]
+        claimant, digest = self.permits[name].claimant, self._hashes[name]
         lease = claimant.terms.asked_for()
-        for some in self._post.split(
+        for some in self._transport.split(
             points[:SLICE], GrantRequest(0, 0, 0, name, digest, lease, ())
         ):
             nonce = self._rng.getrandbits(63)
             claimant.asked(nonce, voter, dict(some), now)
-            self._post.send(voter, GrantRequest(0, 0, nonce, name, digest, lease, some))
+            self._transport.send(voter, GrantRequest(0, 0, nonce, name, digest, lease, some))
 
     def _ask_for_more(self) -> None:
         now, unasked, self._unasked = self._now(), self._unasked, {}
         for (name, voter), claims in unasked.items():
-            permit = self.rights.get(name)
+            permit = self.permits.get(name)
             if permit is not None and voter in permit.claimant.terms.voters:
                 left = [one for one in claims.items() if permit.claimant.number(one[0]) == one[1]]
                 self._ask(name, voter, left, now)
 
     def _answered(self, sender: str, answer: GrantAnswer) -> None:
-        permit = self.rights.get(answer.system)
+        permit = self.permits.get(answer.system)
         if permit is None:
             return
         permit.claimant.heard(sender, answer.nonce)
-        gain = permit.claimant.answered(sender, answer.nonce, answer.granted, self._now())
-        self._gained(answer.system, gain)
+        extension = permit.claimant.answered(sender, answer.nonce, answer.granted, self._now())
+        self._extended(answer.system, extension)
         # A late grant for a claim that has ended is answered with a release (E6).
-        self._post.release(sender, answer.system, permit.claimant.over(answer.granted))
-        permit.over += permit.claimant.refused(answer.refused, self._now())
-        if permit.over:
+        self._transport.release(sender, answer.system, permit.claimant.over(answer.granted))
+        permit.unsent_releases += permit.claimant.refused(answer.refused, self._now())
+        if permit.unsent_releases:
             self._act_soon()
 
-    def _gained(self, name: str, gain: LeaseExtension) -> None:
-        for data in gain.prolonged:
-            self.rights[name].arm(data)
-        self._changed(name, gain.permitted)
+    def _extended(self, name: str, extension: LeaseExtension) -> None:
+        for data in extension.prolonged:
+            self.permits[name].arm(data)
+        self._changed(name, extension.permitted)
         self._wait()
 
     def _queried(self, sender: str, query: GrantQuery) -> None:
-        permit = self.rights.get(query.system)
+        permit = self.permits.get(query.system)
         if permit is not None:
             permit.claimant.contested(query.points, self._now())
-            self._post.release(sender, query.system, permit.claimant.over(query.points))
+            self._transport.release(sender, query.system, permit.claimant.over(query.points))
 
     def _on_forced_release(self, step: ForcedRelease) -> None:
         """Handle a release forced by the guard, which voids the data point's grants."""
         system, datum = step.point
-        permit = self.rights.get(system)
+        permit = self.permits.get(system)
         if permit is None:
             return
         if step.stage is ReleaseStage.BEGAN:
@@ -266,9 +266,9 @@ class LeaseClient:
         self._changed(system, (datum,))
 
     def _now(self) -> float:
-        step = self._clock_jumps.look()
-        if step and any(permit.claimant.active for permit in self.rights.values()):
-            for permit in self.rights.values():
+        step = self._clock_jumps.check()
+        if step and any(permit.claimant.active for permit in self.permits.values()):
+            for permit in self.permits.values():
                 permit.claimant.forfeit()
             self._note(
                 "clock",
@@ -276,29 +276,29 @@ class LeaseClient:
                 " may have been paused; releasing all exclusive resources to request new leases",
                 EventDetails(),
             )
-            self._timers.by(self._clock.seconds(), self._look_for_lapses)
+            self._timers.by(self._clock.seconds(), self._check_lapses)
         return self._clock.seconds()
 
     def _wait(self) -> None:
         """Schedule the next retry and the next check for expired leases."""
-        if any(permit.claimant.active for permit in self.rights.values()):
-            pause = self._patience / FEWEST_TRIES
+        if any(permit.claimant.active for permit in self.permits.values()):
+            pause = self._timeout / FEWEST_TRIES
             self._timers.by(self._clock.seconds() + pause, self._ask_again)
-        if not self._timers.pending(self._look_for_lapses):
-            ends = [permit.ends() for permit in self.rights.values()]
+        if not self._timers.pending(self._check_lapses):
+            ends = [permit.ends() for permit in self.permits.values()]
             first = min((end for end in ends if end is not None), default=None)
             if first is not None:
                 self._watch(first)
 
     def _watch(self, time: float) -> None:
         # Renewals only postpone the expiry, so the timer may fire early and re-arm, but never late.
-        self._timers.by(time, self._look_for_lapses)
+        self._timers.by(time, self._check_lapses)
 
     def _act_soon(self) -> None:
         self._timers.by(self._clock.seconds(), self.act)
 
-    def _look_for_lapses(self) -> None:
-        for name, permit in self.rights.items():
+    def _check_lapses(self) -> None:
+        for name, permit in self.permits.items():
             lapsed, lines = permit.lapses()
             for line in lines:
                 self._note("lapsed", f"{name}: {line}", EventDetails(name))
@@ -308,3 +308,22 @@ class LeaseClient:
     def _changed(self, system: str, data: Sequence[str]) -> None:
         if data:
             call_each(self._observers, system, data)
+
+
+class ClockJumpDetector:
+    """Detects jumps of the wall clock relative to the monotonic clock.
+
+    The monotonic clock of a virtual machine may not advance while it is paused. Its leases may then
+    have expired, and only the wall clock reveals the pause.
+    """
+
+    def __init__(self, seconds: Callable[[], float], wall: Callable[[], float]) -> None:
+        self._seconds = seconds
+        self._wall = wall
+        self._apart = wall() - seconds()
+
+    def check(self) -> float:
+        """Return the wall clock's jump in seconds since the last call, or 0 within `TOLERANCE`."""
+        apart = self._wall() - self._seconds()
+        step, self._apart = apart - self._apart, apart
+        return step if abs(step) > TOLERANCE else 0.0

@@ -17,10 +17,10 @@ class LeasePermit:
     """The lease-based implementation of `flip.exclusive.permit.Permit`.
 
     :param seconds: the clock shared by the daemon and the guard.
-    :param asked: called when there are requests or releases to send to the voters.
-    :param watched: called with the time at which a lease lapses unless it is renewed.
+    :param on_pending: called when there are requests or releases to send to the voters.
+    :param on_deadline: called with the time at which a lease lapses unless it is renewed.
     :ivar guard: runs the hooks.
-    :ivar over: ended claims whose release has not been sent to the voters yet.
+    :ivar unsent_releases: ended claims of which the voters have not been notified yet.
     """
 
     def __init__(
@@ -30,16 +30,16 @@ class LeasePermit:
         guard: Guard,
         seconds: Callable[[], float],
         *,
-        asked: Callable[[], None],
-        watched: Callable[[float], None],
+        on_pending: Callable[[], None],
+        on_deadline: Callable[[float], None],
     ) -> None:
         self.claimant = claimant
-        self.over: list[tuple[str, ClaimNumber]] = []
+        self.unsent_releases: list[tuple[str, ClaimNumber]] = []
         self._system = system
         self.guard = guard
         self._seconds = seconds
-        self._asked = asked
-        self._watched = watched
+        self._on_pending = on_pending
+        self._on_deadline = on_deadline
         self._downs: dict[str, HookCall] = {}  # for each data point whose `alive` was started
         self._reported: set[str] = set()  # lapses that were already reported
         self._forced: set[str] = set()  # the guard refuses `alive` until these are relinquished
@@ -61,7 +61,7 @@ class LeasePermit:
 
     def pursue(self, datum: str) -> None:
         self.claimant.pursue(datum)
-        self._asked()
+        self._on_pending()
 
     def begin(self, datum: str, down: HookCall) -> None:
         self._downs[datum] = down
@@ -69,7 +69,7 @@ class LeasePermit:
         self.arm((datum,))
         deadline = self.claimant.deadline(datum)
         if deadline is not None:
-            self._watched(deadline - NOTICE)
+            self._on_deadline(deadline - NOTICE)
 
     def kill(self, datum: str) -> None:
         self.guard.kill((self._system, datum))
@@ -81,8 +81,8 @@ class LeasePermit:
             self.guard.disarm([(self._system, datum)])
         number = self.claimant.relinquish(datum)
         if number is not None:
-            self.over.append((datum, number))
-            self._asked()
+            self.unsent_releases.append((datum, number))
+            self._on_pending()
 
     def arm(self, data: Collection[str]) -> None:
         """Send the guard the new deadline for the started data points of a batch."""

@@ -22,7 +22,7 @@ from flip.wire.messages import (
     Numbered,
 )
 
-COMPLAINT_PAUSE = 60.0  # seconds between log lines about one peer's configuration mismatch
+MISMATCH_LOG_INTERVAL = 60.0  # seconds between log lines about one peer's configuration mismatch
 
 _log = Logger()
 
@@ -30,25 +30,25 @@ _log = Logger()
 class LeaseServer:
     """Handles the lease requests of all claimants, including this node.
 
-    :param keep: persists new grants; fires with whether they are durable.
+    :param persist: persists new grants; fires with whether they are durable.
     """
 
     def __init__(
         self,
         clock: IReactorTime,
-        post: LeaseTransport,
+        transport: LeaseTransport,
         voter: Voter,
-        keep: Callable[[Mapping[Point, Grant]], Deferred[bool]],
+        persist: Callable[[Mapping[Point, Grant]], Deferred[bool]],
     ) -> None:
         self.voter = voter
         self._clock = clock
-        self._post = post
-        self._keep = keep
+        self._transport = transport
+        self._persist = persist
         self._timers = Timers(clock)
         self._last_allowed: dict[tuple[str, str], float] = {}
-        post.answer(GrantRequest, self._requested)
-        post.answer(GrantRenewal, self._renewed)
-        post.answer(GrantRelease, self._released)
+        transport.answer(GrantRequest, self._requested)
+        transport.answer(GrantRenewal, self._renewed)
+        transport.answer(GrantRelease, self._released)
 
     def stop(self) -> None:
         """Stop the timer that passes expired grants on to waiting claimants."""
@@ -63,7 +63,7 @@ class LeaseServer:
         self._award(reply.awards)
         self._answer(sender, request.nonce, request.system, reply.granted, reply.refused)
         for owner, points in reply.queries.items():
-            self._post.query(owner, request.system, points)
+            self._transport.query(owner, request.system, points)
         self._wait((request.system, datum) for datum, _ in request.points)
 
     def _renewed(self, sender: str, renewal: GrantRenewal) -> None:
@@ -71,7 +71,7 @@ class LeaseServer:
             return
         same = self.voter.renew(sender, renewal, self._clock.seconds())
         if same is not None:
-            self._post.send(sender, AllGranted(0, 0, renewal.nonce, renewal.system, same))
+            self._transport.send(sender, AllGranted(0, 0, renewal.nonce, renewal.system, same))
 
     def _refuses(self, sender: str, request: GrantRequest | GrantRenewal) -> bool:
         objection = self.voter.objection(request)
@@ -95,7 +95,7 @@ class LeaseServer:
 
     def _award(self, awards: Sequence[PendingGrant]) -> None:
         if awards:
-            self._keep({award.point: award.grant for award in awards}).addCallback(
+            self._persist({award.point: award.grant for award in awards}).addCallback(
                 self._kept, awards
             )
 
@@ -117,15 +117,15 @@ class LeaseServer:
         refused: Sequence[Numbered] = (),
     ) -> None:
         bare = GrantAnswer(0, 0, nonce, system)
-        for some in self._post.split(granted, bare):
-            self._post.send(to, GrantAnswer(0, 0, nonce, system, some))
-        for some in self._post.split(refused, bare):
-            self._post.send(to, GrantAnswer(0, 0, nonce, system, (), some))
+        for some in self._transport.split(granted, bare):
+            self._transport.send(to, GrantAnswer(0, 0, nonce, system, some))
+        for some in self._transport.split(refused, bare):
+            self._transport.send(to, GrantAnswer(0, 0, nonce, system, (), some))
 
     def _log_mismatch(self, sender: str, system: str, objection: str) -> None:
         now = self._clock.seconds()
         last = self._last_allowed.get((sender, system))
-        if last is None or now - last >= COMPLAINT_PAUSE:
+        if last is None or now - last >= MISMATCH_LOG_INTERVAL:
             self._last_allowed[sender, system] = now
             _log.error(
                 "{system}: {sender} {objection} than this node; its lease requests are ignored"

@@ -74,12 +74,12 @@ class RenewalBatches:
             del self._batches[batch]
         return batch.claims.pop(datum)
 
-    def claims(self, lots: list[RenewalBatch]) -> Claims:
+    def claims(self, batches: list[RenewalBatch]) -> Claims:
         """Return a snapshot of the batches' claims; for all batches, it is a cached object."""
-        if len(lots) < len(self._batches):
-            return _united(lots)
+        if len(batches) < len(self._batches):
+            return _united(batches)
         if self._all is None:
-            self._all = _united(lots)
+            self._all = _united(batches)
         return self._all
 
     def apart(self, claims: Claims) -> list[RenewalBatch]:

@@ -93,10 +93,10 @@ NONE = ClaimNumber(0, 0)  # lower than every real claim number
 class Voter:
     """Grants leases on the data points of the systems for which this node is a voter.
 
-    :param patience: seconds for which a refused request is remembered.
+    :param timeout: seconds for which a refused request is remembered.
     :param now: the start time of this process; stored grants count as renewed then (E4).
     :param barred: returns whether this node is barred from voting, regardless of configuration.
-    :param silent_until: the end of the hold-down, by which any unknown grants of an earlier run
+    :param hold_down_until: the end of the hold-down, by which any unknown grants of an earlier run
         have expired.
     :param unleased: returns the peers that may be serving a data point without a lease.
     """
@@ -106,9 +106,9 @@ class Voter:
         config: Config,
         store: Grants,
         *,
-        patience: float,
+        timeout: float,
         now: float,
-        silent_until: float,
+        hold_down_until: float,
         barred: Callable[[], bool] = lambda: False,
         unleased: Callable[[Point], Collection[str]] = lambda point: (),
     ) -> None:
@@ -116,17 +116,17 @@ class Voter:
         self._unleased = unleased
         self._store = store
         self._digests: dict[tuple[str, str, int], _GrantDigest] = {}  # by holder, system and lease
-        self.switch(config, patience, silent_until)
+        self.switch(config, timeout, hold_down_until)
         self._answered = dict.fromkeys(store.grants(), now)
         self._histories: dict[tuple[Point, str], _History] = {}
         self._waiting: dict[Point, dict[str, _Waiting]] = {}
         self._awarded: dict[Point, PendingGrant] = {}  # not on disk yet
 
-    def switch(self, config: Config, patience: float, silent_until: float) -> None:
+    def switch(self, config: Config, timeout: float, hold_down_until: float) -> None:
         """Apply a new configuration; existing grants last until they are released or expire."""
-        self._silent_until = silent_until
+        self._hold_down_until = hold_down_until
         self._drop_digests()
-        self._patience = patience
+        self._timeout = timeout
         self._claimants: dict[str, frozenset[str]] = {}
         self._data: dict[str, frozenset[str]] = {}
         self._hashes: dict[str, bytes] = {}
@@ -151,8 +151,8 @@ class Voter:
             if point[1] in self._data.get(point[0], ()) and point not in self._awarded
         }
 
-    def _is_silent(self, now: float) -> bool:
-        return now < self._silent_until or self.barred()
+    def _abstains(self, now: float) -> bool:
+        return now < self._hold_down_until or self.barred()
 
     def objection(self, request: GrantRequest | GrantRenewal) -> str | None:
         """Return the configuration mismatch for which a request is ignored, or None (E9).
@@ -172,7 +172,7 @@ class Voter:
     def request(self, sender: str, request: GrantRequest, now: float) -> Reply | None:
         """Grant, renew or refuse each claim; return None if the request must be ignored."""
         name = request.system
-        if self._is_silent(now) or sender not in self._claimants.get(name, ()):
+        if self._abstains(now) or sender not in self._claimants.get(name, ()):
             return None
         if self.objection(request) is not None:
             return None
@@ -202,7 +202,7 @@ class Voter:
                 reply.refused.append((datum, history.seen))
                 reply.queries.setdefault(grant.node, []).append((datum, grant.number))
                 self._waiting.setdefault(point, {})[sender] = _Waiting(
-                    number, request.lease, request.nonce, now + self._patience
+                    number, request.lease, request.nonce, now + self._timeout
                 )
         self._award(reply.awards)
         return reply
@@ -213,7 +213,7 @@ class Voter:
         Return None if the request must be ignored.
         """
         name = renewal.system
-        if self._is_silent(now) or sender not in self._claimants.get(name, ()):
+        if self._abstains(now) or sender not in self._claimants.get(name, ()):
             return None
         if self.objection(renewal) is not None:
             return None
@@ -306,7 +306,7 @@ class Voter:
 
     def _serve_waiting(self, points: Iterable[Point], now: float) -> list[PendingGrant]:
         # A request that cannot be granted is dropped; its claimant will repeat it.
-        if self._is_silent(now):
+        if self._abstains(now):
             self._waiting.clear()
             return []
         awards = []

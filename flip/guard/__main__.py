@@ -23,7 +23,7 @@ for _ in range(2):
     ROOT = os.path.dirname(ROOT)
 
 NICENESS = -10  # deadlines matter more than throughput
-PATIENCE = 1.0  # seconds to wait for standard error to be flushed at exit
+FLUSH_TIMEOUT = 1.0  # seconds to wait for standard error to be flushed at exit
 
 
 def main() -> None:
@@ -63,7 +63,7 @@ def main() -> None:
         os.dup2(devnull.fileno(), 0)
     loop.run()
     if _errors.cache_info().currsize:
-        _errors().finish(PATIENCE)
+        _errors().finish(FLUSH_TIMEOUT)
 
 
 def _raise_priority() -> None:

@@ -41,21 +41,21 @@ class GuardCore:
     afterwards, and again at the time that `due` returns.
 
     :param clock: returns the node's time in seconds.
-    :param watch: acquires the lock that permits running hooks.
-    :param tell: sends a report to the daemon.
+    :param lock: acquires the lock that permits running hooks.
+    :param report: sends a report to the daemon.
     """
 
     def __init__(
         self,
         clock: Callable[[], float],
         hooks: HookStarter,
-        watch: LockWaiter,
-        tell: Callable[[Report], None],
+        lock: LockWaiter,
+        report: Callable[[Report], None],
     ) -> None:
         self._clock = clock
         self._hooks = hooks
-        self._lock = watch
-        self._report = tell
+        self._lock = lock
+        self._report = report
         self._points: dict[Point, GuardedPoint] = {}
         self._running: dict[int, RunningCall] = {}
         self._pending: dict[Point, None] = {}  # ordered set of points that may have a hook to start
@@ -109,22 +109,22 @@ class GuardCore:
         self._lost = True
         for point, state in list(self._points.items()):
             state.orders.clear()
-            state.gone = None
+            state.release_duration = None
             if state.at is not None:
-                self._leave(point, state, LOST)
+                self._force_release(point, state, LOST)
             self._kill_alive(state, LOST)
             self._forget_idle(point, state)
 
-    def ended(self, number: int, failure: str | None, said: str = "") -> None:
+    def ended(self, number: int, failure: str | None, last_line: str = "") -> None:
         """Handle the exit of a hook.
 
         :param failure: a description of the exit status, or None on success.
-        :param said: the last line of the hook's output.
+        :param last_line: the last line of the hook's output.
         """
         running = self._running[number]
         why, step = running.escalation.verdict or failure, running.step
-        running.group_call.ended(None if why is None else failed(step, why, said))
-        self._lock.over((step.system, step.datum))
+        running.group_call.ended(None if why is None else failed(step, why, last_line))
+        self._lock.ended((step.system, step.datum))
         self._proceed(running)
 
     def act(self, now: float | None = None) -> None:
@@ -157,8 +157,8 @@ class GuardCore:
         times += self._deferred.values()
         if self._earliest is not None:
             times.append(self._earliest)
-        if self._needs_lock() and (self._pending or not self._lock.ours):
-            times.append(self._lock.next_look(self._clock()))
+        if self._needs_lock() and (self._pending or not self._lock.held):
+            times.append(self._lock.next_attempt(self._clock()))
         return min(times, default=None)
 
     def _arm(self, order: Arm) -> None:
@@ -166,7 +166,7 @@ class GuardCore:
             self._state((call.system, call.datum)).down = call
         for point, at in order.deadlines:
             state = self._state(point)
-            if state.leaving is None and state.gone is None:
+            if state.release_cause is None and state.release_duration is None:
                 state.at = at
                 self._expect(at)
 
@@ -177,7 +177,7 @@ class GuardCore:
         for point in points:
             state = self._points.get(point)
             if state is not None:
-                state.at = state.leaving = state.gone = None
+                state.at = state.release_cause = state.release_duration = None
                 state.failures = 0
                 # The daemon has run any `down` that is still queued here itself. The system may no
                 # longer be exclusive, in which case nothing serializes its hooks with the guard's.
@@ -190,8 +190,8 @@ class GuardCore:
         point = call.system, call.datum
         state = self._state(point)
         if call.event == "down":
-            if state.gone is not None:
-                self._report(Ended(order.number, None, state.gone))
+            if state.release_duration is not None:
+                self._report(Ended(order.number, None, state.release_duration))
                 return
             if state.running is not None and state.runs("down"):
                 state.running.orders.append(order)
@@ -219,10 +219,10 @@ class GuardCore:
             if state.at > now:
                 self._expect(state.at)
             elif not state.runs("down"):
-                self._leave(point, state, PASSED)  # otherwise that `down`'s result decides
+                self._force_release(point, state, PASSED)  # otherwise that `down`'s result decides
 
-    def _leave(self, point: Point, state: GuardedPoint, why: str) -> None:
-        state.at, state.leaving, state.failures = None, why, 0
+    def _force_release(self, point: Point, state: GuardedPoint, why: str) -> None:
+        state.at, state.release_cause, state.failures = None, why, 0
         self._report(ForcedRelease(point, ReleaseStage.BEGAN, why))
         self._refuse(state, why)
         self._kill_alive(state, why)
@@ -241,7 +241,7 @@ class GuardCore:
             self._report(Ended(order.number, f"{order.call.hook.name}: {why}", 0.0))
 
     def _escalate(self, running: RunningCall) -> None:
-        signal, step = running.press(self._clock()), running.step
+        signal, step = running.escalate(self._clock()), running.step
         if signal is not None:
             self._hooks.signal(running.number, signal)
         else:
@@ -259,9 +259,9 @@ class GuardCore:
             state = self._points.get(point)
             if state is None or state.running is not None:
                 continue
-            haunted = self._lock.haunted(point, now)
-            if haunted is not None:
-                self._deferred[point] = haunted
+            blocked = self._lock.blocked_until(point, now)
+            if blocked is not None:
+                self._deferred[point] = blocked
             elif self._next(point, state, now):
                 room -= 1
 
@@ -271,7 +271,11 @@ class GuardCore:
         if downs:
             self._launch(point, state, downs[0].call, downs)
             return True
-        if state.leaving is not None and state.down is not None and point not in self._deferred:
+        if (
+            state.release_cause is not None
+            and state.down is not None
+            and point not in self._deferred
+        ):
             self._launch(point, state, state.down, [])
             return True
         alives = state.take_orders("alive")
@@ -321,7 +325,7 @@ class GuardCore:
         try:
             pid = self._hooks.start(running.number, step, running.limit)
         except (OSError, ValueError) as error:
-            self._lock.over(point)
+            self._lock.ended(point)
             return not_started(step, error)
         self._lock.extend(point, running.limit, pid)
         for order in running.orders:
@@ -352,16 +356,16 @@ class GuardCore:
 
     def _released(self, point: Point, state: GuardedPoint, duration: float) -> None:
         state.at = None
-        if state.leaving is not None:
-            state.leaving = None
+        if state.release_cause is not None:
+            state.release_cause = None
             self._report(ForcedRelease(point, ReleaseStage.ENDED, "", duration))
             if not self._lost:
-                state.gone = duration
+                state.release_duration = duration
 
     def _down_failed(self, point: Point, state: GuardedPoint, reason: str, now: float) -> None:
         if state.at is not None:
             self._expect(state.at)
-        if state.leaving is not None:
+        if state.release_cause is not None:
             state.failures += 1
             self._deferred[point] = now + pause(state.failures)
             self._report(ForcedRelease(point, ReleaseStage.FAILED, reason))

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import assert_never
 
 from twisted.internet.defer import Deferred, succeed
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config
 from flip.errors import HookFailed
@@ -15,17 +15,28 @@ from flip.guard import messages
 from flip.guard.fallback import FallbackGuard
 from flip.guard.handle import GuardHandle, GuardLink
 from flip.guard.interface import PATIENCE, Deadline, ForcedRelease, GuardHealth, Point, ReleaseStage
-from flip.guard.messages import Begin, Ended, GuardPong, Kill, Note, Report, Run, Said, Started
+from flip.guard.messages import (
+    Begin,
+    Ended,
+    GuardPong,
+    Kill,
+    Note,
+    OutputLine,
+    Report,
+    Run,
+    Started,
+)
 from flip.guard.running import PASSED
 from flip.guard.takeover import TakeoverLock
 from flip.log import Logger
 from flip.observers import call_each
 from flip.programs.call import HookCall, HookResult
 from flip.programs.runner import Runner
+from flip.timers import Timers
 
-SILENCE = 5.0  # seconds without a response before a standby guard is started
+STANDBY_AFTER = 5.0  # seconds without a response before a standby guard is started
 ABSENCE = 10.0  # seconds without a responsive guard before other nodes should take over
-LOOK = 0.05  # seconds between deadline checks while no guard responds
+CHECK_INTERVAL = 0.05  # seconds between deadline checks while no guard responds
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 5.0  # backoff, in seconds, after a guard fails to start
 
 _log = Logger()
@@ -69,7 +80,7 @@ class RemoteGuard:
     :param connect: starts a guard and returns the connection, or raises OSError. Its arguments are
         the callbacks for reports and for the loss of the connection.
     :param runner: runs hooks in this process.
-    :param turn: this process's handle on the lock that it shares with the guards.
+    :param lock: this process's handle on the lock that it shares with the guards.
     :param longest: the longest hook timeout of all exclusive systems, in seconds.
     """
 
@@ -78,24 +89,22 @@ class RemoteGuard:
         clock: IReactorTime,
         connect: Connect,
         runner: Runner,
-        turn: TakeoverLock,
+        lock: TakeoverLock,
         longest: float,
     ) -> None:
         self._clock = clock
         self._connect = connect
         self._longest = longest
-        self._fallback = FallbackGuard(clock, runner, turn, longest, self._on_fallback_release)
+        self._fallback = FallbackGuard(clock, runner, lock, longest, self._on_fallback_release)
         self._active: GuardHandle | None = None  # the guard that runs the hooks
         self._standby: GuardHandle | None = None  # started in case the active guard never responds
         self._no_standby_before = 0.0  # the earliest time at which to start another standby
-        self._stopped = False
+        self._timers = Timers(clock)
         self._armed: dict[Point, Deadline] = {}
         self._released_by_guard: set[Point] = set()  # force-released, and remembered, by the guard
         self._released_here: dict[Point, float] = {}  # released by the fallback, with the duration
         self._ordered: dict[int, _Ordered] = {}
         self._count = self._tries = self._restarts = 0
-        self._check_timer: IDelayedCall | None = None
-        self._start_timer: IDelayedCall | None = None
         self._problem: str | None = None
         self._missing = 0.0  # seconds without a responsive guard, not counting daemon stalls
         self._missing_updated = 0.0  # the time of the last update of that count
@@ -181,17 +190,13 @@ class RemoteGuard:
 
     def start(self) -> None:
         """Start a guard; see `Guard.start`."""
-        self._stopped = False
+        self._timers.stopped = False
         self._start()
 
     def stop(self) -> Deferred[None]:
         """Disconnect from the guard; see `Guard.stop`."""
-        self._stopped = True
-        self._fallback.relieve()
-        for timer in (self._check_timer, self._start_timer):
-            if timer is not None:
-                timer.cancel()
-        self._check_timer = self._start_timer = None
+        self._timers.stop()
+        self._fallback.drop_queued()
         active, self._active = self._active, None
         self._dismiss_standby()
         return succeed(None) if active is None else active.link.close()
@@ -201,7 +206,6 @@ class RemoteGuard:
 
     def _start(self) -> None:
         """Start a guard and send it all outstanding orders."""
-        self._start_timer = None
         self._active = self._spawn()
         self._resend_orders()
 
@@ -219,31 +223,32 @@ class RemoteGuard:
         handle = GuardHandle(self._clock, link, self._longest)
         spawned.append(handle)
         handle.arm(self._armed)
-        handle.ask()
+        handle.ping()
         return handle
 
     def _start_later(self) -> None:
         self._tries += 1
+        # Not `backoff`: a running daemon of an earlier version may import this module, and its
+        # `flip.durations` lacks that function.
         wait = min(LONGEST_PAUSE, FIRST_PAUSE * 2.0 ** min(self._tries - 1, 16))
         if self._active is None:
-            self._start_timer = self._clock.callLater(wait, self._start)
+            self._timers.start(wait, self._start)
 
     def _schedule_check(self) -> None:
-        if self._check_timer is None and not self._stopped:
-            self._check_timer = self._clock.callLater(LOOK, self._check_after_io)
+        if not self._timers.pending(self._check):
+            self._timers.ensure(CHECK_INTERVAL, self._check_after_io)
 
     def _check_after_io(self) -> None:
         # After a stall, timers run before I/O. Yield once, because a response may be waiting.
-        self._check_timer = self._clock.callLater(0, self._check)
+        self._timers.start(0, self._check)
 
     def _check(self) -> None:
         """Check for a missing or unresponsive guard, and run the releases that cannot wait."""
-        self._check_timer = None
         active, now = self._active, self._clock.seconds()
         if active is not None:
-            active.look(LOOK)
-            if active.ready and active.silence < PATIENCE:
-                if active.asked:
+            active.update_ping_age(CHECK_INTERVAL)
+            if active.ready and active.ping_age < PATIENCE:
+                if active.awaiting_pong:
                     self._schedule_check()
                 return
         late = {point: one.down for point, one in self._armed.items() if one.at <= now}
@@ -262,9 +267,9 @@ class RemoteGuard:
                     "missed a deadline; the daemon runs the down hooks itself and restarts it"
                 )
                 active.dismiss()
-            self._fallback.let_go(late)
+            self._fallback.force_release(late)
         elif active is not None and self._standby is None and self._needs_standby(active, now):
-            self._set_problem(f"no response for {active.silence:.0f} s; starting a standby")
+            self._set_problem(f"no response for {active.ping_age:.0f} s; starting a standby")
             self._standby = self._spawn()
         self._schedule_check()
 
@@ -279,7 +284,7 @@ class RemoteGuard:
     def _count_absence(self, now: float) -> None:
         """Add to the time without a guard, and notify the observers when it reaches `ABSENCE`."""
         before = self._missing
-        self._missing += min(now - self._missing_updated, 2 * LOOK)
+        self._missing += min(now - self._missing_updated, 2 * CHECK_INTERVAL)
         self._missing_updated = now
         if before < ABSENCE <= self._missing:
             call_each(self._absence_observers, True)
@@ -291,9 +296,9 @@ class RemoteGuard:
 
     def _needs_standby(self, active: GuardHandle, now: float) -> bool:
         """Return whether to start a standby for a guard that seems stopped, not just slow."""
-        if not active.ready or active.silence < SILENCE or now < self._no_standby_before:
+        if not active.ready or active.ping_age < STANDBY_AFTER or now < self._no_standby_before:
             return False
-        self._no_standby_before = now + SILENCE
+        self._no_standby_before = now + STANDBY_AFTER
         return True
 
     def _dismiss_standby(self) -> None:
@@ -317,7 +322,7 @@ class RemoteGuard:
         """Handle the death of a guard, which the kernel reports by closing its connection."""
         if handle is self._standby:
             self._standby = None
-        if handle is not self._active or self._stopped:
+        if handle is not self._active or self._timers.stopped:
             return
         self._active = None
         self._restarts += 1
@@ -350,7 +355,7 @@ class RemoteGuard:
 
     def _answered(self, handle: GuardHandle) -> None:
         if handle is self._standby:
-            if self._active is not None and self._active.silence >= PATIENCE:
+            if self._active is not None and self._active.ping_age >= PATIENCE:
                 self._active.dismiss()  # the standby is promoted when the connection closes
             else:
                 self._dismiss_standby()
@@ -359,23 +364,23 @@ class RemoteGuard:
             return  # sent before the guard was killed
         self._tries = 0
         self._end_absence()
-        if not handle.asked and self._check_timer is not None:
-            self._check_timer.cancel()
-            self._check_timer = None
-        self._fallback.relieve()
+        if not handle.awaiting_pong:
+            self._timers.cancel(self._check_after_io)
+            self._timers.cancel(self._check)
+        self._fallback.drop_queued()
         self._dismiss_standby()
         if self._problem is not None:
             self._set_problem(None)
 
-    def _handle_report(self, report: Started | Said | Ended | ForcedRelease | Note) -> None:
+    def _handle_report(self, report: Started | OutputLine | Ended | ForcedRelease | Note) -> None:
         match report:
             case Started(number, pid):
                 if number in self._ordered:
                     self._ordered[number].pid = pid
-            case Said(system, event, datum, error, line):
-                say = _log.warn if error else _log.info
+            case OutputLine(system, event, datum, error, line):
+                log = _log.warn if error else _log.info
                 names = {"system": system, "event": event, "datum": datum}
-                say("{system}: {event} {datum} output: {line}", **names, line=line)
+                log("{system}: {event} {datum} output: {line}", **names, line=line)
             case Ended():
                 self._ended(report)
             case ForcedRelease():
@@ -430,10 +435,10 @@ class RemoteGuard:
             self._armed.pop(step.point, None)
         call_each(self._release_observers, step)
 
-    def _set_problem(self, trouble: str | None) -> None:
-        self._problem = trouble
-        if trouble is None:
+    def _set_problem(self, problem: str | None) -> None:
+        self._problem = problem
+        if problem is None:
             _log.info("lease watchdog recovered")
         else:
-            _log.error("lease watchdog: {trouble}", trouble=trouble)
-        call_each(self._problem_observers, trouble)
+            _log.error("lease watchdog: {trouble}", trouble=problem)
+        call_each(self._problem_observers, problem)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.guard.interface import ForcedRelease, Point, ReleaseStage
@@ -17,8 +17,9 @@ from flip.guard.running import SLACK, extended, grace
 from flip.guard.takeover import POLL, LockWaiter, TakeoverLock
 from flip.programs.call import HookCall, HookResult, pause
 from flip.programs.runner import Runner
+from flip.timers import Timers
 
-NOBODY = "the lease watchdog did not respond in time"
+UNRESPONSIVE = "the lease watchdog did not respond in time"
 BATCH = 8  # hooks started per event-loop iteration
 
 
@@ -26,64 +27,63 @@ class FallbackGuard:
     """Runs `down` hooks in the daemon in place of the guard.
 
     :param longest: the longest hook timeout of all exclusive systems, in seconds.
-    :param tell: called at each stage of a release.
+    :param report: called at each stage of a release.
     """
 
     def __init__(
         self,
         clock: IReactorTime,
         runner: Runner,
-        turn: TakeoverLock,
+        lock: TakeoverLock,
         longest: float,
-        tell: Callable[[ForcedRelease], None],
+        report: Callable[[ForcedRelease], None],
     ) -> None:
         self._clock = clock
         self._runner = runner
-        self._report = tell
-        self._lock = LockWaiter(turn)
+        self._report = report
+        self._lock = LockWaiter(lock)
         self.switch(longest)
         self._waiting: dict[Point, HookCall] = {}
         self._running: set[Point] = set()
         self._failures: dict[Point, tuple[int, float]] = {}  # consecutive failures, retry time
-        self._timer: IDelayedCall | None = None
+        self._timers = Timers(clock)
 
     def switch(self, longest: float) -> None:
         """Set the longest hook timeout, in seconds."""
         self._lock.longest = longest
 
-    def let_go(self, downs: Mapping[Point, HookCall]) -> None:
+    def force_release(self, downs: Mapping[Point, HookCall]) -> None:
         """Release data points, except those whose `down` is running or in backoff."""
         now = self._clock.seconds()
         for point, down in downs.items():
             _, again = self._failures.get(point, (0, now))
             if point not in self._running and again <= now:
                 self._waiting[point] = down
-        if self._waiting and self._timer is None:
+        if self._waiting and not self._timers.pending(self._act):
             self._act()
 
-    def relieve(self) -> None:
+    def drop_queued(self) -> None:
         """Drop the queued releases, because a guard is available again."""
         self._waiting.clear()
         self._failures.clear()
         self._unlock_if_idle()
 
     def _act(self) -> None:
-        self._timer = None
         now = self._clock.seconds()
         if self._waiting and self._lock.take(now, lambda text: None):
-            free = [point for point in self._waiting if self._lock.haunted(point, now) is None]
+            free = [
+                point for point in self._waiting if self._lock.blocked_until(point, now) is None
+            ]
             for point in free[:BATCH]:
                 self._start(point, self._waiting.pop(point))
         if self._waiting:
-            self._timer = self._clock.callLater(POLL, self._act)
+            self._timers.start(POLL, self._act)
         else:
             self._unlock_if_idle()
 
     def _unlock_if_idle(self) -> None:
         if not self._waiting:
-            if self._timer is not None:
-                self._timer.cancel()
-                self._timer = None
+            self._timers.clear()
             if not self._running:
                 self._lock.give_up()
 
@@ -96,7 +96,7 @@ class FallbackGuard:
         # The runner sends SIGTERM at the timeout, whereas a guard sends SIGKILL by then.
         call = down._replace(timeout=timeout - grace(timeout))
         done = self._runner.run(call)
-        self._report(ForcedRelease(point, ReleaseStage.BEGAN, NOBODY))
+        self._report(ForcedRelease(point, ReleaseStage.BEGAN, UNRESPONSIVE))
         done.addCallbacks(self._ended, self._failed, (point,), {}, (point,), {})
 
     def _ended(self, result: HookResult, point: Point) -> None:
@@ -110,6 +110,6 @@ class FallbackGuard:
 
     def _finish(self, point: Point, step: ForcedRelease) -> None:
         self._running.discard(point)
-        self._lock.over(point)
+        self._lock.ended(point)
         self._report(step)  # before unlocking, because a guard may have the same order queued
         self._unlock_if_idle()

@@ -16,10 +16,10 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import NoReturn
 
-from flip.guard.messages import Said
+from flip.guard.messages import OutputLine
 from flip.programs.call import HookCall, arguments, environment, verdict, why_not
 from flip.programs.escalation import kill_group
-from flip.programs.output import BREATH, CHUNK, FREE_BYTES, STDERR, STDOUT, HookOutput
+from flip.programs.output import CHUNK, FREE_BYTES, STDERR, STDOUT, THROTTLE_INTERVAL, HookOutput
 
 PR_SET_PDEATHSIG = 1
 CANNOT_EXEC = 127
@@ -33,7 +33,7 @@ class ForkedHooks:
     """Runs hooks as forked processes; see `flip.guard.running.HookStarter`.
 
     :param environ: the environment that hooks inherit.
-    :param say: called with each line of hook output.
+    :param on_output: called with each line of hook output.
     :param prepare: called in each child before exec.
     """
 
@@ -42,13 +42,13 @@ class ForkedHooks:
         clock: Callable[[], float],
         selector: selectors.BaseSelector,
         environ: Mapping[bytes, bytes],
-        say: Callable[[Said], None],
+        on_output: Callable[[OutputLine], None],
         prepare: Callable[[], None] = lambda: None,
     ) -> None:
         self._clock = clock
         self._selector = selector
         self._environ = environ
-        self._on_output = say
+        self._on_output = on_output
         self._prepare = prepare
         self._children: dict[int, _Child] = {}  # by pid
         self._numbers: dict[int, _Child] = {}
@@ -130,13 +130,15 @@ class ForkedHooks:
             child = self._children.pop(pid, None)
             if child is not None:
                 del self._numbers[child.number]
-                failure, said = child.close(os.waitstatus_to_exitcode(status))
-                ended(child.number, failure, said)
+                failure, last_line = child.close(os.waitstatus_to_exitcode(status))
+                ended(child.number, failure, last_line)
 
-    def breathe(self) -> float | None:
+    def read_throttled(self) -> float | None:
         """Read from throttled output streams; return the time of the next read, if any."""
         now = self._clock()
-        times = [at for child in self._children.values() if (at := child.breathe(now)) is not None]
+        times = [
+            at for child in self._children.values() if (at := child.read_throttled(now)) is not None
+        ]
         return min(times, default=None)
 
 
@@ -150,13 +152,13 @@ class _Child:
         call: HookCall,
         pipes: list[int],
         selector: selectors.BaseSelector,
-        say: Callable[[Said], None],
+        on_output: Callable[[OutputLine], None],
     ) -> None:
         self.number = number
         self._pid = pid
         self._call = call
         self._selector = selector
-        self._on_output = say
+        self._on_output = on_output
         self._signalled = False
         self._bytes = 0
         self._throttled: list[int] = []  # throttled streams
@@ -181,7 +183,7 @@ class _Child:
 
     def _report(self, line: str, *, error: bool = True) -> None:
         call = self._call
-        self._on_output(Said(call.system, call.event, call.subject, error, line))
+        self._on_output(OutputLine(call.system, call.event, call.subject, error, line))
 
     def _readable(self, fd: int) -> None:
         if not self._read(fd):
@@ -201,11 +203,11 @@ class _Child:
         self._output.received(self._streams[fd], data)
         return bool(data)
 
-    def breathe(self, now: float) -> float | None:
+    def read_throttled(self, now: float) -> float | None:
         if not self._throttled:
             return None
         if now >= self._next:
-            self._next = now + BREATH
+            self._next = now + THROTTLE_INTERVAL
             self._throttled = [fd for fd in self._throttled if self._read(fd)]
         return self._next
 

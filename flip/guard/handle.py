@@ -36,16 +36,16 @@ class GuardHandle:
 
     :param longest: the longest hook timeout of all exclusive systems, in seconds.
     :ivar ready: whether the guard has responded at least once.
-    :ivar asked: whether a ping is outstanding.
-    :ivar silence: the age of that ping in seconds, not counting stalls of the daemon.
+    :ivar awaiting_pong: whether a ping is outstanding.
+    :ivar ping_age: the age of that ping in seconds, not counting stalls of the daemon.
     :ivar dismissed: whether the guard was killed and its exit is pending.
     """
 
     def __init__(self, clock: IReactorTime, link: GuardLink, longest: float) -> None:
         self.link = link
         self.ready = False
-        self.asked = False
-        self.silence = 0.0
+        self.awaiting_pong = False
+        self.ping_age = 0.0
         self.dismissed = False
         self._clock = clock
         self._known: dict[Point, HookCall] = {}  # the `down` hooks already sent to the guard
@@ -77,26 +77,26 @@ class GuardHandle:
     def send(self, order: Order) -> None:
         """Send an order, followed by a ping that acknowledges it."""
         self.link.send(order)
-        self.ask()
+        self.ping()
 
-    def ask(self) -> None:
+    def ping(self) -> None:
         """Ping the guard, or defer the ping if one is already outstanding."""
-        if self.asked:
+        if self.awaiting_pong:
             self._ping_deferred = True
             return
         self._ping_number += 1
-        self.asked, self._ping_deferred = True, False
-        self.silence, self._checked = 0.0, self._clock.seconds()
+        self.awaiting_pong, self._ping_deferred = True, False
+        self.ping_age, self._checked = 0.0, self._clock.seconds()
         self.link.send(GuardPing(self._ping_number))
 
-    def look(self, pause: float) -> None:
-        """Add the elapsed time to `silence`, capped at twice the check interval `pause`.
+    def update_ping_age(self, pause: float) -> None:
+        """Add the elapsed time to `ping_age`, capped at twice the check interval `pause`.
 
         A stalled daemon does not flush its orders, so its stalls must not count against the guard.
         """
         now = self._clock.seconds()
-        if self.asked:
-            self.silence += min(now - self._checked, 2 * pause)
+        if self.awaiting_pong:
+            self.ping_age += min(now - self._checked, 2 * pause)
         self._checked = now
 
     def dismiss(self) -> None:
@@ -107,8 +107,8 @@ class GuardHandle:
 
     def answered(self, number: int) -> None:
         """Record the response to a ping, and send a deferred ping if there is one."""
-        if not self.asked or number != self._ping_number:
+        if not self.awaiting_pong or number != self._ping_number:
             return
-        self.asked, self.silence, self.ready = False, 0.0, True
+        self.awaiting_pong, self.ping_age, self.ready = False, 0.0, True
         if self._ping_deferred:
-            self.ask()
+            self.ping()

@@ -8,12 +8,20 @@ import signal
 import socket
 from collections.abc import Callable, Mapping
 
-from flip.guard.channel import Channel
 from flip.guard.core import GuardCore
 from flip.guard.forked import ForkedHooks
 from flip.guard.interface import ForcedRelease, ReleaseStage
 from flip.guard.lock import GuardLock
-from flip.guard.messages import Ended, GuardPong, Note, Report, Said, Started, decode_order
+from flip.guard.messages import (
+    Ended,
+    GuardPong,
+    Note,
+    OutputLine,
+    Report,
+    Started,
+    decode_order,
+    encode,
+)
 from flip.guard.takeover import LockWaiter
 
 # Kernel timers stop while the host is suspended, but deadlines keep running.
@@ -21,6 +29,94 @@ LONGEST_SLEEP = 0.25  # seconds
 ENDING = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT)
 STOPPING = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 MEANT_FOR_THE_DAEMON = (signal.SIGUSR1, signal.SIGUSR2)  # from `systemctl kill` or a broad pkill
+CHUNK = 1 << 18  # bytes per read
+KEPT = 1 << 20  # bytes buffered for a stalled daemon before hook output is dropped
+
+
+class Channel:
+    """The guard's non-blocking end of the connection: receives orders, and sends reports.
+
+    :param received: called with each order, as one line.
+    :param lost: called once, when the connection closes or the daemon dies.
+    """
+
+    def __init__(
+        self,
+        connection: socket.socket,
+        selector: selectors.BaseSelector,
+        received: Callable[[bytes], None],
+        lost: Callable[[], None],
+    ) -> None:
+        connection.setblocking(False)
+        self._connection = connection
+        self._selector = selector
+        self._received = received
+        self._lost = lost
+        self._unread = bytearray()
+        self._unsent = bytearray()
+        self.open = True
+        selector.register(connection, selectors.EVENT_READ, self._ready)
+
+    def send(self, report: Report) -> None:
+        """Send a report, or buffer it until the daemon reads again."""
+        if not self.open or (isinstance(report, OutputLine) and len(self._unsent) > KEPT):
+            return
+        idle = not self._unsent
+        self._unsent += encode(report) + b"\n"
+        if idle:
+            self._write()
+
+    def close(self) -> None:
+        """Close the connection and call `lost`, unless it is already closed."""
+        if self.open:
+            self.open = False
+            self._selector.unregister(self._connection)
+            self._connection.close()
+            self._lost()
+
+    def _ready(self) -> None:
+        self._write()
+        if self.open:
+            self._read()
+
+    def _read(self) -> None:
+        # Drain the socket: an order must not be executed if end-of-file is queued behind it.
+        while self.open and self._read_some():
+            pass
+
+    def _read_some(self) -> bool:
+        try:
+            data = self._connection.recv(CHUNK)
+        except (BlockingIOError, InterruptedError):
+            return False
+        except ConnectionError:
+            data = b""
+        if not data:
+            self.close()
+            return False
+        self._split_lines(data)
+        return True
+
+    def _split_lines(self, data: bytes) -> None:
+        *lines, rest = (self._unread + data).split(b"\n") if b"\n" in data else (data,)
+        if not lines:
+            self._unread += rest
+            return
+        self._unread = bytearray(rest)
+        for line in lines:
+            self._received(bytes(line))
+
+    def _write(self) -> None:
+        try:
+            while self._unsent:
+                del self._unsent[: self._connection.send(self._unsent)]
+        except (BlockingIOError, InterruptedError):
+            pass
+        except ConnectionError:
+            self._unsent.clear()  # keep reading the remaining input until end-of-file
+        if self.open:
+            events = selectors.EVENT_READ | (selectors.EVENT_WRITE if self._unsent else 0)
+            self._selector.modify(self._connection, events, self._ready)
 
 
 class Loop:
@@ -29,7 +125,7 @@ class Loop:
     :param clock: returns the node's time in seconds.
     :param connection: the socket connected to the daemon.
     :param lock: the path of the takeover lock.
-    :param say: logs a line when the daemon is no longer there to do so.
+    :param log_line: logs a line when the daemon is no longer there to do so.
     :param prepare: called in each child before exec.
     """
 
@@ -39,11 +135,11 @@ class Loop:
         connection: socket.socket,
         lock: str,
         environ: Mapping[bytes, bytes],
-        say: Callable[[str], None],
+        log_line: Callable[[str], None],
         prepare: Callable[[], None],
     ) -> None:
         self._clock = clock
-        self._log_line = say
+        self._log_line = log_line
         self._selector = selectors.DefaultSelector()
         self._hooks = ForkedHooks(clock, self._selector, environ, self._report, prepare)
         guard_lock = GuardLock(lock, lambda text: self._report(Note(text)), os.getppid())
@@ -66,7 +162,7 @@ class Loop:
             self._core.act(now)
 
     def _sleep(self) -> float | None:
-        times = [at for at in (self._core.due(), self._hooks.breathe()) if at is not None]
+        times = [at for at in (self._core.due(), self._hooks.read_throttled()) if at is not None]
         return min(max(0.0, min(times) - self._clock()), LONGEST_SLEEP) if times else None
 
     def _received(self, line: bytes) -> None:
@@ -118,7 +214,7 @@ def _text(report: Report) -> str:
                     return f"{system}: down {datum} failed: {details}"
                 case ReleaseStage.ENDED:
                     return f"{system}: down {datum} done in {duration * 1000:.0f} ms"
-        case Said(system, event, datum, _, line):
+        case OutputLine(system, event, datum, _, line):
             return f"{system}: {event} {datum} output: {line}"
         case Note(text):
             return text

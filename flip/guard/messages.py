@@ -68,7 +68,7 @@ class Started(NamedTuple):
     pid: int
 
 
-class Said(NamedTuple):
+class OutputLine(NamedTuple):
     """One line of hook output.
 
     :ivar datum: the hook's `HookCall.subject`.
@@ -103,10 +103,15 @@ class Note(NamedTuple):
 
 
 Order = Begin | Arm | Disarm | Run | Kill | HostStopping | GuardPing
-Report = Started | Said | Ended | ForcedRelease | GuardPong | Note
+Report = Started | OutputLine | Ended | ForcedRelease | GuardPong | Note
 
 # After an upgrade, a daemon of an earlier version may start this version's guard.
-WIRE_NAMES: dict[type, str] = {GuardPing: "Ping", GuardPong: "Pong", ForcedRelease: "LetGo"}
+WIRE_NAMES: dict[type, str] = {
+    GuardPing: "Ping",
+    GuardPong: "Pong",
+    ForcedRelease: "LetGo",
+    OutputLine: "Said",
+}
 
 
 def encode(message: Order | Report) -> bytes:
@@ -144,7 +149,7 @@ def decode_report(line: bytes) -> Report:
         case "Started", [number, pid]:
             return Started(number, pid)
         case "Said", [system, event, datum, error, text]:
-            return Said(system, event, datum, error, text)
+            return OutputLine(system, event, datum, error, text)
         case "Ended", [number, failure, duration]:
             return Ended(number, failure, duration)
         case "LetGo", [point, stage, details, duration]:

@@ -40,6 +40,7 @@ def extended(timeout: float, late: int) -> float:
 
     :param late: the number of consecutive runs that timed out.
     """
+    # Not `backoff`, for the reason given in `RemoteGuard._start_later`.
     return max(timeout, min(timeout * 2.0 ** min(late, 16), LONGEST))
 
 
@@ -88,10 +89,10 @@ class RunningCall:
             self.limit = now + step.timeout + SLACK
         return step
 
-    def press(self, now: float) -> Signal | None:
+    def escalate(self, now: float) -> Signal | None:
         """Escalate after a timeout; return the signal to send, or None after SIGKILL."""
         self.late |= self.escalation.verdict is None  # a kill for another reason is no timeout
-        return self.escalation.press(now)
+        return self.escalation.escalate(now)
 
     def kill(self, now: float, why: str) -> Signal | None:
         """Abort the whole call; return SIGKILL, or None if it has already been sent."""
@@ -103,19 +104,20 @@ class GuardedPoint:
     """The guard's state for one data point, discarded when idle.
 
     :ivar at: the deadline, or None if the data point is not armed.
-    :ivar leaving: the cause of the forced release in progress, if any.
-    :ivar gone: the duration of a completed forced release, until the daemon acknowledges it.
+    :ivar release_cause: the cause of the forced release in progress, if any.
+    :ivar release_duration: the duration of a completed forced release, until the daemon
+        acknowledges it.
     :ivar failures: the number of consecutive failures of the forced release.
     :ivar orders: the queued orders. A `down` joins a running `down` instead of queueing.
     """
 
-    __slots__ = ("at", "down", "failures", "gone", "leaving", "orders", "running")
+    __slots__ = ("at", "down", "failures", "orders", "release_cause", "release_duration", "running")
 
     def __init__(self) -> None:
         self.at: float | None = None
         self.down: HookCall | None = None
-        self.leaving: str | None = None
-        self.gone: float | None = None
+        self.release_cause: str | None = None
+        self.release_duration: float | None = None
         self.failures = 0
         self.running: RunningCall | None = None
         self.orders: list[Run] = []
@@ -123,12 +125,16 @@ class GuardedPoint:
     @property
     def guarded(self) -> bool:
         """True if the data point is armed or being released."""
-        return self.at is not None or self.leaving is not None
+        return self.at is not None or self.release_cause is not None
 
     @property
     def idle(self) -> bool:
         """True if this state can be discarded."""
-        return not (self.guarded or self.orders) and self.gone is None and self.running is None
+        return (
+            not (self.guarded or self.orders)
+            and self.release_duration is None
+            and self.running is None
+        )
 
     def runs(self, event: str) -> bool:
         """Return whether a hook for this event is running."""
@@ -142,7 +148,7 @@ class GuardedPoint:
 
     def refusal(self, now: float) -> str | None:
         """Return the reason why `alive` must not start, or None if it may."""
-        if self.leaving is not None or self.gone is not None:
+        if self.release_cause is not None or self.release_duration is not None:
             return "the lease watchdog has started a forced release"
         if self.at is None:
             return "no lease deadline is set"

@@ -58,31 +58,31 @@ class LockWaiter:
     :ivar longest: the longest hook timeout of all exclusive systems, in seconds.
     """
 
-    def __init__(self, turn: TakeoverLock) -> None:
+    def __init__(self, lock: TakeoverLock) -> None:
         self.longest = 0.0
-        self.ours = False
-        self._lock = turn
+        self.held = False
+        self._lock = lock
         self._orphans: dict[Point, OrphanedHook] = {}
         self._waiting_since: float | None = None
         self._next_attempt = 0.0
 
-    def next_look(self, now: float) -> float:
+    def next_attempt(self, now: float) -> float:
         """Return the time of the next attempt, or `now` if the lock is already held."""
-        return now if self.ours else max(now, self._next_attempt)
+        return now if self.held else max(now, self._next_attempt)
 
     def take(self, now: float, note: Callable[[str], None]) -> bool:
         """Try to take the lock, evicting an overdue holder; return whether this guard holds it.
 
         :param note: called with a warning when the wait begins and on each eviction.
         """
-        if self.ours:
+        if self.held:
             return True
         if now < self._next_attempt:
             return False
         self._next_attempt = now + POLL
         left = self._lock.take()
         if left is not None:
-            self.ours, self._waiting_since = True, None
+            self.held, self._waiting_since = True, None
             # Cap the recorded times, which may come from the clock of an earlier boot.
             latest = now + max(self.longest, LONGEST) + EVICTION
             self._orphans = {
@@ -102,7 +102,7 @@ class LockWaiter:
         """Return whether a different guard holds the lock, not just a child about to exec."""
         return self._waiting_since is not None and now - self._waiting_since > DENIED
 
-    def haunted(self, point: Point, now: float) -> float | None:
+    def blocked_until(self, point: Point, now: float) -> float | None:
         """Return when to check again on a data point's orphaned hook, or None if it has none."""
         left = self._orphans.get(point)
         if left is None:
@@ -116,14 +116,14 @@ class LockWaiter:
         """Record a starting or running hook that may outlive this guard."""
         self._lock.extend(point, until, pid)
 
-    def over(self, point: Point) -> None:
+    def ended(self, point: Point) -> None:
         """Record that a data point's hook has exited."""
         self._lock.extend(point, 0.0)
 
     def give_up(self) -> None:
         """Release the lock, if held. Call this only when no hook is running."""
-        if self.ours:
-            self.ours = False
+        if self.held:
+            self.held = False
             self._orphans = {}
             self._next_attempt = 0.0
             self._lock.give_up()

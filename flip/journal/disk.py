@@ -128,12 +128,12 @@ class StateDirectory:
         database.execute(f"PRAGMA wal_autocheckpoint = {LONG_LOG}")
         with suppress(sqlite3.Error):  # the caller gets the same error on first use
             database.execute("PRAGMA user_version").fetchone()  # makes SQLite read its WAL
-            if wal.left_out(self._database, index):
+            if wal.dropped_frames(self._database, index):
                 self.mark_stale()
         return database
 
     def load(self, name: str = REGISTER) -> bytes | None:
-        self._sync()  # a killed process may have renamed the file without syncing the directory
+        sync(self._path)  # a killed process may have renamed the file without syncing this
         try:
             return (self._path / name).read_bytes()
         except FileNotFoundError:
@@ -149,14 +149,7 @@ class StateDirectory:
             os.fsync(file.fileno())
         os.replace(fresh, self._path / name)
         self._know(self._path / name)
-        self._sync()
-
-    def _sync(self) -> None:
-        directory = os.open(self._path, os.O_RDONLY)
-        try:
-            os.fsync(directory)
-        finally:
-            os.close(directory)
+        sync(self._path)
 
     def reject(self, mark: str, name: str = REGISTER) -> str:
         aside = self._path / f"{name}.unreadable-{mark}"
@@ -230,3 +223,12 @@ class DirectoryLock:
         if self._fd is not None:
             os.close(self._fd)
             self._fd = None
+
+
+def sync(path: Path) -> None:
+    """Block until a file or a directory is durable."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

@@ -67,7 +67,7 @@ class GrantStore:
     :param now: returns the wall-clock time in seconds.
     :param in_thread: runs a blocking write off the reactor thread.
     :param report: reports a one-time error to the operator.
-    :param complain: reports a persistent error; it is called repeatedly.
+    :param report_persistent: reports a persistent error; it is called repeatedly.
     :ivar voter: see `_File`. After changing it, `drained` or `drain_scope`, wait for `durable`.
     :ivar error: why the last write failed; None if it succeeded.
     :ivar doubtful: the data points whose grants on disk may differ from those in memory.
@@ -79,7 +79,7 @@ class GrantStore:
         now: Callable[[], float],
         in_thread: InThread,
         report: Callable[[str], None],
-        complain: Callable[[str], None],
+        report_persistent: Callable[[str], None],
     ) -> None:
         self.voter: str | None = None
         self.drained: set[str] = set()
@@ -91,9 +91,9 @@ class GrantStore:
         self._disk = disk
         self._now = now
         self._report = report
-        self._complain = complain
+        self._report_persistent = report_persistent
         self._commits = GroupCommit(self._prepare, in_thread, now)
-        self._opened = self._behind = False
+        self._opened = self._dirty = False
 
     def open(self, drained: Collection[str] = ()) -> None:
         """Load the file; if it is missing or unreadable, start empty as on a first start.
@@ -129,7 +129,7 @@ class GrantStore:
             f"the grant store is {how}. Drained systems restored from the state database:"
             f" {systems}. If that is wrong, run 'flip drain' or 'flip undrain'"
         )
-        self._behind = bool(drained)
+        self._dirty = bool(drained)
         return _File(drained=[*drained])
 
     def close(self) -> bool:
@@ -137,7 +137,7 @@ class GrantStore:
         if self._commits.writing:
             self._opened = False
             return False
-        if self._opened and self._behind:
+        if self._opened and self._dirty:
             try:
                 self._prepare()()
             except OSError as error:
@@ -173,22 +173,22 @@ class GrantStore:
         """Remove grants. The write is deferred, because a stale grant on disk is harmless."""
         for point in points:
             self._entries.pop(point, None)
-            self._behind |= self._grants.pop(point, None) is not None
+            self._dirty |= self._grants.pop(point, None) is not None
 
     def durable(self) -> Deferred[bool]:
         """Write the current state; the result fires with whether it is durable."""
         return self._commits.wait().addCallbacks(self._written, self._failed)
 
-    def tend(self) -> None:
+    def write_pending(self) -> None:
         """Retry deferred and failed writes, and report a blocked one; call periodically."""
         if not self._commits.writing:
-            if self._behind:
+            if self._dirty:
                 self.durable()
-        elif self.trouble is not None:
-            self._complain(self.trouble)
+        elif self.alarm is not None:
+            self._report_persistent(self.alarm)
 
     @property
-    def trouble(self) -> str | None:
+    def alarm(self) -> str | None:
         """The alarm message for a blocked or failed write; None if the disk is working."""
         waited = self._commits.waited
         if waited >= STUCK:
@@ -206,27 +206,27 @@ class GrantStore:
         if self.drain_scope is not None:
             known["drain_scope"] = msgspec.Raw(msgspec.json.encode(self.drain_scope))
         content = _with_checksum(msgspec.json.encode(known))
-        self._behind = False
-        doubts = frozenset(self.doubtful)
+        self._dirty = False
+        covered = frozenset(self.doubtful)
 
         def write() -> frozenset[Point]:
             self._disk.save(content)
-            return doubts
+            return covered
 
         return write
 
-    def _written(self, doubts: frozenset[Point]) -> bool:
+    def _written(self, covered: frozenset[Point]) -> bool:
         self.error = None
-        self.doubtful -= doubts
+        self.doubtful -= covered
         return True
 
     def _failed(self, failure: Failure) -> bool:
-        self._behind = True
+        self._dirty = True
         self.error = failure.getErrorMessage()
         if not failure.check(OSError):
             _log.failure("unexpected error writing the grant store", failure)
-        if self._opened and self.trouble is not None:  # irrelevant once the store is closed
-            self._complain(self.trouble)
+        if self._opened and self.alarm is not None:  # irrelevant once the store is closed
+            self._report_persistent(self.alarm)
         return False
 
 

@@ -51,7 +51,7 @@ class Journal:
         self._now = now
         self._writer = Writer(disk, now)
         self._grant_store = GrantStore(
-            disk, now, in_thread, self._writer.report, self._writer.complain
+            disk, now, in_thread, self._writer.report, self._writer.report_persistent
         )
 
     def open(self) -> None:
@@ -90,9 +90,9 @@ class Journal:
         return self._writer.error
 
     @property
-    def trouble(self) -> str | None:
-        """The grant store's alarm message, if any; see `GrantStore.trouble`."""
-        return self._grant_store.trouble
+    def grant_store_alarm(self) -> str | None:
+        """The grant store's alarm message, if any; see `GrantStore.alarm`."""
+        return self._grant_store.alarm
 
     @property
     def locked(self) -> bool:
@@ -107,7 +107,7 @@ class Journal:
     def remember_incarnation(self, incarnation: int) -> None:
         # A claim number may already have advanced it beyond the record's incarnation.
         highest = self._contents.incarnation = max(incarnation, self._contents.incarnation)
-        self._remember("incarnation", highest)
+        self._writer.write(partial(Store.remember, name="incarnation", value=highest))
 
     @property
     def drained(self) -> frozenset[str]:
@@ -217,10 +217,10 @@ class Journal:
 
         Old failure votes can reach a later run of this node.
         """
-        if incarnation <= self._contents.buried:
+        if incarnation <= self._contents.voted_down_incarnation:
             return False
         now = self._now()
-        self._contents.buried = incarnation
+        self._contents.voted_down_incarnation = incarnation
         self._contents.downs = [*self._contents.downs, now][-DOWNS_KEPT:]
         self._writer.write(
             partial(Store.note_down, time=now),
@@ -247,7 +247,7 @@ class Journal:
     ) -> None:
         """Append an event to the history, which keeps the last 10,000.
 
-        :param defer: leave the write to the next transaction, `batch` or `tend`.
+        :param defer: leave the write to the next transaction, `batch` or `write_pending`.
         """
         text = text.encode(errors="backslashreplace").decode()
         self._writer.note_event(kind, text, about, defer=defer)
@@ -282,15 +282,12 @@ class Journal:
         """Write the grants and drain flags; the result fires with whether they are durable."""
         return self._grant_store.durable()
 
-    def tend(self) -> None:
+    def write_pending(self) -> None:
         """Retry failed and deferred writes; call periodically."""
         self._writer.flush()
-        self._grant_store.tend()
+        self._grant_store.write_pending()
 
     def _remember_drains(self) -> None:
         # The grant store is authoritative; this copy preserves the drains if that file is lost.
         self._contents.drained = tuple(sorted(self._grant_store.drained))
         self._writer.write(partial(Store.remember_drains, systems=self._contents.drained))
-
-    def _remember(self, name: str, value: int) -> None:
-        self._writer.write(partial(Store.remember, name=name, value=value))

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from flip.journal.disk import AGREEMENT, REGISTER, StateDirectory
+from flip.journal.disk import AGREEMENT, REGISTER, StateDirectory, sync
 
 DATABASE = "journal.sqlite"
 # A `state_dir` may contain other files too, so these are named.
@@ -75,14 +75,14 @@ def move(source: Path, target: Path, mark: str) -> None:
         names = state_files(source)
         for name in names:
             shutil.copy2(source / name, _prepared(incoming, name))
-            _sync(incoming / name)
+            sync(incoming / name)
             _prepared(target, name)
         for name in state_files(target):
             (target / name).rename(_prepared(aside, name))
         for name in names:
             (incoming / name).rename(target / name)
         for parent in {(target / name).parent for name in names}:
-            _sync(parent)
+            sync(parent)
     # A later run must not take the copy that is left behind for current.
     for name in names:
         with suppress(OSError):  # a read-only disk is a reason to move
@@ -96,11 +96,3 @@ def _prepared(directory: Path, name: str) -> Path:
     for one in (directory, (directory / name).parent):
         one.mkdir(mode=0o700, exist_ok=True)
     return directory / name
-
-
-def _sync(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

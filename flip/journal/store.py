@@ -131,14 +131,15 @@ class Contents:
     """The persistent state, except for events.
 
     :ivar complete: whether `held` is known to list every claim.
-    :ivar buried: the highest incarnation at which this node is recorded as voted down.
+    :ivar voted_down_incarnation: the highest incarnation at which this node is recorded as voted
+        down.
     :ivar trust: the quarantine records, by system.
     :ivar unleased: see `Journal.unleased`.
     """
 
     held: dict[tuple[str, str], Held] = field(default_factory=dict)
     incarnation: int = 0
-    buried: int = 0
+    voted_down_incarnation: int = 0
     complete: bool = False
     downs: list[float] = field(default_factory=list)
     drained: tuple[str, ...] = ()
@@ -218,7 +219,7 @@ class Store:
             contents.held[system, datum] = held
         facts = dict(self._database.execute("SELECT name, value FROM facts"))
         contents.incarnation = int(facts.get("incarnation", 0))
-        contents.buried = int(facts.get("buried", 0))
+        contents.voted_down_incarnation = int(facts.get("buried", 0))
         contents.complete = bool(facts.get("complete"))
         contents.drained = tuple(json.loads(facts.get("drained", "[]")))
         contents.release_duties = tuple(
@@ -251,7 +252,7 @@ class Store:
             self._database.execute(f"DELETE FROM {table}")
         self.hold(contents.held)
         self.remember("incarnation", contents.incarnation)
-        self.remember("buried", contents.buried)
+        self.remember("buried", contents.voted_down_incarnation)
         self.remember("complete", contents.complete)
         self.remember_drains(contents.drained)
         self.remember_release_duties(contents.release_duties)
@@ -270,7 +271,7 @@ class Store:
         self._database.executemany("INSERT OR REPLACE INTO held VALUES (?, ?, ?, ?, ?, ?)", rows)
         self._database.executemany("DELETE FROM held WHERE system = ? AND datum = ?", gone)
 
-    def remember(self, name: str, value: int) -> None:
+    def remember(self, name: str, value: int | str) -> None:
         self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
 
     def remember_trust(self, system: str, trust: QuarantineRecord) -> None:
@@ -278,20 +279,16 @@ class Store:
         self.remember(VERSION + system, trust.version)
 
     def remember_drains(self, systems: Sequence[str]) -> None:
-        row = ("drained", json.dumps(systems))
-        self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", row)
+        self.remember("drained", json.dumps(systems))
 
     def remember_release_duties(self, duties: Sequence[ReleaseDuty]) -> None:
-        row = ("release duties", json.dumps(duties))
-        self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", row)
+        self.remember("release duties", json.dumps(duties))
 
     def remember_unleased(self, claims: Sequence[Sequence[str]]) -> None:
-        row = ("unleased", json.dumps(claims))
-        self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", row)
+        self.remember("unleased", json.dumps(claims))
 
     def remember_failures(self, code: str, failures: Sequence[ProgramFailure]) -> None:
-        row = (FAILED + code, json.dumps(failures))
-        self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", row)
+        self.remember(FAILED + code, json.dumps(failures))
 
     def note_down(self, time: float) -> None:
         self._database.execute("INSERT INTO downs VALUES (?)", (time,))

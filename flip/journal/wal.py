@@ -40,7 +40,7 @@ def index_of(database: Path) -> Index | None:
     return None
 
 
-def left_out(database: Path, before: Index | None) -> bool:
+def dropped_frames(database: Path, before: Index | None) -> bool:
     """Return whether SQLite dropped part of the WAL of a database that was just opened.
 
     :param before: the WAL index from before the database was opened.

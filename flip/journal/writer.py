@@ -173,7 +173,7 @@ class Writer:
         try:
             return read(self._store) if self._store is not None else []
         except sqlite3.Error as error:  # a read error does not imply that writes fail
-            self.complain(f"cannot read events ({error})")
+            self.report_persistent(f"cannot read events ({error})")
             return []
 
     def _connect(self) -> Store:
@@ -206,12 +206,12 @@ class Writer:
                 self._disk.mark_stale()
         self.error = error
         self._tried = self._now()
-        self.complain(
+        self.report_persistent(
             f"cannot be written ({error}). flip keeps running, but after a crash it would not know"
             " which resources it held. Free disk space, or make the directory writable."
         )
 
-    def complain(self, text: str) -> None:
+    def report_persistent(self, text: str) -> None:
         """Report a persistent error, at most once every `REPORT` seconds."""
         now = self._now()
         if abs(now - self._reported) >= REPORT:

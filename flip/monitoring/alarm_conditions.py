@@ -25,8 +25,8 @@ def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
     if node.journal.error:
         message = f"the state database is unreliable: {node.journal.error}"
         yield Alarm(AlarmCode.STATE_UNWRITABLE, message)
-    if node.journal.trouble:
-        yield Alarm(AlarmCode.GRANTS_UNWRITABLE, node.journal.trouble)
+    if node.journal.grant_store_alarm:
+        yield Alarm(AlarmCode.GRANTS_UNWRITABLE, node.journal.grant_store_alarm)
 
 
 def _configuration(node: NodeParts) -> Iterator[Alarm]:
@@ -71,7 +71,7 @@ def _releases(node: NodeParts) -> Iterator[Alarm]:
         cause = f"left over from an earlier configuration; {error}"
         yield _release_failed(name, datum, cause, "it may still be active here")
     for name, reconciler in node.reconciler.systems.items():
-        permit = node.lease_client.rights.get(name)
+        permit = node.lease_client.permits.get(name)
         threshold = RELEASE_FAILURES if permit is None else 1
         for datum, holding in reconciler.holdings.items():
             if holding.failures < threshold:

@@ -20,7 +20,7 @@ def impairments(node: NodeParts) -> Impairments:
     """Return this node's current impairments."""
     config, membership = node.config, node.membership
     witness, tracker, voter = membership.witness, membership.quorum_tracker, node.lease_server.voter
-    withholding = bool(node.hold_down.alarm or node.journal.trouble or node.journal.error)
+    withholding = bool(node.hold_down.alarm or node.journal.grant_store_alarm or node.journal.error)
     defects = _defects(node)
     failed = bool(defects.failing or node.reconciler.orphaned.errors)
     limit = ROTATIONS * rotation(config) + config.ping_timeout

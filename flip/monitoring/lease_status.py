@@ -14,7 +14,7 @@ from flip.wire.claims import Phase
 
 def claimed(node: NodeParts, system: str) -> GrantsStatus | None:
     """Return this node's leases in a system, or None if the system needs no leases."""
-    permit = node.lease_client.rights.get(system)
+    permit = node.lease_client.permits.get(system)
     if permit is None:
         return None
     terms = permit.claimant.terms
@@ -48,7 +48,7 @@ def _point(permit: LeasePermit, datum: str, now: float) -> PointStatus | None:
 
 def why_waiting(node: NodeParts, system: str, datum: str) -> str:
     """Return why this node does not yet serve a data point that only it claims."""
-    permit = node.lease_client.rights.get(system)
+    permit = node.lease_client.permits.get(system)
     if permit is None or permit.permitted(datum):
         return "queued for processing"
     terms, granted = permit.claimant.terms, permit.claimant.grants(datum)
@@ -86,7 +86,7 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield the alarms about lease voters."""
     if node.hold_down.alarm:
         yield Alarm(AlarmCode.VOTER_HOLD_DOWN, node.hold_down.alarm)
-    for name, permit in node.lease_client.rights.items():
+    for name, permit in node.lease_client.permits.items():
         silent, terms = node.lease_client.unreachable(name), permit.claimant.terms
         if silent:
             left = len(terms.voters) - len(silent)

@@ -12,6 +12,8 @@ import signal
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from flip.durations import backoff
+
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # systemd sets these for the daemon alone. A hook that inherited them could act on its behalf.
 PRIVATE = frozenset(
@@ -212,13 +214,13 @@ def verdict(code: int | None) -> str | None:
 
 def pause(failures: int) -> float:
     """Return the backoff in seconds after consecutive failures: 0.5, 1, 2 ... 30."""
-    return min(LONGEST_PAUSE, FIRST_PAUSE * 2.0 ** (min(failures, 16) - 1))
+    return backoff(failures - 1, FIRST_PAUSE, LONGEST_PAUSE)
 
 
-def failed(call: Call, verdict: str, said: str) -> str:
+def failed(call: Call, verdict: str, last_line: str) -> str:
     """Return the error message for a failed hook, including its last line of output."""
     text = f"{call.hook.name}: {verdict}"
-    return f"{text} (last output: {said})" if said else text
+    return f"{text} (last output: {last_line})" if last_line else text
 
 
 def not_started(call: Call, error: Exception) -> str:

@@ -26,8 +26,9 @@ from zope.interface import implementer
 
 from flip.descriptors import free
 from flip.programs.escalation import kill_group
-from flip.programs.output import BREATH, CHUNK, FREE_BYTES, STDERR, STDOUT
+from flip.programs.output import CHUNK, FREE_BYTES, STDERR, STDOUT, THROTTLE_INTERVAL
 from flip.programs.protection import expose
+from flip.timers import Timers
 
 # Python ignores SIGPIPE. A hook must not inherit ignored or blocked signals.
 SIGNALS = tuple(map(int, signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}))
@@ -145,7 +146,7 @@ class _Pipe:
         self._fd = fd
         self._received: Received | None = None
         self._bytes = 0
-        self._resume_timer: Any = None
+        self._timers = Timers(reactor)
 
     def start(self, received: Received) -> None:
         self._received = received
@@ -159,10 +160,10 @@ class _Pipe:
 
     def doRead(self) -> Any:
         ended = self._read()
-        if ended is None and self._bytes > FREE_BYTES and self._resume_timer is None:
+        if ended is None and self._bytes > FREE_BYTES and not self._timers.pending(self._resume):
             # Throttle: not reading would block the hook, and reading nonstop would stall the node.
             self._reactor.removeReader(self)
-            self._resume_timer = self._reactor.callLater(BREATH, self._resume)
+            self._timers.start(THROTTLE_INTERVAL, self._resume)
         return ended
 
     def connectionLost(self, reason: Failure) -> None:
@@ -174,15 +175,12 @@ class _Pipe:
             self._read()
 
     def close(self) -> None:
-        if self._resume_timer is not None:
-            self._resume_timer.cancel()
-            self._resume_timer = None
+        self._timers.stop()
         if self._fd >= 0:
             free(self._reactor, self, partial(os.close, self._fd))
             self._fd = -1
 
     def _resume(self) -> None:
-        self._resume_timer = None
         self._reactor.addReader(self)
 
     def _read(self) -> Any:

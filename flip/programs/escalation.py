@@ -21,7 +21,7 @@ class Escalation:
     :param timeout: the seconds that the program may run.
     :param grace: the part of `timeout` between SIGTERM and SIGKILL. If 0, SIGTERM is sent at the
         timeout and SIGKILL `GRACE` seconds later.
-    :ivar due: the time at which to call `press` next.
+    :ivar due: the time at which to call `escalate` next.
     :ivar reason: the cause of the termination.
     :ivar verdict: the error to report in place of the exit status, once a signal has been sent.
     """
@@ -35,7 +35,7 @@ class Escalation:
         self._latest = began + timeout if grace else math.inf
         self._sent: Signal | None = None
 
-    def press(self, now: float) -> Signal | None:
+    def escalate(self, now: float) -> Signal | None:
         """Return the next signal to send, or None if the program has survived SIGKILL."""
         if self._sent is signal.SIGKILL:
             self.due = math.inf

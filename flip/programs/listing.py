@@ -26,7 +26,7 @@ class ResourceListing:
     """The members that each of a node's systems lists in one configuration.
 
     Two systems that both list a member are independent. A member that a system no longer lists has
-    *departed*, and the systems that list it now are its *heirs*.
+    *departed*, and the systems that list it now are its *successors*.
     """
 
     def __init__(self, members: Mapping[str, frozenset[str]]) -> None:
@@ -50,20 +50,21 @@ class ResourceListing:
         listed = self.members.get(system, ())
         return [member for member in members if member not in listed]
 
-    def heirs(self, system: str, members: Iterable[str]) -> list[str]:
+    def successors(self, system: str, members: Iterable[str]) -> list[str]:
         """Return the systems that list what has departed from `system`, among `members`."""
         departed = map(identity, self.departed(system, members))
-        return sorted({heir for one in departed for heir in self._systems.get(one, ())})
+        return sorted({successor for one in departed for successor in self._systems.get(one, ())})
 
     def lanes(self, system: str, members: Iterable[str]) -> list[Hashable]:
         """Return the other lanes of a job about `members`, if each system is a lane.
 
-        They are its heirs, and a lane for each departed member, which orders its former systems.
+        They are its successors, and a lane for each departed member, which orders its former
+        systems.
         """
         departed = self.departed(system, members)
         if not departed:
             return []
-        return [*self.heirs(system, departed), *((None, identity(one)) for one in departed)]
+        return [*self.successors(system, departed), *((None, identity(one)) for one in departed)]
 
 
 NO_SYSTEMS = ResourceListing({})

@@ -13,7 +13,7 @@ from flip.escaping import escape_line
 STDOUT, STDERR = 1, 2
 CHUNK = 65536  # bytes per read: the capacity of a pipe on Linux
 FREE_BYTES = 1 << 20  # bytes read at full speed before reading is throttled
-BREATH = 0.01  # seconds between reads while throttled
+THROTTLE_INTERVAL = 0.01  # seconds between reads while throttled
 LINE_BYTES = 1024  # bytes kept of each line
 LINES = 100  # lines logged per stream and run
 BLANK = re.compile(rb"\n\s*\n")  # a run of blank lines
@@ -22,12 +22,12 @@ BLANK = re.compile(rb"\n\s*\n")  # a run of blank lines
 class HookOutput:
     """The standard output and standard error of one hook.
 
-    :param say: called with each line of standard output.
-    :param complain: called with each line of standard error.
+    :param on_stdout: called with each line of standard output.
+    :param on_stderr: called with each line of standard error.
     """
 
-    def __init__(self, say: Callable[[str], None], complain: Callable[[str], None]) -> None:
-        self._lines = {STDOUT: Lines(say), STDERR: Lines(complain)}
+    def __init__(self, on_stdout: Callable[[str], None], on_stderr: Callable[[str], None]) -> None:
+        self._lines = {STDOUT: Lines(on_stdout), STDERR: Lines(on_stderr)}
 
     @property
     def last(self) -> str:
@@ -49,12 +49,12 @@ class HookOutput:
 class Lines:
     """Splits one stream into lines, with memory use bounded by `LINE_BYTES`.
 
-    :param say: called with each of the first `LINES` lines, with control characters escaped.
+    :param on_line: called with each of the first `LINES` lines, with control characters escaped.
     """
 
-    def __init__(self, say: Callable[[str], None]) -> None:
+    def __init__(self, on_line: Callable[[str], None]) -> None:
         self.dropped = 0  # bytes that were not logged
-        self._on_line = say
+        self._on_line = on_line
         self._logged = 0
         self._rest = b""
         self._last = b""

@@ -15,17 +15,18 @@ from dataclasses import dataclass, field, replace
 from typing import Generic, Protocol, TypeVar
 
 from twisted.internet.defer import Deferred, DeferredList, maybeDeferred
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.errors import HookFailed
 from flip.log import Logger
 from flip.programs.call import EventCall, HookResult, pause
+from flip.timers import Timers
 
 DELAY = 0.05  # seconds to batch changes, and to let the failover's own hooks start first
 TIMEOUT = 30.0  # seconds for one call
-PATIENCE = 3.0  # seconds in which a stop without a limit still starts jobs that are not final
+BACKLOG_TIMEOUT = 3.0  # seconds in which a stop without a limit still starts non-final jobs
 
 T = TypeVar("T")
 
@@ -81,7 +82,7 @@ class ProgramKind(Protocol[T]):
         """Return the alarm message for the failed jobs of one subject."""
 
 
-class Teller(Protocol):
+class ProgramRunner(Protocol):
     """Runs a program; cancelling the Deferred kills it."""
 
     def tell(self, call: EventCall) -> Deferred[HookResult]: ...
@@ -146,13 +147,13 @@ class ProgramQueue(Generic[T]):
     def __init__(
         self,
         clock: IReactorTime,
-        teller: Teller,
+        runner: ProgramRunner,
         alarm: ReportAlarm | None,
         kind: ProgramKind[T],
         rules: QueueRules,
     ) -> None:
         self._clock = clock
-        self._teller = teller
+        self._runner = runner
         self._alarm = alarm
         self._kind = kind
         self._rules = rules
@@ -165,9 +166,8 @@ class ProgramQueue(Generic[T]):
         self._unreported: dict[str, None] = {}  # the subjects whose failures have changed
         self._dropped: dict[Hashable, int] = {}  # by topic
         self._started: dict[Hashable, float] = {}  # by lane
-        self._timer: IDelayedCall | None = None
+        self._timers = Timers(clock)  # stopped when the queue is closed
         self._drained: Deferred[None] | None = None
-        self._closed = False
         self._save: Callable[[Iterable[Job[T]]], None] = lambda failed: None
 
     @property
@@ -258,25 +258,24 @@ class ProgramQueue(Generic[T]):
 
         :param limit: the most seconds to wait. After half of them, the jobs that hold up a final
             one are dropped or killed. With None, every call runs until it ends or times out, none
-            is retried, and only final jobs start after `PATIENCE`.
+            is retried, and only final jobs start after `BACKLOG_TIMEOUT`.
         """
         self._retries = self._retries and limit is not None
         for job in self._waiting:
             job.due = 0.0
-        if not (self.idle or self._closed):
+        if not (self.idle or self._timers.stopped):
             self._wake(self._rules.delay)
             self._drained = drained = Deferred[None]()
-            later = self._clock.callLater
             if limit is None:
-                timers = [later(PATIENCE, self._skip_backlog)]
+                self._timers.start(BACKLOG_TIMEOUT, self._skip_backlog)
             else:
-                timers = [later(limit / 2, self._make_way), later(limit, self._close)]
+                self._timers.start(limit / 2, self._make_way)
+                self._timers.start(limit, self._close)
             try:
                 await drained
             finally:
-                for timer in timers:
-                    if timer.active():
-                        timer.cancel()
+                for step in (self._skip_backlog, self._make_way, self._close):
+                    self._timers.cancel(step)
         self._close()
 
     def abort(self) -> None:
@@ -286,9 +285,7 @@ class ProgramQueue(Generic[T]):
             run.kill()
 
     def _close(self) -> None:
-        self._closed = True
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        self._timers.stop()
         drained, self._drained = self._drained, None
         if drained is not None:
             drained.callback(None)
@@ -329,12 +326,9 @@ class ProgramQueue(Generic[T]):
             self._close()
 
     def _wake(self, delay: float) -> None:
-        if self._closed:
-            return
-        if self._timer is None or not self._timer.active():
-            self._timer = self._clock.callLater(delay, self._dispatch)
-        elif self._timer.getTime() > self._clock.seconds() + delay:
-            self._timer.reset(delay)
+        due = self._timers.deadline(self._dispatch)
+        if due is None or due > self._clock.seconds() + delay:
+            self._timers.start(delay, self._dispatch)
 
     def _dispatch(self) -> None:
         self._report(())
@@ -343,7 +337,7 @@ class ProgramQueue(Generic[T]):
         for lane in sorted(ready, key=lambda lane: self._started.get(lane, -1.0)):
             # A call that cannot start ends at once, and its end may replace other jobs.
             jobs = [job for job in ready[lane] if job in self._waiting]
-            if jobs and len(self._runs) != self._rules.most_running and not self._closed:
+            if jobs and len(self._runs) != self._rules.most_running and not self._timers.stopped:
                 self._started[lane] = now
                 self._start(lane, _Run(*self._kind.begin(jobs)))
         later = [job.due for job in self._waiting if job.due > now]
@@ -371,7 +365,7 @@ class ProgramQueue(Generic[T]):
             self._remove(job)
             self._running[job.topic] = job
         self._runs[lane] = run
-        run.results += (maybeDeferred(self._teller.tell, call) for call in run.calls)
+        run.results += (maybeDeferred(self._runner.tell, call) for call in run.calls)
         ended = DeferredList(run.results, consumeErrors=True).addCallback(self._ended, lane)
         ended.addErrback(lambda failure: _log.failure("unexpected error after a program", failure))
 
@@ -379,7 +373,7 @@ class ProgramQueue(Generic[T]):
         run = self._runs.pop(lane)
         for job in run.jobs:
             del self._running[job.topic]
-        if self._closed:
+        if self._timers.stopped:
             return
         errors = [result for _, result in results if isinstance(result, Failure)]
         error = "; ".join(map(_reason, errors)) if errors and not run.killed else None

@@ -28,6 +28,7 @@ from flip.programs.escalation import Escalation
 from flip.programs.groups import GroupCall
 from flip.programs.output import HookOutput
 from flip.programs.running_hooks import RunningHooks
+from flip.timers import Timers
 
 __all__ = ["HookCall", "HookProcesses", "HookResult", "HookRunner", "Provider", "Runner"]
 
@@ -112,7 +113,7 @@ class HookRunner:
         """
         ended = self._ended = Deferred()
         for run in list(self._runs):
-            run.give_up("flip is shutting down")
+            run.terminate("flip is shutting down")
         return ended if self._runs else succeed(None)
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
@@ -145,16 +146,16 @@ class HookRunner:
         except (OSError, ValueError) as error:
             return fail(HookFailed(not_started(call, error), clean=True))
         if self._running_hooks is not None:
-            self._running_hooks.enter(process.pid)
-        run = _Run(self._reactor, call, process, started, self._over)
+            self._running_hooks.add(process.pid)
+        run = _Run(self._reactor, call, process, started, self._forget)
         self._runs.add(run)
         process.watch(run.output.received, run.ended)  # may call `ended` synchronously
         return run.done
 
-    def _over(self, run: _Run, pid: int, ended: bool) -> None:
+    def _forget(self, run: _Run, pid: int, ended: bool) -> None:
         """Stop tracking a hook that has exited or has survived SIGKILL."""
         if ended and self._running_hooks is not None:
-            self._running_hooks.strike(pid)
+            self._running_hooks.remove(pid)
         last = self._runs == {run}
         self._runs.discard(run)
         if last and self._ended is not None:
@@ -170,7 +171,7 @@ class _Run:
         call: Call,
         process: _Process,
         started: float,
-        over: Callable[[_Run, int, bool], None],
+        forget: Callable[[_Run, int, bool], None],
     ) -> None:
         self.done: Deferred[HookResult] = Deferred(self._cancelled)
         self._reactor = reactor
@@ -185,26 +186,26 @@ class _Run:
             lambda line: self._log_output(log_stderr, line),
         )
         self._started = started
-        self._over = over
+        self._forget = forget
         self._escalation = Escalation(started, call.timeout)
-        self._ended = False
-        self._timer = reactor.callLater(call.timeout, self._escalate)
+        self._timers = Timers(reactor)  # stopped when the process has exited
+        self._timers.start(call.timeout, self._escalate)
 
-    def give_up(self, reason: str) -> None:
+    def terminate(self, reason: str) -> None:
         """Start terminating the hook, unless that has already begun."""
         if self._escalation.verdict is None and not self.done.called:
             self._escalation.reason = reason
             _log.warn("{system}: {event} {datum}: {reason}", **self._names(), reason=reason)
-            self._timer.cancel()
+            self._timers.clear()
             self._escalate()
 
     def _escalate(self) -> None:
         # After a stall, timers run before SIGCHLD is handled, so the hook may have exited.
         self._process.reapProcess()
-        if self._ended:
+        if self._timers.stopped:
             return
         now = self._reactor.seconds()
-        number = self._escalation.press(now)
+        number = self._escalation.escalate(now)
         if number is not None:
             self._send(number, now)
             return
@@ -214,18 +215,17 @@ class _Run:
             **self._names(),
             pid=self._process.pid,
         )
-        self._over(self, self._process.pid, False)
+        self._forget(self, self._process.pid, False)
 
     def _cancelled(self, done: Deferred[HookResult]) -> None:
         now = self._reactor.seconds()
         number = self._escalation.kill(now, "cancelled")
         if number is not None:
-            self._timer.cancel()
             self._send(number, now)
         done.errback(HookFailed(f"{self._call.hook.name}: cancelled and killed"))
 
     def _send(self, number: signal.Signals, now: float) -> None:
-        self._timer = self._reactor.callLater(self._escalation.due - now, self._escalate)
+        self._timers.start(self._escalation.due - now, self._escalate)
         try:
             self._process.signal_group(number)
         except OSError as error:
@@ -239,10 +239,8 @@ class _Run:
 
     def ended(self, code: int | None) -> None:
         """Handle the exit of the process; see `Child.watch`."""
-        self._ended = True
-        self._over(self, self._process.pid, True)
-        if self._timer.active():
-            self._timer.cancel()
+        self._timers.stop()
+        self._forget(self, self._process.pid, True)
         dropped = self.output.ended()
         if dropped is not None:
             self._log_output(_log.debug if self._call.frequent else _log.warn, dropped)

@@ -83,7 +83,7 @@ class RunningHooks:
         self._complete = False  # whether the file is complete, so that appending is enough
         self._reported = False
 
-    def enter(self, pid: int) -> None:
+    def add(self, pid: int) -> None:
         """Record a hook that has started as the leader of its own process group."""
         entry = self._entry(pid)
         if entry is not None:
@@ -94,7 +94,7 @@ class RunningHooks:
             else:
                 self._rewrite()
 
-    def strike(self, pid: int) -> None:
+    def remove(self, pid: int) -> None:
         """Forget a hook that has exited."""
         if self._running.pop(pid, None) is None:
             return

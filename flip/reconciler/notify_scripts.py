@@ -293,7 +293,7 @@ class NotifyScriptRunner:
         if name in self._systems:
             self._systems[name].reported = role
         if scripts and role is not Role.MASTER and not self._timers.stopped:
-            for successor in self._listing.heirs(name, affects):
+            for successor in self._listing.successors(name, affects):
                 present = self._systems[successor].role
                 contradicted = successor != name and present not in (role, Role.STOP)
                 if contradicted and not self._queue.awaits(successor):
@@ -320,7 +320,7 @@ class NotifyScriptRunner:
         services = {one for one in affects if one.startswith(SERVICE)}
         return (
             self._systems[former].removed
-            and name in self._listing.heirs(former, affects - services)
+            and name in self._listing.successors(former, affects - services)
             and services <= self._listing.members[name]
         )
 
@@ -369,7 +369,7 @@ class NotifyScriptRunner:
         held, listing = self._held(), self._listing
         # `notify_backup` would stop the service of a resource that is held under its former name.
         early = {
-            successor for name in held for successor in listing.heirs(name, held[name])
+            successor for name in held for successor in listing.successors(name, held[name])
         } - held.keys()
         for name, system in self._in_order():
             if name in early and system.role is not Role.MASTER:

@@ -148,7 +148,7 @@ class Reconciler:
         clock, scheduler, cluster_view = self._clock, self._scheduler, self.cluster_view
         id, journal, ownership = self._config.id, self._journal, self.ownership
         resource_table = ResourceTable(id, system, hooks, journal, ownership, self.replacements)
-        permit = self._grants.rights.get(system.name)
+        permit = self._grants.permits.get(system.name)
         return SystemReconciler(
             resource_table,
             clock,
@@ -355,7 +355,7 @@ class Reconciler:
     def _member_changed(self, change: Change) -> None:
         if self._timers.stopped:
             return
-        self._grants.heed(change)
+        self._grants.member_changed(change)
         touched = self.cluster_view.learn(change)
         if freed := self.former_holders.member_changed(change):
             self._claims_changed(freed)

@@ -130,7 +130,7 @@ class ProcessRestart:
             if self._acceptor_store is not None:
                 await self._acceptor_store.write()
             if not await parts.journal.rewrite() or self._disk.deleted:
-                raise OSError(parts.journal.error or parts.journal.trouble)
+                raise OSError(parts.journal.error or parts.journal.grant_store_alarm)
         except (OSError, StateDirectoryInUse) as error:
             raise CannotRestart(
                 f"Its state in {parts.config.state_dir} was deleted, and cannot be written again"

@@ -193,7 +193,7 @@ class Beliefs:
 
     def lease_expired(self, point: Point) -> bool:
         """Return whether the node's lease on a data point has run out."""
-        permit = self._parts.lease_client.rights.get(point[0])
+        permit = self._parts.lease_client.permits.get(point[0])
         return permit is not None and permit.lapsed(point[1])
 
     @property

@@ -70,7 +70,7 @@ class ExclusiveTestCase(ClusterTestCase):
 
     def number(self, world: World, id: str, datum: str) -> tuple[int, int] | None:
         """Return the number of a node's current claim."""
-        return world[id].running_node.parts.lease_client.rights["ip"].claimant.number(datum)
+        return world[id].running_node.parts.lease_client.permits["ip"].claimant.number(datum)
 
     def alarms(self, world: World, id: str) -> list[str]:
         """Return the codes of a node's active alarms."""
@@ -390,7 +390,7 @@ class VoterTests(ExclusiveTestCase):
         world["flip1"].kill()
         world["flip1"].start(world.configuration_of("flip1", other))
         world.run(2 * WAIT)
-        right = world["flip1"].running_node.parts.lease_client.rights["ip"]
+        right = world["flip1"].running_node.parts.lease_client.permits["ip"]
         assert_that(right.claimant.grants(TWO), equal_to({}))
 
     def test_five_voters_tolerate_two_failures_but_not_three(self) -> None:

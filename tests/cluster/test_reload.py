@@ -204,5 +204,5 @@ class SystemTests(ReloadTestCase):
             self.reload(world, changed)
             world.run(10)
             assert_that(self.serving(world), equal_to(["x", "y"]), "\n".join(world.history))
-            grants = [*world["n0"].running_node.parts.lease_client.rights]
+            grants = [*world["n0"].running_node.parts.lease_client.permits]
             assert_that(grants, equal_to(["job"] if exclusive else []))

@@ -29,7 +29,7 @@ class ClaimantTestCase(SynchronousTestCase):
         self.now = 1000.0
         self.nonce = 0
         self.numbers = ClaimNumberSource(100, random.Random(1), lambda generation: None)
-        self.claimant = Claimant(TERMS, "abc", self.numbers, random.Random(2), patience=PATIENCE)
+        self.claimant = Claimant(TERMS, "abc", self.numbers, random.Random(2), timeout=PATIENCE)
         for datum in "abc":  # `down` has run for the leftovers of an earlier run
             self.claimant.relinquish(datum)
 
@@ -282,10 +282,10 @@ class SilentVoterTests(ClaimantTestCase):
         nonces = self.ask_all()
         self.claimant.heard("v1", nonces["v1"])
         self.now += TERMS.lease
-        assert_that(self.claimant.silent(self.now), equal_to({}))
+        assert_that(self.claimant.unreachable(self.now), equal_to({}))
         self.ask_all()
         self.now += 1
-        silent = self.claimant.silent(self.now)
+        silent = self.claimant.unreachable(self.now)
         assert_that(silent, equal_to({"v2": TERMS.lease + 1, "v3": TERMS.lease + 1}))
 
     def test_any_reply_to_its_own_request_ends_a_voters_silence(self) -> None:
@@ -293,16 +293,16 @@ class SilentVoterTests(ClaimantTestCase):
         self.now += TERMS.lease + 1
         self.claimant.heard("v2", nonces["v3"])
         self.claimant.heard("v2", 999)
-        assert_that(list(self.claimant.silent(self.now)), equal_to([*VOTERS]))
+        assert_that(list(self.claimant.unreachable(self.now)), equal_to([*VOTERS]))
         late = self.ask("v2")
         self.claimant.heard("v2", late)
-        assert_that(list(self.claimant.silent(self.now)), equal_to(["v1", "v3"]))
+        assert_that(list(self.claimant.unreachable(self.now)), equal_to(["v1", "v3"]))
 
     def test_no_voter_is_silent_without_claims(self) -> None:
         self.ask_all()
         self.claimant.relinquish("a")
         self.now += 100
-        assert_that(self.claimant.silent(self.now), equal_to({}))
+        assert_that(self.claimant.unreachable(self.now), equal_to({}))
 
 
 class WithdrawalTests(ClaimantTestCase):
@@ -450,7 +450,7 @@ class EndedClaimTests(ClaimantTestCase):
         assert_that(self.over(ClaimNumber(500, 1)), equal_to([ClaimNumber(500, 1)]))
 
     def test_claim_of_an_earlier_run_ends_only_after_down_has_run(self) -> None:
-        claimant = Claimant(TERMS, "ab", self.numbers, random.Random(1), patience=PATIENCE)
+        claimant = Claimant(TERMS, "ab", self.numbers, random.Random(1), timeout=PATIENCE)
         earlier = ClaimNumber(99, 7)
         assert_that(claimant.over([("a", earlier)]), empty())
         released = claimant.relinquish("a")

@@ -1,11 +1,11 @@
-"""Tests for `ClockJumpDetector` in `flip.exclusive.hold_down`."""
+"""Tests for `ClockJumpDetector` in `flip.exclusive.lease_client`."""
 
 from __future__ import annotations
 
 from hamcrest import assert_that, close_to, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.exclusive.hold_down import ClockJumpDetector
+from flip.exclusive.lease_client import ClockJumpDetector
 
 
 class ClockJumpDetectorTests(SynchronousTestCase):
@@ -18,7 +18,7 @@ class ClockJumpDetectorTests(SynchronousTestCase):
     def run_for(self, seconds: float, wall: float | None = None) -> float:
         self.monotonic += seconds
         self.wall += seconds if wall is None else wall
-        return self.detector.look()
+        return self.detector.check()
 
     def test_clocks_in_step_show_no_jump_over_any_interval(self) -> None:
         assert_that([self.run_for(0.1), self.run_for(86_400.0)], equal_to([0.0, 0.0]))

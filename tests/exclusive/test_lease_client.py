@@ -74,6 +74,8 @@ class FakeGuard:
 
     def on_trouble(self, observer: Callable[[str | None], None]) -> None: ...
 
+    def on_absence(self, observer: Callable[[bool], None]) -> None: ...
+
     def start(self) -> None: ...
 
     def stop(self) -> Deferred[None]:
@@ -115,7 +117,7 @@ class LeaseClientTestCase(SynchronousTestCase):
         )
         self.addCleanup(self.client.stop)
         self.client.on_changed(lambda name, data: self.changed.extend(data))
-        self.permit: LeasePermit = self.client.rights["ip"]
+        self.permit: LeasePermit = self.client.permits["ip"]
         self.terms = LeaseTerms.of(exclusive)
         for datum in self.data:
             self.permit.relinquish(datum)
@@ -332,7 +334,7 @@ class ReleaseTests(LeaseClientTestCase):
             note=lambda kind, text, about: None,
         )
         self.addCleanup(client.stop)
-        client.rights["ip"].relinquish("a")
+        client.permits["ip"].relinquish("a")
         ((to, release),) = self.sent(GrantRelease)
         assert_that([to, release.points], equal_to(["flip1", (("a", ClaimNumber(100, 0)),)]))
 

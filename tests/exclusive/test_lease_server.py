@@ -51,7 +51,7 @@ class LeaseServerTestCase(SynchronousTestCase):
         self.addCleanup(self.journal.close)
         self.wire = Wire()
         voter = Voter(
-            self.config, self.journal, patience=1.5, now=self.clock.seconds(), silent_until=0.0
+            self.config, self.journal, timeout=1.5, now=self.clock.seconds(), hold_down_until=0.0
         )
         self.lease_server = LeaseServer(self.clock, self.wire.post(), voter, self.keep)
         self.addCleanup(self.lease_server.stop)

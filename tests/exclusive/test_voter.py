@@ -64,9 +64,9 @@ class VoterTestCase(SynchronousTestCase):
         self.voter = Voter(
             config(exclusive, other, ordinary, servers=servers),
             disk,
-            patience=PATIENCE,
+            timeout=PATIENCE,
             now=self.now,
-            silent_until=self.now + hold_down,
+            hold_down_until=self.now + hold_down,
         )
 
     def request(

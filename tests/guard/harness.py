@@ -118,10 +118,10 @@ class GuardHarness:
             self.end(datum)
         self.take_started()
 
-    def end(self, datum: str = "a", failure: str | None = None, said: str = "") -> None:
+    def end(self, datum: str = "a", failure: str | None = None, last_line: str = "") -> None:
         """End a hook."""
         number, _ = self.hooks.running.pop(datum)
-        self.core.ended(number, failure, said)
+        self.core.ended(number, failure, last_line)
         self.core.act()
 
     def lose_daemon(self) -> None:

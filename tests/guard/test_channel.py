@@ -8,11 +8,11 @@ import socket
 from hamcrest import assert_that, equal_to, greater_than, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.guard.channel import KEPT, Channel
-from flip.guard.messages import Ended, Said, decode_report, encode
+from flip.guard.loop import KEPT, Channel
+from flip.guard.messages import Ended, OutputLine, decode_report, encode
 
 MANY = 20_000  # short lines that the buffer of a socket holds
-LINE = Said("ip", "down", "a", False, "x" * 1000)
+LINE = OutputLine("ip", "down", "a", False, "x" * 1000)
 
 
 class ChannelTests(SynchronousTestCase):

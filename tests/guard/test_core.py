@@ -65,7 +65,7 @@ class OrderTests(GuardCoreTestCase):
 
     def test_failure_names_the_hook_reason_and_last_output(self) -> None:
         number = self.guard.order("down")
-        self.guard.end(failure="exit status 1", said="no such device")
+        self.guard.end(failure="exit status 1", last_line="no such device")
         reason = "down: exit status 1 (last output: no such device)"
         assert_that(self.guard.ended(number), equal_to([reason]))
 

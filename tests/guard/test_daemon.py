@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import HookFailed
-from flip.guard.daemon import ABSENCE, LOOK, SILENCE, RemoteGuard, longest_hook
+from flip.guard.daemon import ABSENCE, CHECK_INTERVAL, STANDBY_AFTER, RemoteGuard, longest_hook
 from flip.guard.interface import (
     PATIENCE,
     RESOLUTION,
@@ -320,7 +320,7 @@ class SlowGuardTests(RemoteGuardTestCase):
         self.guard.arm({A: self.deadline(1000.0)})
 
     def test_slow_guard_is_kept(self) -> None:
-        self.wait(SILENCE - 0.1)
+        self.wait(STANDBY_AFTER - 0.1)
         self.link.pong()
         self.wait(60)
         assert_that((self.link.killed, len(self.links)), equal_to((False, 1)))
@@ -328,7 +328,7 @@ class SlowGuardTests(RemoteGuardTestCase):
 
     def test_silent_guard_is_replaced_by_a_standby_that_answers_first(self) -> None:
         pending = self.guard.run(call("alive"))
-        self.wait(SILENCE + 0.1)
+        self.wait(STANDBY_AFTER + 0.1)
         assert_that((self.link.killed, len(self.links)), equal_to((False, 2)))
         later = self.deadline(2000.0)
         self.guard.arm({A: later})
@@ -345,17 +345,17 @@ class SlowGuardTests(RemoteGuardTestCase):
         assert_that((self.problems[-1], len(self.links)), equal_to((None, 2)))
 
     def test_standby_is_killed_if_the_guard_answers_first(self) -> None:
-        self.wait(SILENCE + 0.1)
+        self.wait(STANDBY_AFTER + 0.1)
         self.link.pong()
         assert_that([link.killed for link in self.links], equal_to([False, True]))
         assert_that(self.problems[-1], equal_to(None))
         self.links[1].die()
-        self.wait(SILENCE)
+        self.wait(STANDBY_AFTER)
         assert_that((len(self.links), self.local_hooks), equal_to((2, [])))
 
     def test_few_standbys_are_started_if_none_becomes_ready(self) -> None:
         for _ in range(10):
-            self.wait(SILENCE)
+            self.wait(STANDBY_AFTER)
             if len(self.links) > 1 and not self.links[-1].killed:
                 self.links[-1].killed = True
                 self.links[-1].die()
@@ -403,7 +403,7 @@ class DeadlineTests(RemoteGuardTestCase):
 
     def test_daemon_releases_without_killing_a_starting_guard(self) -> None:
         self.hold().die()
-        self.wait(2.0 + LOOK + 0.05)
+        self.wait(2.0 + CHECK_INTERVAL + 0.05)
         assert_that((self.ran(), len(self.links)), equal_to((["down a"], 2)))
         self.local_hooks[0][1].callback(HookResult(0.1))
         self.successResultOf(self.guard.run(call("down")))
@@ -418,7 +418,7 @@ class DeadlineTests(RemoteGuardTestCase):
         self.hold(at=1000.0).die()
         down = self.guard.run(call("down"))
         assert_that(self.local_hooks, empty())
-        self.wait(PATIENCE + 2 * LOOK)
+        self.wait(PATIENCE + 2 * CHECK_INTERVAL)
         assert_that(self.ran(), equal_to(["down a"]))
         self.local_hooks[0][1].callback(HookResult(0.1))
         self.successResultOf(down)

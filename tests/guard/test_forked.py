@@ -11,7 +11,7 @@ from hamcrest import assert_that, contains_string, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.guard.forked import ForkedHooks
-from flip.guard.messages import Said
+from flip.guard.messages import OutputLine
 from flip.programs.call import Hook, HookCall
 
 
@@ -19,7 +19,7 @@ class ForkedTests(SynchronousTestCase):
     """A hook that runs until it is killed."""
 
     def setUp(self) -> None:
-        self.output: list[Said] = []
+        self.output: list[OutputLine] = []
         selector = selectors.DefaultSelector()
         self.addCleanup(selector.close)
         self.hooks = ForkedHooks(time.monotonic, selector, os.environb, self.output.append)

@@ -18,9 +18,9 @@ from flip.guard.messages import (
     Kill,
     Note,
     Order,
+    OutputLine,
     Report,
     Run,
-    Said,
     Started,
     decode_order,
     decode_report,
@@ -53,7 +53,7 @@ ORDERS = st.one_of(
 )
 REPORTS = st.one_of(
     st.builds(Started, NUMBER, NUMBER),
-    st.builds(Said, TEXT, TEXT, TEXT, st.booleans(), TEXT),
+    st.builds(OutputLine, TEXT, TEXT, TEXT, st.booleans(), TEXT),
     st.builds(Ended, NUMBER, st.none() | TEXT, SECONDS),
     st.builds(ForcedRelease, POINT, st.sampled_from(ReleaseStage), TEXT, SECONDS),
     st.builds(GuardPong, NUMBER),

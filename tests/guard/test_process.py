@@ -24,9 +24,9 @@ from flip.guard.messages import (
     GuardPong,
     Note,
     Order,
+    OutputLine,
     Report,
     Run,
-    Said,
     Started,
     decode_report,
     encode,
@@ -132,7 +132,7 @@ class HookTests(GuardTestCase):
         assert isinstance(ended, Ended)
         assert_that(ended.failure, equal_to("b: alive: exit status 1 (last output: b:a b)"))
         assert_that(self.ran(), equal_to(["alive", "alive", "down", "down"]))
-        output = [report for report in reports if isinstance(report, Said)]
+        output = [report for report in reports if isinstance(report, OutputLine)]
         of = [f"{one.datum} {one.line}" for one in output]
         assert_that(of, equal_to([f"{m} of a b {m}:a b" for m in ("a", "b", "b", "a")]))
 
@@ -143,11 +143,11 @@ class HookTests(GuardTestCase):
         )
         self.send(Run(1, self.call("down", script)))
         reports = self.until(Ended)
-        out = [r.line for r in reports if isinstance(r, Said) and not r.error]
+        out = [r.line for r in reports if isinstance(r, OutputLine) and not r.error]
         assert_that(out[:2], equal_to(['2:a b:{"x": 1}', "yes::"]))
         assert_that(int(out[2]), less_than(5))  # 0, 1, 2 and that of the listing
         assert_that(out[3].strip(), equal_to(out[4]))
-        errors = [r.line for r in reports if isinstance(r, Said) and r.error]
+        errors = [r.line for r in reports if isinstance(r, OutputLine) and r.error]
         assert_that(errors, equal_to(['ip:a b:me:{"x": 1}']))
         started, ended = reports[0], reports[-1]
         assert isinstance(started, Started)
@@ -156,7 +156,7 @@ class HookTests(GuardTestCase):
 
     def test_hook_has_no_ignored_or_blocked_signals(self) -> None:
         self.send(Run(1, self.call("down", "grep -E 'Sig(Ign|Blk)' /proc/self/status")))
-        lines = [r.line for r in self.until(Ended) if isinstance(r, Said)]
+        lines = [r.line for r in self.until(Ended) if isinstance(r, OutputLine)]
         # The C library reserves two signals, which cannot be set or cleared.
         ours = sum(1 << (number - 1) for number in signal.valid_signals())
         masks = [int(line[-16:], 16) & ours for line in lines if line.startswith("Sig")]
@@ -168,7 +168,7 @@ class HookTests(GuardTestCase):
             "nice; ulimit -n; ! test -e /proc/self/autogroup || cut -d' ' -f2- /proc/self/autogroup"
         )
         self.send(Run(1, self.call("down", script)))
-        lines = [r.line for r in self.until(Ended) if isinstance(r, Said)]
+        lines = [r.line for r in self.until(Ended) if isinstance(r, OutputLine)]
         here = subprocess.run(
             ["sh", "-c", script], capture_output=True, text=True, check=True, start_new_session=True
         )
@@ -177,7 +177,7 @@ class HookTests(GuardTestCase):
     def test_hook_does_not_inherit_oom_protection(self) -> None:
         protect(self, self.process.pid)
         self.send(Run(1, self.call("down", "cat /proc/self/oom_score_adj")))
-        lines = [r.line for r in self.until(Ended) if isinstance(r, Said)]
+        lines = [r.line for r in self.until(Ended) if isinstance(r, OutputLine)]
         assert_that(lines, equal_to(["0"]))
 
     def test_failure_reports_exit_status_and_last_output(self) -> None:
@@ -199,7 +199,7 @@ class HookTests(GuardTestCase):
         self.send(Run(1, self.call("down", script, timeout=4)))
         reports = self.until(Ended)
         took = now() - began
-        (pid,) = (int(r.line) for r in reports if isinstance(r, Said))
+        (pid,) = (int(r.line) for r in reports if isinstance(r, OutputLine))
         ended = reports[-1]
         assert isinstance(ended, Ended)
         self.assertIn("timed out after 4 s: terminated, then killed", ended.failure or "")
@@ -216,7 +216,7 @@ class HookTests(GuardTestCase):
         script = "yes | head -c 8000000; echo last >&2; exit 1"
         self.send(Run(1, self.call("down", script, timeout=LIMIT)), GuardPing(2))
         reports = self.until(Ended)
-        lines = [r.line for r in reports if isinstance(r, Said)]
+        lines = [r.line for r in reports if isinstance(r, OutputLine)]
         assert_that(len(lines), equal_to(102))  # a hundred, the last line, the count
         self.assertIn("more bytes of output were not logged", lines[-1])
         assert_that(GuardPong(2) in reports, equal_to(True))

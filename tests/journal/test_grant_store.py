@@ -102,7 +102,7 @@ class FileTests(GrantStoreTestCase):
         self.store.revoke([A])
         assert_that(self.disk.writes, equal_to(1))
         assert_that(self.open().grants.keys(), equal_to({A, B, C}))
-        self.store.tend()
+        self.store.write_pending()
         assert_that(self.open().grants.keys(), equal_to({B, C}))
         self.store.revoke([B])
         self.store.close()
@@ -111,7 +111,7 @@ class FileTests(GrantStoreTestCase):
     def test_unchanged_store_is_not_rewritten(self) -> None:
         self.grant(A)
         self.store.revoke([B])
-        self.store.tend()
+        self.store.write_pending()
         self.store.close()
         assert_that(self.disk.writes, equal_to(1))
 
@@ -241,14 +241,14 @@ class SlowDiskTests(GrantStoreTestCase):
     def test_blocked_write_is_reported_until_it_completes(self) -> None:
         self.store.grant({A: FIRST})
         self.now += STUCK - 1
-        self.store.tend()
-        assert_that([self.store.trouble, self.reports], equal_to([None, []]))
+        self.store.write_pending()
+        assert_that([self.store.alarm, self.reports], equal_to([None, []]))
         self.now += 1
-        self.store.tend()
-        assert_that(self.reports, equal_to([self.store.trouble]))
+        self.store.write_pending()
+        assert_that(self.reports, equal_to([self.store.alarm]))
         assert_that(self.reports[0], contains_string("10 s"))
         self.pending_writes.pop()()
-        assert_that(self.store.trouble, none())
+        assert_that(self.store.alarm, none())
 
 
 class FailureTests(GrantStoreTestCase):
@@ -259,12 +259,12 @@ class FailureTests(GrantStoreTestCase):
         self.disk.full = True
         assert_that(self.grant(B), equal_to(False))
         assert_that(self.store.doubtful, equal_to({B}))
-        assert_that(self.reports, equal_to([self.store.trouble]))
+        assert_that(self.reports, equal_to([self.store.alarm]))
         assert_that(self.reports[0], contains_string("No space left on device"))
-        self.store.tend()
+        self.store.write_pending()
         assert_that(self.store.doubtful, equal_to({B}))
         self.disk.full = False
-        self.store.tend()
+        self.store.write_pending()
         assert_that([self.store.doubtful, self.store.error], equal_to([set(), None]))
         assert_that(self.open().grants.keys(), equal_to({A, B}))
 
@@ -273,7 +273,7 @@ class FailureTests(GrantStoreTestCase):
         self.store.drained.add("ip")
         assert_that(self.successResultOf(self.store.durable()), equal_to(False))
         self.disk.full = False
-        self.store.tend()
+        self.store.write_pending()
         assert_that(self.open().drained, equal_to({"ip"}))
 
     def test_write_with_unknown_outcome_counts_as_failed(self) -> None:
@@ -283,7 +283,7 @@ class FailureTests(GrantStoreTestCase):
         assert_that(self.open().grants.keys(), equal_to({A}))
         self.disk.fails_after_writing = False
         self.store.revoke([A])
-        self.store.tend()
+        self.store.write_pending()
         assert_that([self.open().grants, self.store.doubtful], equal_to([{}, set()]))
 
     def test_failure_to_start_a_thread_fails_the_grant(self) -> None:

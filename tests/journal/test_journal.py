@@ -473,7 +473,7 @@ class UnwritableTests(JournalTestCase):
         journal.note_event("second", "")
         self.now += RETRY
         with capturedLogs() as logs:
-            journal.tend()
+            journal.write_pending()
         assert_that(logs[0]["log_format"], contains_string("writable again"))
         assert_that(journal.error, none())
         reopened = self.after_crash()
@@ -545,7 +545,7 @@ class UnwritableTests(JournalTestCase):
         assert_that([journal.held(), journal.clean], equal_to([[ONE], False]))
         subprocess.run(["mount", "-o", "remount,rw", self.directory], check=True)
         self.now += RETRY
-        journal.tend()
+        journal.write_pending()
         assert_that(journal.error, none())
         assert_that(self.after_crash().held(), equal_to([ONE]))
 
@@ -566,7 +566,7 @@ class UnwritableTests(JournalTestCase):
         assert_that(self.error(journal), contains_string("locked"))
         shell.execute("COMMIT")
         self.now += RETRY
-        journal.tend()
+        journal.write_pending()
         assert_that(self.after_crash().held(), has_length(500))
 
     def test_journal_recovers_from_a_really_full_file_system(self) -> None:
@@ -587,7 +587,7 @@ class UnwritableTests(JournalTestCase):
         assert_that((self.directory / "journal.stale").exists(), equal_to(True))
         ballast.unlink()
         self.now += RETRY
-        journal.tend()
+        journal.write_pending()
         assert_that(journal.error, none())
         reopened = self.after_crash()
         assert_that([len(reopened.held()), reopened.clean], equal_to([501, True]))

@@ -23,7 +23,7 @@ HISTORY = {
     "_interfaces",  # detected after the start
     "_held_down",
     "_undecided",
-    "_silent_until",  # a voter without stored grants is silent after its start
+    "_hold_down_until",  # a voter without stored grants is silent after its start
     "silence",
 }
 # A held resource is still owed the `on_release` call of an earlier configuration.

@@ -16,7 +16,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.programs.child import Child, _Pipe
-from flip.programs.output import BREATH, CHUNK, FREE_BYTES
+from flip.programs.output import CHUNK, FREE_BYTES, THROTTLE_INTERVAL
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -67,7 +67,7 @@ class PipeTests(SynchronousTestCase):
             self.write(bytes(CHUNK))
             self.pipe.doRead()
             assert_that(self.reactor.readers, equal_to(set()))
-            self.reactor.advance(BREATH)
+            self.reactor.advance(THROTTLE_INTERVAL)
             assert_that(self.reactor.readers, equal_to({self.pipe}))
 
     def test_close_during_a_pause_is_idempotent_and_frees_the_fd_later(self) -> None:

@@ -22,7 +22,7 @@ class EscalationTests(SynchronousTestCase):
         sent = []
         while escalation.due < math.inf:
             now = escalation.due + late
-            sent.append((now, escalation.press(now)))
+            sent.append((now, escalation.escalate(now)))
         return sent
 
     def test_ordinary_hook_gets_its_timeout_and_a_full_grace_period(self) -> None:
@@ -34,8 +34,8 @@ class EscalationTests(SynchronousTestCase):
     def test_inner_grace_period_keeps_kill_at_the_timeout(self) -> None:
         """Peers wait for such a hook, so TERM may be late but KILL may not."""
         escalation = Escalation(100.0, 2.0, grace=0.5)
-        assert_that((escalation.due, escalation.press(101.9)), equal_to((101.5, signal.SIGTERM)))
-        assert_that((escalation.due, escalation.press(102.0)), equal_to((102.0, signal.SIGKILL)))
+        assert_that((escalation.due, escalation.escalate(101.9)), equal_to((101.5, signal.SIGTERM)))
+        assert_that((escalation.due, escalation.escalate(102.0)), equal_to((102.0, signal.SIGKILL)))
         assert_that(escalation.verdict, equal_to("timed out after 2 s: terminated, then killed"))
 
     def test_kill_happens_once_and_keeps_the_first_reason(self) -> None:
@@ -43,4 +43,4 @@ class EscalationTests(SynchronousTestCase):
         assert_that(escalation.kill(101.0, "cancelled"), equal_to(signal.SIGKILL))
         assert_that(escalation.kill(101.5, "late"), equal_to(None))
         assert_that((escalation.due, escalation.verdict), equal_to((102.0, "cancelled")))
-        assert_that(escalation.press(102.0), equal_to(None))
+        assert_that(escalation.escalate(102.0), equal_to(None))

@@ -70,11 +70,11 @@ class RunningHooksTests(SynchronousTestCase):
     def enter(self, *pids: int) -> None:
         for pid in pids:
             self.process(pid)
-            self.running_hooks.enter(pid)
+            self.running_hooks.add(pid)
 
     def end(self, pid: int) -> None:
         (self.proc / str(pid) / "stat").unlink()
-        self.running_hooks.strike(pid)
+        self.running_hooks.remove(pid)
 
     def logged(self) -> list[str]:
         """End the leftover hooks as the next process does, and return its log."""
@@ -150,8 +150,8 @@ class RunningHooksTests(SynchronousTestCase):
 
     def test_nothing_is_written_or_killed_without_proc(self) -> None:
         running_hooks = RunningHooks(self.path, proc=self.root / "none", kill=self.kill)
-        running_hooks.enter(7)
-        running_hooks.strike(7)
+        running_hooks.add(7)
+        running_hooks.remove(7)
         running_hooks.end_former()
         assert_that([self.path.exists(), self.killed], equal_to([False, []]))
 

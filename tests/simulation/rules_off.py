@@ -268,9 +268,9 @@ _answered = Claimant.answered
 def _as_old_as_received(
     self: Claimant, voter: str, nonce: int, granted: Iterable[tuple[str, ClaimNumber]], now: float
 ) -> list[str]:
-    question = self._questions.get(nonce)
+    question = self._requests.get(nonce)
     if question is not None:
-        self._questions[nonce] = replace(question, sent=now)
+        self._requests[nonce] = replace(question, sent=now)
     return _answered(self, voter, nonce, granted, now)
 
 
@@ -283,13 +283,13 @@ _requested = LeaseServer._requested
 
 def _granted_before_fsync(self: LeaseServer, awards: Sequence[PendingGrant]) -> None:
     if awards:
-        self._keep({award.point: award.grant for award in awards})
+        self._persist({award.point: award.grant for award in awards})
         self._kept(True, awards)
 
 
 def _records_release(self: LeaseServer, sender: str, request: GrantRequest) -> None:
     for (system, datum), (grant, _) in self.voter.granted().items():
-        claims = self._post._protocol._roster[grant.node].claims
+        claims = self._transport._protocol._roster[grant.node].claims
         if claims is not None and datum not in claims.get(system, {}):
             now = self._clock.seconds()
             self.voter.release(grant.node, system, ((datum, grant.number),), now)
@@ -325,8 +325,8 @@ def _by_hooks(settings: Settings) -> bool:
     return "provider" not in settings
 
 
-def _ignore_deadline(self: GuardCore, point: Any, post: Any, why: str) -> None:
-    post.at = None
+def _ignore_deadline(self: GuardCore, point: Any, state: Any, why: str) -> None:
+    state.at = None
 
 
 _claimant_init = Claimant.__init__
@@ -334,15 +334,15 @@ _claimant_init = Claimant.__init__
 
 def _forget_leftovers(self: Claimant, *args: Any, **kw: Any) -> None:
     _claimant_init(self, *args, **kw)
-    self._left.clear()
+    self._leftovers.clear()
 
 
 _expire = Claimant.expire
 
 
 def _never_withdrawn(self: Claimant, now: float) -> list[tuple[str, ClaimNumber]]:
-    for lot in self._lots:
-        lot.split = None
+    for batch in self._batches:
+        batch.split = None
     return _expire(self, now)
 
 
@@ -586,11 +586,12 @@ RULES: Mapping[str, Rule] = {
         [(Voter, "objection", nothing)],
     ),
     "E10": Rule(
-        "The guard releases on its own at the deadline.", [(GuardCore, "_leave", _ignore_deadline)]
+        "The guard releases on its own at the deadline.",
+        [(GuardCore, "_force_release", _ignore_deadline)],
     ),
     "E11": Rule(
         "If no guard releases in time, the daemon does.",
-        [(FallbackGuard, "let_go", nothing)],
+        [(FallbackGuard, "force_release", nothing)],
         _by_hooks,
     ),
     "E11-turn": Rule(
@@ -600,7 +601,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "E11-left": Rule(
         "The hooks of a dead guard are waited for.",
-        [(LockWaiter, "haunted", nothing)],
+        [(LockWaiter, "blocked_until", nothing)],
         _by_hooks,
     ),
     "E-start": Rule(

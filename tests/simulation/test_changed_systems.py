@@ -276,7 +276,7 @@ class OwnerTests(PlantedFaultCase):
         world["flip2"].reboot()
         self.change(system(exclusive=True, data=[TWO, ONE, "d3"]), "flip", "flip1")
         world.run(20)
-        permit = world["flip"].running_node.parts.lease_client.rights["ip"]
+        permit = world["flip"].running_node.parts.lease_client.permits["ip"]
         self.patch(permit, "lapsed", lambda datum: True)
         call = HookCall(Hook("down", ("down",)), "down", "ip", ONE, "{}", "flip", 1.0, (ONE,))
         self.assert_violated(violation_of("LeaseStability"), world["flip"].hook_started, call)

@@ -7,7 +7,7 @@ from typing import Any
 
 from hamcrest import assert_that, close_to, empty, equal_to, greater_than, has_length, less_than
 
-from flip.guard.daemon import ABSENCE, SILENCE
+from flip.guard.daemon import ABSENCE, STANDBY_AFTER
 from flip.guard.interface import RESOLUTION
 from flip.guard.running import grace
 from flip.guard.takeover import EVICTION
@@ -119,7 +119,7 @@ class GuardTests(ClusterTestCase):
     def test_frozen_guard_is_replaced_without_running_hooks(self) -> None:
         runs = len(self.one.runs)
         self.one.freeze_guard()
-        self.world.run(SILENCE - 0.1)
+        self.world.run(STANDBY_AFTER - 0.1)
         assert_that(self.frozen(), equal_to([True]))
         self.world.run(LEASE / 4 + 0.5)
         assert_that(self.frozen(), equal_to([False]))
@@ -130,7 +130,7 @@ class GuardTests(ClusterTestCase):
         runs, guards = len(self.one.runs), self.one.guards
         for _ in range(5):
             self.one.starve_guards()
-            self.world.run(SILENCE - 0.5)
+            self.world.run(STANDBY_AFTER - 0.5)
             self.one.feed_guards()
             self.world.run(1)
         assert_that((self.one.guards, self.one.held()), equal_to((guards, {"a"})))
