@@ -94,3 +94,14 @@ class EarlierVersionTests(SynchronousTestCase):
         call = HookCall(Hook("up", ("/up",)), "alive", "ip", "a", "{}", "me", 1.0, ("a",))
         assert_that(decode_order(line), equal_to(Run(1, call)))
         assert_that(encode(Run(1, call)), equal_to(line))
+
+    def test_renamed_reports_keep_their_encoding(self) -> None:
+        reports = {
+            b'["Said", "ip", "down", "a", true, "x"]': OutputLine("ip", "down", "a", True, "x"),
+            b'["LetGo", ["ip", "a"], "ended", "", 0.5]': ForcedRelease(
+                ("ip", "a"), ReleaseStage.ENDED, "", 0.5
+            ),
+            b'["Pong", 1]': GuardPong(1),
+        }
+        for line, report in reports.items():
+            assert_that((encode(report), decode_report(line)), equal_to((line, report)))
