@@ -6,7 +6,7 @@ import os
 import shutil
 
 from flip.errors import NoExitStatus
-from flip.hooks.bsd import ELSEWHERE, TIMEOUT
+from flip.hooks.bsd import FALLBACK_DIRECTORIES, TIMEOUT
 from flip.hooks.failure import HookError
 from flip.kernel.capabilities import CAPABILITIES
 from flip.subprocesses import run_command
@@ -20,9 +20,9 @@ class Tool:
 
     def __init__(self, name: str, package: str) -> None:
         searched = filter(os.path.isabs, os.environ.get("PATH", "").split(os.pathsep))
-        path = shutil.which(name, path=os.pathsep.join((*searched, *ELSEWHERE)))
+        path = shutil.which(name, path=os.pathsep.join((*searched, *FALLBACK_DIRECTORIES)))
         if path is None:
-            places = f"neither on PATH nor in {', '.join(ELSEWHERE)}"
+            places = f"neither on PATH nor in {', '.join(FALLBACK_DIRECTORIES)}"
             raise HookError(f"{name} is not installed: {places} ({package})")
         self._path = path
 

@@ -380,7 +380,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "R2-heard": Rule(
         "Peers that may be acquiring the same data point are asked before `alive` runs.",
-        [(ClaimConflictCheck, "over", _true)],
+        [(ClaimConflictCheck, "is_complete", _true)],
     ),
     "R2-first": Rule(
         "Of several nodes that have only claimed a data point, one goes first.",
@@ -424,7 +424,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "R6": Rule(
         "After two nodes held a data point, the remaining owner re-announces it.",
-        [(Reannouncer, "heed", nothing), (Reannouncer, "repeat", nothing)],
+        [(Reannouncer, "member_changed", nothing), (Reannouncer, "repeat", nothing)],
     ),
     "R7": Rule(
         "The highest-ranking configuration determines the placement.",
@@ -436,7 +436,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "R7-deputies": Rule(
         "Up-to-date nodes serve the unowned data points of an outdated node.",
-        [(SystemPlacement, "_stand_in", nothing)],
+        [(SystemPlacement, "_place_provisionally", nothing)],
     ),
     "R4-newcomer": Rule(
         "A claim based only on a missing journal yields to any other node.",
