@@ -131,7 +131,7 @@ def measure(count: int, seed: int) -> dict[str, float]:
     world = World(description(count), seed)
     began = time.process_time()
     gc.disable()
-    world.start_acquainted()
+    world.warm_start()
     # Objects created at startup live as long as the simulation. Scanning them repeatedly for
     # garbage would take most of the time.
     gc.collect()

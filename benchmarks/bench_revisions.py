@@ -117,7 +117,7 @@ def running() -> World:
             for datum in share:
                 journal.hold(Held("ip", datum, Phase.HELD, ("down",), "{}", (datum,)))
         journal.close()
-    world.start_acquainted()
+    world.warm_start()
     world.run(WARM_UP)
     return world
 

@@ -34,7 +34,10 @@ class MovedTests(SynchronousTestCase):
             owner = resolve_name(parent)
             if "." in name:
                 # Compared by type, because other tests patch the current name temporarily.
-                assert_that(getattr(owner, old), instance_of(type(resolve_name(name))))
+                current = resolve_name(name)
+                if isinstance(current, classmethod):
+                    current = current.__get__(None, owner)
+                assert_that(getattr(owner, old), instance_of(type(current)))
             elif not isinstance(getattr(owner, old), property) and path not in WRAPPED:
                 assert_that(getattr(owner, old), same_instance(getattr(owner, name)))
 

@@ -113,7 +113,7 @@ class FlipCluster(WorldObserver):
         return tuple(self._world.machines)
 
     def start(self) -> None:
-        self._world.start_acquainted()
+        self._world.warm_start()
 
     def run(self, seconds: float) -> None:
         self._world.run(seconds)

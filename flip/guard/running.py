@@ -28,7 +28,7 @@ class HookStarter(Protocol):
         :raises ValueError: the arguments or the environment are invalid.
         """
 
-    def signal(self, number: int, signal: Signal) -> None:
+    def signal(self, number: int, signal: Signal, /) -> None:
         """Signal a hook's process group."""
 
 

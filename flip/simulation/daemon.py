@@ -17,9 +17,9 @@ from flip.consensus.acceptor_store import AGREEMENT, read
 from flip.consensus.active_config import ActiveConfig, starting
 from flip.consensus.revision import Revision
 from flip.programs.call import HookCall, HookResult
-from flip.simulation.checks import SimulatedProber
 from flip.simulation.echo import SimulatedEcho
 from flip.simulation.guard import simulated_guard
+from flip.simulation.health import SimulatedProber
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.host import SimulatedHost, found_hooks
 from flip.simulation.kernel import SimulatedKernel
@@ -31,13 +31,13 @@ from flip.wire.seal import stretch
 class SimulatedNode(ReconfigurableNode):
     """The node in one run of a machine's daemon. It joins the consensus if the machine has a file.
 
-    :param life: the run number, which distinguishes this run from others on the same machine.
+    :param run: the run number, which distinguishes this run from others on the same machine.
     """
 
-    def __init__(self, machine: Machine, reactor: VirtualReactor, life: int) -> None:
+    def __init__(self, machine: Machine, reactor: VirtualReactor, run: int) -> None:
         world, disk, host = machine.world, machine.disk.mount(), SimulatedHost(machine)
         reactor.at_end.append(disk.vanish)
-        runner, seed = SimulatedHooks(machine, reactor), f"{world.seed} {machine.id} {life}"
+        runner, seed = SimulatedHooks(machine, reactor), f"{world.seed} {machine.id} {run}"
 
         def sync(write: Callable[[], None]) -> Deferred[None]:
             latency = machine.disk.latency
@@ -45,7 +45,7 @@ class SimulatedNode(ReconfigurableNode):
 
         stored, loaded = None, _loaded(machine.config)
         if machine.file is not None:
-            stored = read(disk.load(AGREEMENT), lambda: f"{machine.id}{life}")
+            stored = read(disk.load(AGREEMENT), lambda: f"{machine.id}{run}")
             loaded = starting(host, host.read(), machine.id, stored)
             machine.adopt(loaded.config)
         environment = NodeEnvironment(

@@ -30,7 +30,7 @@ class Observers(Generic[M]):
         self.served_changed: list[Callable[[M, Point, bool], None]] = []
         self.announced: list[Callable[[M, Point], None]] = []
         self.lapsed: list[Callable[[M, Point], None]] = []
-        self.standing_changed: list[Callable[[M, str, EligibilityState], None]] = []
+        self.eligibility_changed: list[Callable[[M, str, EligibilityState], None]] = []
         self.link_changed: list[Callable[[M, str, bool], None]] = []
         self.process_changed: list[Callable[[M], None]] = []
         self.reconfigured: list[Callable[[M], None]] = []
@@ -46,7 +46,7 @@ class Environment(Generic[M]):
 
     :param daemon: creates the node for one run of a machine's daemon.
     :ivar schedule: schedules an event outside the nodes, after a delay in seconds.
-    :ivar strangers: MAC addresses of hosts outside the cluster, by the IP address they use.
+    :ivar foreign_hosts: MAC addresses of hosts outside the cluster, by the IP address they use.
     """
 
     def __init__(self, seed: int, daemon: Callable[[M, VirtualReactor, int], Node]) -> None:
@@ -55,7 +55,7 @@ class Environment(Generic[M]):
         self.state_hooks_flaky_until = 0.0  # state hooks are slow and unreliable until this time
         self.daemon = daemon
         self.machines: dict[str, M] = {}
-        self.strangers: dict[str, str] = {}
+        self.foreign_hosts: dict[str, str] = {}
         self.observers: Observers[M] = Observers()
         self.history: deque[str] = deque(maxlen=60)
         self.agenda = Agenda()

@@ -7,7 +7,6 @@ import signal
 from collections.abc import Callable, Mapping
 
 from twisted.internet.defer import Deferred, succeed
-from twisted.internet.interfaces import IDelayedCall
 
 from flip.guard.core import GuardCore
 from flip.guard.daemon import RemoteGuard
@@ -16,9 +15,10 @@ from flip.guard.messages import Order, Report
 from flip.guard.running import SLACK, grace
 from flip.guard.takeover import LockWaiter, OrphanedHook
 from flip.programs.call import HookCall
-from flip.simulation.hooks import NARROWLY, SimulatedHooks, afflicted, begin, finish
+from flip.simulation.hooks import NARROWLY, SimulatedHooks, begin, finish, is_affected
 from flip.simulation.machine import DAEMON, Machine
 from flip.simulation.reactor import VirtualReactor
+from flip.timers import Timers
 
 
 def simulated_guard(
@@ -34,7 +34,7 @@ def simulated_guard(
         reactor,
         lambda received, lost: GuardProcess(machine, reactor, received, lost),
         runner,
-        MachineTurn(machine, DAEMON),
+        SimulatedGuardLock(machine, DAEMON),
         longest,
     )
 
@@ -62,11 +62,10 @@ class GuardProcess:
         self._daemon = daemon
         self._received = received
         self._lost = lost
-        self._wake: IDelayedCall | None = None
-        self._acting = False
+        self._timers = Timers(self.reactor)
         self._hooks = GuardedHooks(machine, self)
-        turn = LockWaiter(MachineTurn(machine, self.name))
-        self._core = GuardCore(self.reactor.seconds, self._hooks, turn, self._send_report)
+        lock = LockWaiter(SimulatedGuardLock(machine, self.name))
+        self._core = GuardCore(self.reactor.seconds, self._hooks, lock, self._send_report)
         self.reactor.at_end.append(self._ended)
         daemon.at_end.append(self._daemon_ended)
 
@@ -113,12 +112,10 @@ class GuardProcess:
 
     def _act_soon(self) -> None:
         # Like the real process, read all pending input before acting.
-        if not self.reactor.dead and not self._acting:
-            self._acting = True
-            self.reactor.callLater(0, self._act)
+        if not self.reactor.dead:
+            self._timers.ensure(0, self._act)
 
     def _act(self) -> None:
-        self._acting = False
         if self.reactor.dead:
             return
         self._core.act()
@@ -126,15 +123,12 @@ class GuardProcess:
             self._machine.end(self.name)
             return
         due = self._core.due()
-        if self._wake is not None and self._wake.active():
-            self._wake.cancel()
-        self._wake = None
-        if due is not None and due < math.inf:
-            wait = max(0.0, due - self.reactor.seconds())
-            self._wake = self.reactor.callLater(wait, self._act_soon)
+        self._timers.start(
+            math.inf if due is None else due - self.reactor.seconds(), self._act_soon
+        )
 
 
-class MachineTurn:
+class SimulatedGuardLock:
     """One process's handle to the machine's guard lock file, used by a guard or the daemon."""
 
     def __init__(self, machine: Machine, process: str) -> None:
@@ -143,14 +137,14 @@ class MachineTurn:
 
     def take(self) -> Mapping[Point, OrphanedHook] | None:
         machine = self._machine
-        if machine.turn not in (None, self._process):
+        if machine.guard_lock_holder not in (None, self._process):
             return None
-        machine.turn = self._process
+        machine.guard_lock_holder = self._process
         left, machine.left_running = machine.left_running, {}
         return left
 
     def give_up(self) -> None:
-        self._machine.turn = None
+        self._machine.guard_lock_holder = None
         self._machine.left_running.clear()
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
@@ -163,9 +157,9 @@ class MachineTurn:
         return pid in self._machine.guarded_hooks
 
     def evict(self) -> None:
-        turn = self._machine.turn
-        if turn in self._machine.guards:
-            self._machine.end(turn)
+        holder = self._machine.guard_lock_holder
+        if holder in self._machine.guards:
+            self._machine.end(holder)
 
 
 class GuardedHooks:
@@ -202,7 +196,7 @@ class GuardedHooks:
         run = self._ends.get(number)
         if run is not None:
             call, end = run
-            hangs = afflicted(call, self._machine.hanging)
+            hangs = is_affected(call, self._machine.hanging)
             if number_of_signal == signal.SIGKILL or not hangs:
                 end(False, f"killed by {number_of_signal.name}")
 
@@ -216,13 +210,13 @@ class GuardedHooks:
         # Use the machine's clock, because timeouts are measured with it.
         machine = self._machine
         duration = machine.hook_time.draw(machine.rng)
-        if afflicted(call, machine.slow):
+        if is_affected(call, machine.slow):
             before_term = call.timeout - grace(call.timeout)
             duration = max(duration, NARROWLY * before_term)
         alarm = call.timeout + SLACK
-        if afflicted(call, machine.hanging) or duration >= alarm:
+        if is_affected(call, machine.hanging) or duration >= alarm:
             machine.clock.after(alarm, lambda: end(False, "killed by SIGALRM"))
             return
-        good = not afflicted(call, machine.failing)
+        good = not is_affected(call, machine.failing)
         failure = None if good else "exit status 1"
         machine.clock.after(duration, lambda: end(good, failure))

@@ -1,13 +1,23 @@
-"""The true health of a simulated machine, and the penalty that its node advertises."""
+"""A simulated machine's health checks, its true health, and the penalty that it advertises."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from typing import NamedTuple
 
-from flip.config import Check
+from twisted.internet.defer import Deferred
+
+from flip.checks.link import LinkProbe
+from flip.config import Check, Config
+from flip.errors import CheckFailed
+from flip.simulation.distributions import Uniform
+from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
+from flip.simulation.reactor import VirtualReactor
 from flip.wire.eligibility import EligibilityState, penalties
+
+CHECK_TIME = Uniform(0.0005, 0.02)
+FLAPS = 0.5  # probability that a flapping health check fails
 
 
 class TrueHealth(NamedTuple):
@@ -32,7 +42,7 @@ def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
     """
     checks = machine.config.systems[system].checks
     failing = [check for check in checks if _fails(machine, system, check)]
-    flapping = [check for check in checks if affects(machine.ailing.flaps, system, check)]
+    flapping = [check for check in checks if affects(machine.check_faults.flaps, system, check)]
     connected = machine.placement.connected(system)
 
     def health(failed: set[Check]) -> TrueHealth:
@@ -46,7 +56,7 @@ def _fails(machine: Machine, system: str, check: Check) -> bool:
     if check.kind == "link":
         link = machine.stack.links.get(check.target)
         return link is None or not link.up
-    return affects(machine.ailing.fails | machine.ailing.hangs, system, check)
+    return affects(machine.check_faults.fails | machine.check_faults.hangs, system, check)
 
 
 def advertised_penalty(machine: Machine, system: str) -> int:
@@ -56,7 +66,7 @@ def advertised_penalty(machine: Machine, system: str) -> int:
 
 def unimpaired(machine: Machine, system: str) -> bool:
     """Return whether a node advertises that it is eligible and has no penalty."""
-    fit = machine.standing(system) is EligibilityState.FIT
+    fit = machine.eligibility_state(system) is EligibilityState.FIT
     return fit and not advertised_penalty(machine, system)
 
 
@@ -67,3 +77,46 @@ def misjudged_penalty(machine: Machine, system: str) -> str | None:
     if best.penalty <= penalty <= worst.penalty:
         return None
     return f"{machine.id} deserves a penalty of {best.penalty} for {system} but reports {penalty}"
+
+
+class SimulatedProber:
+    """The health checks of one process, which pass, fail or hang as `Machine.check_faults` says.
+
+    :param config: the configuration that defines the checks; defaults to the machine's.
+    """
+
+    def __init__(
+        self, machine: Machine, reactor: VirtualReactor, config: Config | None = None
+    ) -> None:
+        self._machine = machine
+        self._config = config
+        self._reactor = reactor
+
+    def links(self) -> SimulatedKernel:
+        return SimulatedKernel(self._machine, self._reactor)
+
+    def probe(self, system: str, name: str = "") -> Deferred[None]:
+        machine = self._machine
+        check_faults, rng = machine.check_faults, machine.rng
+        checks = (self._config or machine.config).systems[system].checks
+        (check,) = (one for one in checks if one.name == name)
+        if check.kind == "link":
+            return LinkProbe(self.links, check.target).look()
+        fails = affects(check_faults.fails, system, check) or (
+            affects(check_faults.flaps, system, check) and rng.random() < FLAPS
+        )
+        takes = CHECK_TIME.draw(rng)
+        if affects(check_faults.hangs, system, check) or takes > check.timeout:
+            takes, fails = check.timeout, True
+        done: Deferred[None] = Deferred()
+
+        def end() -> None:
+            if done.called:
+                return  # cancelled
+            if fails:
+                done.errback(CheckFailed(f"({system}: simulated failure)"))
+            else:
+                done.callback(None)
+
+        machine.world.schedule(takes, lambda: self._reactor.deliver(end))
+        return done

@@ -128,13 +128,13 @@ class SimulatedHooks:
         """Return a hook's duration in seconds on the machine's clock, and whether it succeeds."""
         machine, limit = self._machine, call.timeout
         duration = machine.hook_time.draw(machine.rng)
-        if afflicted(call, machine.slow):
+        if is_affected(call, machine.slow):
             duration = max(duration, NARROWLY * limit)
-        if afflicted(call, machine.hanging) or duration > limit:
+        if is_affected(call, machine.hanging) or duration > limit:
             return limit, False
         if call.event == "check":
             return duration, machine.has((call.system, call.datum), *call.members)
-        return duration, not afflicted(call, machine.failing)
+        return duration, not is_affected(call, machine.failing)
 
 
 def begin(machine: Machine, call: HookCall) -> None:
@@ -151,7 +151,7 @@ def finish(machine: Machine, call: HookCall, good: bool) -> None:
     machine.hook_ended(call, good)
 
 
-def afflicted(call: HookCall, hooks: Container[tuple[str, str]]) -> bool:
+def is_affected(call: HookCall, hooks: Container[tuple[str, str]]) -> bool:
     """Return whether `hooks` contains the call's event with its data point or group member."""
     (member,) = call.members
     return (call.event, call.datum) in hooks or (call.event, member) in hooks

@@ -324,8 +324,8 @@ def answers(asker: Machine, ip: str) -> Iterator[tuple[float, str]]:
     that machine's processes.
     """
     world, network = asker.world, asker.world.network
-    if ip in world.strangers:
-        yield 2 * network.delay(), world.strangers[ip]
+    if ip in world.foreign_hosts:
+        yield 2 * network.delay(), world.foreign_hosts[ip]
     for machine in world.machines.values():
         mac = OWN_MAC if ip == machine.address else machine.stack.mac_of(ip)
         passes = network.arp_passes or network.mutual(asker.address, machine.address)
@@ -340,8 +340,8 @@ def replies(asker: Machine, address: Address) -> Iterator[tuple[float, str]]:
     the same link.
     """
     world, network, name = asker.world, asker.world.network, address.interface
-    if address.ip in world.strangers:
-        yield network.delay(), world.strangers[address.ip]
+    if address.ip in world.foreign_hosts:
+        yield network.delay(), world.foreign_hosts[address.ip]
     for machine in world.machines.values():
         stack = machine.stack
         linked = machine is not asker and name in stack.links and stack.links[name].up

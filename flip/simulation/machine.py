@@ -47,10 +47,10 @@ class Machine:
 
     :ivar served: the data points that are at least partly active here, from the start of `alive` to
         the end of `down`, or while an address is in `stack`. Use `serve` and `cease` to change.
-    :ivar ailing: the systems with faulty health checks.
+    :ivar check_faults: the systems with faulty health checks.
     :ivar drained: per system, the drain that the operator wants; `drained_node` for the node.
-    :ivar obeyed: per system, when a process last received a drain or undrain command.
-    :ivar told: per system, the drain state acknowledged as durable; cleared if the disk is lost.
+    :ivar drain_commanded_at: per system, when a process last received a drain or undrain command.
+    :ivar drain_acknowledged: per system, the drain state that is durable, until the disk is lost.
     :ivar overruns: the probability that a kernel notification overruns the process's socket.
     :ivar uplink: the interface that also carries gossip; None if gossip has a dedicated one.
     :ivar processes: the reactor of each running process, by process name.
@@ -66,7 +66,7 @@ class Machine:
     :ivar pids: the source of new process IDs.
     :ivar guards_starve: true while guards, including newly started ones, get no CPU time.
     :ivar guards_thawed: when the guards, or a daemon without one, last resumed with stale state.
-    :ivar turn: the process that holds the guard lock: a guard, or the daemon as its fallback.
+    :ivar guard_lock_holder: the process with the guard lock: a guard, or the daemon as a fallback.
     :ivar left_running: the hooks that would be orphaned if the guard were killed now.
     :ivar guarded_hooks: the process IDs of running hooks started by any guard.
     :ivar running_hooks: for each other running hook, its completion callback and parent reactor.
@@ -81,11 +81,11 @@ class Machine:
         self.rng = random.Random(f"{world.seed} {self.id}")
         self.served: set[Point] = set()
         self._members: dict[Point, set[str]] = {}  # the active members of each data point
-        self.ailing = FailingSystems()
+        self.check_faults = FailingSystems()
         self.drained: dict[str, bool] = {}
         self.drained_node = False
-        self.obeyed: dict[str, float] = {}
-        self.told: dict[str, bool] = {}
+        self.drain_commanded_at: dict[str, float] = {}
+        self.drain_acknowledged: dict[str, bool] = {}
         self.overruns = 0.0
         self.uplink: str | None = None
         self.processes: dict[str, VirtualReactor] = {}
@@ -108,7 +108,7 @@ class Machine:
         self.pids = count(1)
         self.guards_starve = False
         self.guards_thawed = -math.inf
-        self.turn: str | None = None
+        self.guard_lock_holder: str | None = None
         self.left_running: dict[Point, OrphanedHook] = {}
         self.guarded_hooks: set[int] = set()
         self.running_hooks: dict[Callable[[bool], None], VirtualReactor] = {}
@@ -215,8 +215,8 @@ class Machine:
         :param silently: do not reset its TCP connections.
         """
         self.processes.pop(name).die(silently=silently)
-        if self.turn == name:
-            self.turn = None
+        if self.guard_lock_holder == name:
+            self.guard_lock_holder = None
 
     def start(self, config: Config | None = None) -> None:
         """Start the daemon, unless the machine is retired."""
@@ -282,7 +282,7 @@ class Machine:
 
     def lose_disk(self) -> None:
         """Replace the disk with an empty one."""
-        self.told.clear()
+        self.drain_acknowledged.clear()
         self.disks_lost += 1
         self.disk.lose()
 
@@ -443,7 +443,7 @@ class Machine:
         for roster_changed in self.world.observers.roster_changed:
             roster_changed(self, change)
 
-    def standing(self, system: str) -> EligibilityState:
+    def eligibility_state(self, system: str) -> EligibilityState:
         """Return the eligibility state that this machine's node advertises for a system."""
         return self._eligibility.get(system, EligibilityState.FIT)
 
@@ -451,10 +451,10 @@ class Machine:
         record = self.beliefs.record
         for system in self.config.me.systems:
             advertised = eligibility_state(record, system)
-            if advertised is not self.standing(system):
+            if advertised is not self.eligibility_state(system):
                 self._eligibility[system] = advertised
-                for standing_changed in self.world.observers.standing_changed:
-                    standing_changed(self, system, advertised)
+                for eligibility_changed in self.world.observers.eligibility_changed:
+                    eligibility_changed(self, system, advertised)
 
     def state(self, member: str) -> State:
         """Return a member's state as seen by this machine's node."""

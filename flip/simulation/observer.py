@@ -30,7 +30,7 @@ class WorldObserver:
     def lapsed(self, machine: Machine, point: Point) -> None:
         """Handle the kernel expiring the lifetime of an address of a data point."""
 
-    def standing_changed(self, machine: Machine, system: str, standing: EligibilityState) -> None:
+    def eligibility_changed(self, machine: Machine, system: str, state: EligibilityState) -> None:
         """Handle a change in the eligibility state that a node advertises for a system."""
 
     def link_changed(self, machine: Machine, interface: str, up: bool) -> None:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+import signal
+import sys
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from random import Random
+from types import FrameType
 from typing import NamedTuple, Protocol
 
 from twisted.python.failure import Failure
@@ -12,14 +16,14 @@ from twisted.python.failure import Failure
 from flip.journal.journal import Journal
 from flip.simulation.distributions import Distribution
 from flip.simulation.faults import Fault, schedule_faults
-from flip.simulation.interruption import interruptible
 from flip.simulation.invariants import Invariants
 from flip.simulation.placement import counterpart
-from flip.simulation.report.answering import answer
-from flip.simulation.report.answers import Answers
+from flip.simulation.report.answers import Answers, Traffic
+from flip.simulation.report.failures import detect
+from flip.simulation.report.ownerships import Ownerships
 from flip.simulation.report.recording import Recording
 from flip.simulation.schedules import Schedule, play
-from flip.simulation.schedules.play import overheard
+from flip.simulation.schedules.play import collecting_failures
 from flip.simulation.world import Violation, World
 
 LARGE = 50  # nodes; above this, a cold start and the invariant checks take too long
@@ -48,7 +52,7 @@ class Play(Protocol):
     def __call__(self, schedule: Schedule, *, watch: Watch = ...) -> RecordedRun: ...
 
 
-def rehearse(
+def record_run(
     schedule: Schedule,
     *,
     watch: Watch = _no_observers,
@@ -77,7 +81,7 @@ def rehearse(
         for machine in world.machines.values():
             machine.hook_time = hook_time or machine.hook_time
             machine.uplink = counterpart(world.base, machine.id, uplink)
-        with interruptible(world), overheard(failures):
+        with interruptible(world), collecting_failures(failures):
             _start(world, schedule.parsed)
             schedule_faults(world, schedule.parsed)
             world.script = schedule.faults
@@ -119,6 +123,64 @@ def _recorded_run(
     return RecordedRun(recording, answer(recording, schedule.seed, violation, uplink))
 
 
+def answer(
+    recording: Recording, seed: int, violation: str | None = None, uplink: str | None = None
+) -> Answers:
+    """Compute the results of a recorded run.
+
+    :param violation: the report of the safety violation that ended the run, if any.
+    :param uplink: the interface that carried gossip as well as addresses.
+    """
+    detection = detect(recording)
+    seconds = recording.end
+    return Answers(
+        seed=seed,
+        duration=seconds,
+        failures=detection.failures,
+        data=list(Ownerships(recording)),
+        traffic={
+            id: Traffic(recording.sent[id] / seconds, recording.sent_bytes[id] / seconds)
+            for id in recording.process_states
+        },
+        false_downs=detection.false_downs,
+        false_suspicions=detection.false_suspicions,
+        violation=violation,
+        gossip_interface=uplink,
+    )
+
+
+@contextmanager
+def interruptible(world: World) -> Iterator[None]:
+    """Make SIGINT raise `KeyboardInterrupt` immediately, or at the latest after the current step.
+
+    Twisted turns any exception in a callback, including this one, into a failed `Deferred`, so the
+    run would otherwise continue. This has no effect outside the main thread or if a different
+    SIGINT handler is installed.
+    """
+    if (
+        threading.current_thread() is not threading.main_thread()
+        or signal.getsignal(signal.SIGINT) is not signal.default_int_handler
+    ):
+        yield
+        return
+
+    def interrupt(number: int, frame: FrameType | None) -> None:
+        world.broken = KeyboardInterrupt()
+        raise world.broken
+
+    def report_unraisable(unraisable: sys.UnraisableHookArgs) -> None:
+        if not isinstance(unraisable.exc_value, KeyboardInterrupt):  # the world re-raises it
+            hook(unraisable)
+
+    hook, sys.unraisablehook = sys.unraisablehook, report_unraisable
+    signal.signal(signal.SIGINT, interrupt)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        sys.unraisablehook = hook
+
+
 def _start(world: World, faults: Sequence[Fault]) -> None:
     """Start every node in time for the first fault that names it.
 
@@ -132,7 +194,7 @@ def _start(world: World, faults: Sequence[Fault]) -> None:
         journal.forget("", "")  # any write marks the journal as complete
         journal.close()
     if len(world.machines) > LARGE:
-        world.start_acquainted()
+        world.warm_start()
         return
     rng, interval = Random(f"{world.seed} starts"), world.base.gossip_interval
     early = {id for fault in faults if fault.span.begin <= interval for id in fault.named}

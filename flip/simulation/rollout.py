@@ -14,7 +14,7 @@ from flip.simulation.environment import Environment
 from flip.simulation.machine import Machine
 
 SPREAD = 1.0  # seconds over which the reloads are spread
-PATIENCE = 0.5  # seconds between retries
+RETRY_INTERVAL = 0.5  # seconds between retries
 
 
 class Rollout:
@@ -53,7 +53,7 @@ class Rollout:
         former = self._former
         if former is not None and not former.done:
             if not former._begun or counts_otherwise(former.base, self.base):
-                self._world.schedule(PATIENCE, self.begin)
+                self._world.schedule(RETRY_INTERVAL, self.begin)
                 return
             former._superseded = True
         self._begun, self._former = True, None
@@ -68,7 +68,7 @@ class Rollout:
             if machine.reactor is not None:
                 machine.reactor.deliver(partial(_leave, machine))
         if any(machine.node is not None for machine in gone):
-            world.schedule(PATIENCE, self._stop)
+            world.schedule(RETRY_INTERVAL, self._stop)
             return
         for id in [id for id in self.base.servers if id not in world.machines]:
             self._install(id, self.base)
@@ -95,7 +95,7 @@ class Rollout:
         elif self._taken or all(one.node is None for one in self._members()):
             self._take(machine)  # takes effect at the node's next start
         if not self._has(machine):
-            self._world.schedule(PATIENCE, partial(self._offer, machine))
+            self._world.schedule(RETRY_INTERVAL, partial(self._offer, machine))
 
     def _ask(self, machine: Machine) -> None:
         if self.done or self._superseded or self._has(machine):

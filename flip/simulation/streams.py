@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any
@@ -18,10 +19,11 @@ from twisted.internet.interfaces import ITCPTransport
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from flip.durations import backoff
 from flip.simulation.network import Address, Network, Reactor
 
 RETRANSMISSION = 0.2  # seconds, as in Linux; doubles with each retry
-PATIENCE = 60.0  # seconds; the sender gives up once its backoff exceeds this
+LONGEST_BACKOFF = 60.0  # seconds; the sender gives up once its backoff exceeds this
 SYN_RETRY = 1.0  # seconds until a SYN is retransmitted; doubles with each retry
 
 
@@ -41,7 +43,7 @@ class Connector:
         self._target = target
         self._over = False
         self._stream: Stream | None = None
-        self._retry = SYN_RETRY
+        self._retries = 0
         self._timeout = reactor.callLater(timeout, self.fail, TimeoutError())
         factory.doStart()
         factory.startedConnecting(self)
@@ -58,8 +60,8 @@ class Connector:
         if network.carries(self._reactor.address, self._target[0]):
             network.schedule(2 * network.delay(), self._answer)
         else:
-            network.schedule(self._retry, self._send_syn)
-            self._retry *= 2
+            network.schedule(backoff(self._retries, SYN_RETRY, math.inf), self._send_syn)
+            self._retries += 1
 
     def _answer(self) -> None:
         listener = self._network.listener(self._target)
@@ -121,7 +123,7 @@ class Stream:
         self._closed = False
         self._queue: list[Callable[[], None]] = []  # events not yet sent to the peer, in order
         self._sending = False
-        self._retry = RETRANSMISSION
+        self._retries = 0
         reactor.streams[self] = None
 
     def open(self, protocol: Any) -> None:
@@ -186,12 +188,12 @@ class Stream:
     def _transmit(self) -> None:
         network = self._network
         if network.carries(self._reactor.address, self._peer_address):
-            self._retry = RETRANSMISSION
+            self._retries = 0
             arrivals, self._queue = self._queue, []
             network.schedule(network.delay(), partial(self._arrive, arrivals))
-        elif self._retry <= PATIENCE:
-            network.schedule(self._retry, self._transmit)
-            self._retry *= 2
+        elif (pause := backoff(self._retries, RETRANSMISSION, math.inf)) <= LONGEST_BACKOFF:
+            network.schedule(pause, self._transmit)
+            self._retries += 1
 
     def _arrive(self, arrivals: list[Callable[[], None]]) -> None:
         peer = self.peer

@@ -16,7 +16,7 @@ from flip.simulation.machine import Machine
 from flip.wire.messages import Update
 
 
-def acquaint(machines: Collection[Machine], rng: random.Random) -> None:
+def introduce(machines: Collection[Machine], rng: random.Random) -> None:
     """Introduce nodes that have just started, and sent nothing yet, to one another.
 
     Afterwards every node has quorum, is ready and active, has no pending updates, and holds no

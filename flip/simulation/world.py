@@ -27,7 +27,7 @@ from flip.simulation.machine import Machine
 from flip.simulation.method import Method
 from flip.simulation.observer import WorldObserver
 from flip.simulation.rollout import Rollout, follow
-from flip.simulation.warm_start import acquaint
+from flip.simulation.warm_start import introduce
 
 DESCRIBED = 10  # maximum number of machines in a violation report
 NO_FILES: Mapping[str, Mapping[str, Any]] = {}
@@ -178,15 +178,15 @@ class World(Environment[Machine]):
         for id in ids or self.machines:
             self.machines[id].file = description
 
-    def found(self, homes: Mapping[str, Mapping[str, str]]) -> None:
+    def store_first_revision(self, homes: Mapping[str, Mapping[str, str]]) -> None:
         """Before any node starts, store a first revision with this placement on every disk."""
         self.agree(self._description)
         file = shared(self._description)
         revision = first(file, {id: id for id in self.machines})
         document = encode(structs.replace(revision, homes={k: dict(v) for k, v in homes.items()}))
         for id, machine in self.machines.items():
-            page = AcceptorState(id, revision.number, document, base=encode(file))
-            machine.disk.saved[AGREEMENT] = serialized(page)
+            state = AcceptorState(id, revision.number, document, base=encode(file))
+            machine.disk.saved[AGREEMENT] = serialized(state)
             machine.adopt(agreed(machine.config, revision.number, homes))
 
     def change(self, method: Method, file: str | None = None) -> None:
@@ -208,7 +208,7 @@ class World(Environment[Machine]):
         if config.revision == latest:
             self._follow(config)
 
-    def start_acquainted(self) -> None:
+    def warm_start(self) -> None:
         """Start all nodes as if they had already finished the initial sync.
 
         Use this for large clusters: a cold start of a thousand nodes takes minutes.
@@ -216,7 +216,7 @@ class World(Environment[Machine]):
         network = self.network
         loss, network.loss = network.loss, 1.0
         self.start()
-        acquaint(self.machines.values(), self.rng)
+        introduce(self.machines.values(), self.rng)
         network.loss = loss
 
     def addresses(self, *ids: str) -> list[str]:
@@ -298,7 +298,7 @@ class World(Environment[Machine]):
         """Advance the simulation until a deferred fires."""
         return self.run_until(lambda: bool(deferred.called), limit)
 
-    def await_touch(self, id: str, limit: float) -> float:
+    def await_quorum(self, id: str, limit: float) -> float:
         """Advance the simulation until a node has quorum."""
         beliefs = self.machines[id].beliefs
         return self.run_until(lambda: beliefs.has_quorum, limit)

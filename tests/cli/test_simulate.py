@@ -21,7 +21,7 @@ from hamcrest import (
 
 from flip.cli.evaluation import simulate, simulation_input
 from flip.simulation.faults import KINDS
-from flip.simulation.playback import RecordedRun, rehearse
+from flip.simulation.playback import RecordedRun, record_run
 from flip.simulation.schedules import Schedule
 from tests.cli.case import CommandCase
 from tests.cluster.case import EXAMPLE_CONFIG
@@ -195,11 +195,11 @@ class OneRunTests(SimulateCase):
     def test_safety_violation_is_printed_and_has_its_own_exit_status(self) -> None:
 
         def broken(schedule: Schedule, **options: object) -> RecordedRun:
-            recording, answers = rehearse(schedule)
+            recording, answers = record_run(schedule)
             answers.violation = "seed 1, 5.000 s: Minority: flip took\nlast:\n  flip: alive"
             return RecordedRun(recording, answers)
 
-        self.patch(simulation_input, "rehearse", broken)
+        self.patch(simulation_input, "record_run", broken)
         lines = self.lines(code=simulate.VIOLATED)
         assert_that(
             lines,
@@ -341,9 +341,9 @@ class RepeatTests(SimulateCase):
             calls.append(schedule.seed)
             if len(calls) == 3:
                 raise KeyboardInterrupt
-            return rehearse(schedule)
+            return record_run(schedule)
 
-        self.patch(simulation_input, "rehearse", interrupted)
+        self.patch(simulation_input, "record_run", interrupted)
         lines = self.lines("--repeat", "100", "--workers", "1", code=simulate.INTERRUPTED)
         assert_that(lines[-1], equal_to("2 runs of 60 s, seeds 1 to 2."))
 

@@ -52,13 +52,13 @@ class ChecksCase(ClusterTestCase):
     def fail_checks(self, world: World, *ids: str) -> None:
         """Make the health checks fail on these nodes."""
         for id in ids:
-            world[id].ailing.fails.add("ip")
+            world[id].check_faults.fails.add("ip")
         world.fault(f"checks fail on {', '.join(ids)}")
 
     def heal(self, world: World, *ids: str) -> None:
         """Make the health checks pass again on these nodes."""
         for id in ids:
-            world[id].ailing.fails.clear()
+            world[id].check_faults.fails.clear()
         world.fault(f"checks fail on {', '.join(ids)}", began=False)
 
     def hook_count(self, world: World, id: str) -> int:
@@ -83,7 +83,7 @@ class UnhealthyNodeTests(ChecksCase):
 
     def test_hanging_check_fails_at_its_timeout(self) -> None:
         world = self.checked()
-        world["flip1"].ailing.hangs.add("ip")
+        world["flip1"].check_faults.hangs.add("ip")
         world.fault("checks hang on flip1")
         self.await_holdings(world, FLIP1_DOWN, FALL_TIME + HANDOVER)
 

@@ -371,7 +371,7 @@ class VoterTests(ExclusiveTestCase):
             roster.merge((Update("flip1", bare, b""),), "flip1")
             assert_that(roster["flip1"].claims, equal_to({}))
         world.cut(["flip1"], world.others("flip1"))  # or flip1 would correct the record
-        BlindDetector.parse("flip@0").befall(world["flip"])
+        BlindDetector.parse("flip@0").inject(world["flip"])
         world.run(LEASE / 2)
         assert_that(self.owner(world, TWO), equal_to("flip1"))
         assert_that(self.granted(world, "flip2", TWO), equal_to("flip1"))

@@ -73,7 +73,7 @@ class HistoryCase(ClusterTestCase):
         return self.node.running_node.parts.reconciler
 
     def eligibility_states(self):
-        return {name: self.node.standing(name) for name in self.node.config.me.systems}
+        return {name: self.node.eligibility_state(name) for name in self.node.config.me.systems}
 
     def owner(self, datum="x"):
         machines = self.world.machines.values()
@@ -220,7 +220,7 @@ class FailbackTests(HistoryCase):
             self.change()
             world.run(2)
             found = {
-                one.standing(name)
+                one.eligibility_state(name)
                 for one in world.machines.values()
                 for name in changed["cluster"]["system"]
             }

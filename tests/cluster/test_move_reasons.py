@@ -46,9 +46,9 @@ class CauseTests(ClusterTestCase):
             self.moves(world, id)
         there, back = (TWO, "flip1", "flip"), (TWO, "flip", "flip1")
 
-        world["flip1"].ailing.fails.add("ip")
+        world["flip1"].check_faults.fails.add("ip")
         self.expect_moves(world, (*there, "check"))
-        world["flip1"].ailing.fails.clear()
+        world["flip1"].check_faults.fails.clear()
         self.expect_moves(world, (*back, "fit"))
 
         failback = world["flip1"].running_node.parts.reconciler.failback
@@ -101,7 +101,7 @@ class CauseTests(ClusterTestCase):
         for id in "n1", "n2":
             world[id].running_node.parts.reconciler.failback.drain(["ip"])
         world.run(3)
-        assert_that(world["n0"].standing("ip"), equal_to(EligibilityState.FIT))
+        assert_that(world["n0"].eligibility_state("ip"), equal_to(EligibilityState.FIT))
         for id in world.machines:
             cause = world[id].running_node.parts.moves._causes.of_placement("ip")
             assert_that(cause.reason, equal_to("fit"), id)

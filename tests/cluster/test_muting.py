@@ -13,7 +13,7 @@ from flip.kernel.interface import Address
 from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
 from flip.simulation.faults import read
-from flip.simulation.faults.schedule import schedule_faults
+from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.observer import WorldObserver
 from flip.wire.messages import RESTART_GRACE

@@ -5,7 +5,7 @@ from hamcrest import assert_that, contains_exactly, empty, equal_to, has_key, ha
 from flip.reconciler.notify_scripts import MOST_WAITING
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
-from flip.simulation.faults.schedule import schedule_faults
+from flip.simulation.faults.fault import schedule_faults
 from tests.cluster.case import ONE, ClusterTestCase, system
 from tests.cluster.test_checks import CHECK
 from tests.cluster.test_state_hooks import alarms, reconfigure
@@ -41,7 +41,7 @@ class ScriptTestCase(ClusterTestCase):
         assert_that(found, equal_to([master, standby]))
 
     def set_health(self, id, healthy):
-        fails = self.world[id].ailing.fails
+        fails = self.world[id].check_faults.fails
         (fails.discard if healthy else fails.add)("ip")
         self.world.fault(f"checks fail on {id}", began=not healthy)
 

@@ -289,7 +289,7 @@ class InconclusiveProbeTests(PeerProbeCase):
 
     def test_no_alarm_if_another_host_answers_the_control_probe(self):
         world = self.begin(dead=[VIP, "192.168.0.1"])
-        world.strangers["192.168.0.1"] = "02:99:99:99:99:99"
+        world.foreign_hosts["192.168.0.1"] = "02:99:99:99:99:99"
         self.stay_silent(FOUND)
 
     def test_proxy_arp_neither_verifies_a_vip_nor_raises_the_alarm(self):
@@ -305,7 +305,7 @@ class InconclusiveProbeTests(PeerProbeCase):
     def test_vip_in_conflict_is_not_probed(self):
         """A request would make the other host answer, and draw traffic."""
         world = self.begin()
-        world.strangers[VIP] = "02:99:99:99:99:99"
+        world.foreign_hosts[VIP] = "02:99:99:99:99:99"
         world.run(10)
         self.asked.clear()
         world.run(30)

@@ -15,7 +15,7 @@ from hamcrest import (
 
 from flip.monitoring.status import status
 from flip.simulation.faults import read
-from flip.simulation.faults.schedule import schedule_faults
+from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.invariants.convergence import Convergence
 from tests.cluster.case import SETTLING, holdings, larger
 from tests.cluster.test_reload import ReloadTestCase
@@ -49,7 +49,7 @@ class PenaltyCase(ReloadTestCase):
     def break_checks(self, **checks):
         """Make exactly these checks fail on the named nodes, and wait for the consequences."""
         for id, names in checks.items():
-            self.world[id].ailing.fails = {f"ip/{name}" for name in names.split()}
+            self.world[id].check_faults.fails = {f"ip/{name}" for name in names.split()}
         self.world.fault(f"failing checks: {checks}")
         self.world.run(QUIET)
 
@@ -87,7 +87,7 @@ class RankingTests(PenaltyCase):
 
     def test_convergence_notices_a_stale_penalty(self):
         world = self.begin()
-        world["n0"].ailing.fails.add("ip/db")
+        world["n0"].check_faults.fails.add("ip/db")
         missing = [*Convergence(world, self.invariants.neighbours).missing()]
         assert_that(missing, has_item("n0 deserves a penalty of 20 for ip but reports 0"))
 
@@ -155,7 +155,7 @@ class StartTests(PenaltyCase):
     def test_node_with_an_unknown_penalty_acquires_nothing(self):
         checks = [CHECKS[0], CHECKS[1] | {"timeout": 5000}]
         self.world = world = self.cluster(self.describe(check=checks))
-        world["n0"].ailing.hangs.add("ip/cache")
+        world["n0"].check_faults.hangs.add("ip/cache")
         world.start()
         world.run(10)
         self.expect_owners("n1")
@@ -186,7 +186,7 @@ class ReconfigurationTests(PenaltyCase):
         self.break_checks(n0="cache")
         self.forget_hooks()
         self.change([CHECKS[1], {"name": "new", "tcp": "127.0.0.1:83"}, CHECKS[0]])
-        world["n0"].ailing.fails.add("ip/renamed")
+        world["n0"].check_faults.fails.add("ip/renamed")
         self.change([CHECKS[1] | {"name": "renamed", "penalty": 30}])
         assert_that(self.hooks(world), empty())
         assert_that(self.status("n0")["systems"]["ip"], has_entries(penalty=30))
@@ -270,7 +270,7 @@ class ChangedCheckTests(PenaltyCase):
     def test_renamed_system_keeps_its_results(self):
         self.begin()
         self.break_checks(n0="cache")
-        self.world["n0"].ailing.fails.add("web/cache")
+        self.world["n0"].check_faults.fails.add("web/cache")
         renamed = self.describe()
         renamed["cluster"]["system"] = {"web": renamed["cluster"]["system"]["ip"]}
         for server in renamed["servers"].values():

@@ -94,7 +94,7 @@ class StallTests(ClusterTestCase):
             world["flip1"].thaw()
             membership = world["flip1"].running_node.parts.membership
             assert_that(membership.has_quorum, equal_to(False), f"seed {seed}")
-            took = world.await_touch("flip1", 1)
+            took = world.await_quorum("flip1", 1)
             assert_that(took, less_than(0.02), f"seed {seed}")
 
     @sampled(range(10))

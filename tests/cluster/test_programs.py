@@ -21,7 +21,7 @@ from flip.programs.listing import ResourceListing
 from flip.reconciler.eligibility import Eligibility
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
-from flip.simulation.faults.schedule import schedule_faults
+from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState

@@ -77,9 +77,9 @@ class HookTests(QuarantineCase):
         world = self.broken(check=check)
         moves = []
         for _ in range(6):
-            world["flip1"].ailing.fails.add("ip")
+            world["flip1"].check_faults.fails.add("ip")
             world.run(5)
-            world["flip1"].ailing.fails.clear()
+            world["flip1"].check_faults.fails.clear()
             moves.append(self.moves(world, 20))
         assert_that(moves, equal_to([1, 0, 0, 0, 0, 0]))
 
@@ -152,7 +152,7 @@ class HookTests(QuarantineCase):
         everything = {"flip": set[str](), "flip1": {ONE, TWO}, "flip2": set[str]()}
         world.run(31)
         assert_that(holdings(world), equal_to(everything))
-        assert_that(world["flip1"].standing("ip").name, equal_to("FIT"))
+        assert_that(world["flip1"].eligibility_state("ip").name, equal_to("FIT"))
 
     def test_first_node_to_recover_serves_when_all_are_broken(self) -> None:
         for first, other in (("flip", "flip1"), ("flip1", "flip")):

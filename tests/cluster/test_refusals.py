@@ -21,7 +21,7 @@ from flip.membership.member import WITNESS
 from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
 from flip.simulation.faults import read
-from flip.simulation.faults.schedule import schedule_faults
+from flip.simulation.faults.fault import schedule_faults
 from tests.cluster.case import DETECTION, holdings, larger
 from tests.cluster.test_confirm_down import confirm
 from tests.reconfiguration.case import ReconfigurationCase

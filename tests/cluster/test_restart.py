@@ -23,7 +23,7 @@ from flip.alarms import AlarmCode
 from flip.errors import CannotRestart
 from flip.membership.roster import State
 from flip.simulation.faults import read
-from flip.simulation.faults.schedule import schedule_faults
+from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.observer import WorldObserver
 from flip.wire.claims import Phase
 from flip.wire.messages import RESTART_GRACE, RestartState
@@ -47,7 +47,7 @@ class Changes(WorldObserver):
     def served_changed(self, machine, point, serves):
         self.seen.append((machine.id, point[1], serves))
 
-    def standing_changed(self, machine, system, standing):
+    def eligibility_changed(self, machine, system, standing):
         self.seen.append((machine.id, system, standing))
 
 

@@ -19,7 +19,7 @@ from flip.monitoring.systemd_reporter import SystemdReporter
 from flip.reconciler.releases import RetryPolicy
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
-from flip.simulation.faults.schedule import schedule_faults
+from flip.simulation.faults.fault import schedule_faults
 from tests.cluster.case import ONE, TWO, ClusterTestCase, is_converged, system
 from tests.cluster.test_systemd_reporter import RecordingLink
 

@@ -4,7 +4,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_entries,
 
 from flip.control.commands import commands
 from flip.simulation.distributions import Uniform
-from flip.simulation.invariants.state_hooks import state_hook_mismatches
+from flip.simulation.invariants.convergence import state_hook_mismatches
 from tests.cluster.case import DETECTION, FLIP1_DOWN, ONE, TWO, ClusterTestCase, system
 
 HOOKS = {"on_acquire": "acquire", "on_release": "release"}
@@ -142,7 +142,7 @@ class LocalMoveTests(ClusterTestCase):
     def test_release_without_a_next_owner_is_reported(self):
         world, moves = self.begin(check={"tcp": "127.0.0.1:80"}, all_unfit="release")
         for id in ("flip", "flip1"):
-            world[id].ailing.fails.add("ip")
+            world[id].check_faults.fails.add("ip")
             world.fault(f"checks fail on {id}")
             world.run(15)
         kind, members, *rest = moves()[-1]

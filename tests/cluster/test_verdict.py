@@ -421,7 +421,7 @@ class HandoverTests(VerdictCase):
         world["n4"].kill()
         world.run(1)
         world.start("n4")
-        world.await_touch("n4", 5)
+        world.await_quorum("n4", 5)
         world.run(2)
         assert_that(self.watch(world, 14, "critical"), empty())
 

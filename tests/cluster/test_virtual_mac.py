@@ -7,7 +7,7 @@ from typing import Any
 from hamcrest import assert_that, empty, equal_to
 
 from flip.simulation.faults import read
-from flip.simulation.faults.schedule import schedule_faults
+from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.world import World
 from tests.cluster.case import ONE, SETTLING, TWO, ClusterTestCase, is_converged, system
 from tests.cluster.test_restart import Changes

@@ -109,7 +109,7 @@ def twin_of(state, world, file):
     """Return a started cluster with the new file, the recorded placement and the same faults."""
     twin, renamed = World(file, state.seed), names(state.file, file)
     revision = next(iter(running(world).values())).node.committed
-    twin.found(revision.homes if revision else {})
+    twin.store_first_revision(revision.homes if revision else {})
     faults = []
     for text in state.faults:
         kind, id, name = re.match(r"(\S+) (\w+)/?(\w*)", text).groups()
@@ -170,8 +170,8 @@ def behaviour(world):
     found, nodes = {}, running(world)
     for name, system in world.base.systems.items():
         servers = [one for one in nodes.values() if name in one.config.me.systems]
-        found |= {(one.id, name): one.standing(name).name for one in servers}
-        able = any(one.standing(name) < EligibilityState.FAILING for one in servers)
+        found |= {(one.id, name): one.eligibility_state(name).name for one in servers}
+        able = any(one.eligibility_state(name) < EligibilityState.FAILING for one in servers)
         for datum in system.data:
             owners = sorted(id for id, one in nodes.items() if (name, datum) in one.served)
             found[name, datum] = owners if able or system.all_unfit != "stay" else bool(owners)
@@ -222,7 +222,7 @@ def forgotten(world, excluded, before, after):
     def spare(id, name):  # without one, the node keeps trying, and the hook now works
         peers = (one for one in running(world).values() if one.id != id)
         servers = (one for one in peers if name in one.config.me.systems)
-        return any(one.standing(name) < EligibilityState.FAILING for one in servers)
+        return any(one.eligibility_state(name) < EligibilityState.FAILING for one in servers)
 
     for id, name, cause in sorted(excluded - exclusions(world)):
         replicated = new.get(name, {}).get("type") == "replicate"  # there is no quarantine then
@@ -248,7 +248,9 @@ def play(seed):
         renamed = names(state.file, change.file)
         for machine in world.machines.values():
             machine.failing.clear()
-            machine.ailing.fails |= {renamed[one[0]] + one[1:] for one in machine.ailing.fails}
+            machine.check_faults.fails |= {
+                renamed[one[0]] + one[1:] for one in machine.check_faults.fails
+            }
             machine.hook_time = Uniform(0.01, rng.choice([0.02, 0.2]))
         if not make(world, rng, change):
             return []

@@ -143,7 +143,7 @@ def prepare_hosts(rng, world, before, after):
         for check in system.checks:
             if check.name not in {one.name for one in former}:
                 for machine in rng.choice([[], machines, rng.sample(machines, 1)]):
-                    machine.ailing.fails.add(f"{name}/{check.name}")
+                    machine.check_faults.fails.add(f"{name}/{check.name}")
 
 
 def may_be_slow(before, after):

@@ -88,7 +88,7 @@ class History(WorldObserver):
         self.failed = set()  # the systems in which a hook has failed
         self._world, self._since = world, {}
         self._standings = {
-            (id, name): machine.standing(name)
+            (id, name): machine.eligibility_state(name)
             for id, machine in world.machines.items()
             for name in machine.config.me.systems
         }
@@ -110,14 +110,14 @@ class History(WorldObserver):
 
     def served_changed(self, machine, point, serves):
         self._note(point[0], f"{point[1]} on {machine.id}", serves)
-        if serves and machine.standing(point[0]) is EligibilityState.UNFIT:
+        if serves and machine.eligibility_state(point[0]) is EligibilityState.UNFIT:
             self.unserved[point] = math.inf  # an unhealthy host serves nothing
         if serves and point in self._since:
             self._interrupted(point, self._since.pop(point))
         elif not any(point in one.served for one in self._world.machines.values()):
             self._since[point] = self._world.now
 
-    def standing_changed(self, machine, system, standing):
+    def eligibility_changed(self, machine, system, standing):
         if self._standings.get((machine.id, system)) is not standing:  # a new run repeats it
             self._standings[machine.id, system] = standing
             subject = f"eligibility of {machine.id}"
@@ -136,7 +136,7 @@ class History(WorldObserver):
         elif machine.node is not None and not machine.leaving:
             for name in machine.config.me.systems:
                 standing = machine.node.parts.reconciler.eligibility.state(name)
-                self.standing_changed(machine, name, standing)
+                self.eligibility_changed(machine, name, standing)
 
     def close(self):
         for point, since in self._since.items():

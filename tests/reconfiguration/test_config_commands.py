@@ -16,8 +16,8 @@ from hamcrest import (
 from twisted.internet.defer import Deferred, fail
 
 from flip.errors import CheckFailed, ConfigError
-from flip.simulation.checks import SimulatedProber
 from flip.simulation.faults import read
+from flip.simulation.health import SimulatedProber
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_confirm_down import confirm
 from tests.reconfiguration.case import ReconfigurationCase, renamed, with_data, with_system

@@ -134,7 +134,7 @@ class PlacementTests(PredictionCase):
 
     def test_new_check_is_tried_on_each_host_and_predicts_moves(self):
         world = self.running()
-        world["n1"].ailing.fails.add("ip")
+        world["n1"].check_faults.fails.add("ip")
         answer = self.preview(with_system(self.file, check=CHECK))
         assert_that(answer["doubts"], has_item(contains_string("n1 would be ineligible for ip")))
         for check in (CHECK, CHECK | {"penalty": 5}):
@@ -152,7 +152,7 @@ class PlacementTests(PredictionCase):
 
     def test_hanging_check_is_reported_before_the_review_times_out(self):
         world = self.running()
-        world["n1"].ailing.hangs.add("ip")
+        world["n1"].check_faults.hangs.add("ip")
         slow = with_system(self.file, check=CHECK | {"interval": 30_000, "timeout": 20_000})
         assert_that(self.preview(slow)["doubts"], has_item(contains_string("no result within 7")))
 
@@ -160,7 +160,7 @@ class PlacementTests(PredictionCase):
         """The nodes notice one after the other, so resources may move before they stay."""
         world = self.running()
         for machine in world.machines.values():
-            machine.ailing.fails.add("ip")
+            machine.check_faults.fails.add("ip")
         answer = self.preview(with_system(self.file, check=CHECK))
         assert_that(answer, has_entries(refusals=[], moves=[], uncertain=["ip"]))
         assert_that([one["certain"] for one in answer["releases"]], equal_to([False] * 3))
@@ -171,7 +171,7 @@ class PlacementTests(PredictionCase):
         world["n1"].failing.add(("alive", "d0"))
         self.restart("n1")
         for machine in world.machines.values():
-            machine.ailing.fails.add("ip")
+            machine.check_faults.fails.add("ip")
         self.assert_refused(with_system(self.file, check=CHECK), "it may stay on n1")
 
     def test_check_that_could_place_a_vacancy_on_a_broken_node_is_refused(self):
@@ -181,7 +181,7 @@ class PlacementTests(PredictionCase):
         self.apply(file := with_system(self.file, order=["n1"]))
         world.run(3)
         for machine in world.machines.values():
-            machine.ailing.fails.add("ip")
+            machine.check_faults.fails.add("ip")
         self.assert_refused(with_system(file, check=CHECK), "it may stay on n1")
 
     def test_demoted_replica_without_a_replacement_is_not_released(self):
@@ -189,7 +189,7 @@ class PlacementTests(PredictionCase):
         world = self.running(with_system(larger(2, 1), type="replicate", check=[minor]))
         world["n1"].failing.add(("alive", "d0"))
         self.restart("n1")
-        world["n0"].ailing.fails.add("ip/minor")
+        world["n0"].check_faults.fails.add("ip/minor")
         world.run(3)
         answer = self.preview(with_system(self.file, delay=0))
         assert_that(answer, has_entries(refusals=[], moves=[], releases=[]))

@@ -6,10 +6,16 @@ from hypothesis import strategies as st
 
 from flip.simulation.faults import Fault, Span
 from flip.simulation.faults.changes import Apply
-from flip.simulation.faults.checks import FailCheck, FlapCheck, HangCheck
 from flip.simulation.faults.clocks import ClockStep, Drift, Slow, SlowDisk
 from flip.simulation.faults.detector import BlindDetector
-from flip.simulation.faults.hooks import FailHook, HangHook, SlowHook
+from flip.simulation.faults.hooks import (
+    FailCheck,
+    FailHook,
+    FlapCheck,
+    HangCheck,
+    HangHook,
+    SlowHook,
+)
 from flip.simulation.faults.links import Conflict, LinkDown, Overrun, Unplug, Vanish
 from flip.simulation.faults.network import (
     BlockTCP,

@@ -17,7 +17,7 @@ from flip.reconciler.failback import Failback
 from flip.simulation.faults import schedule_faults
 from flip.simulation.faults.hooks import FailHook
 from flip.simulation.faults.operators import Drain
-from flip.simulation.invariants.addresses import PUT_BACK, SLACK
+from flip.simulation.invariants.addresses import RESTORE_TIME, SLACK
 from flip.simulation.invariants.convergence import Convergence
 from flip.simulation.invariants.eligibility import NoNeedlessMove, diagnosis_bound
 from flip.simulation.invariants.truth import PACE, GroundTruth
@@ -107,14 +107,16 @@ class AddressInvariantTests(ClusterTestCase):
         )  # no lease, because a renewal would restore the address
         with patch.object(Repair, "vanished", lambda self, address: None):
             self.world["flip1"].take_away(("ip", TWO))
-            self.assert_broken(PUT_BACK + 0.1, violation_of("AddressRestored", f"flip1 .*{TWO}"))
+            self.assert_broken(
+                RESTORE_TIME + 0.1, violation_of("AddressRestored", f"flip1 .*{TWO}")
+            )
 
     def test_giving_up_after_the_kernel_refused_an_address_is_a_violation(self) -> None:
         self.world = self.converged_cluster()
         with patch.object(AddressMaintainer, "_try_again", lambda self: None):
             self.refuse(3.2)
             self.world["flip1"].take_away(("ip", TWO))
-            self.world.run(3.2 + PUT_BACK - 0.1)
+            self.world.run(3.2 + RESTORE_TIME - 0.1)
             self.assert_broken(0.2, violation_of("AddressRestored", f"flip1 .*{TWO}"))
 
     def test_address_not_restored_after_a_link_flap_is_a_violation(self) -> None:
@@ -128,15 +130,17 @@ class AddressInvariantTests(ClusterTestCase):
             machine.take_away(("ip", TWO))
             machine.stack.set_link("eth0", up=False)
             machine.stack.set_link("eth0", up=True)
-            self.assert_broken(PUT_BACK + 0.1, violation_of("AddressRestored", f"flip1 .*{TWO}"))
+            self.assert_broken(
+                RESTORE_TIME + 0.1, violation_of("AddressRestored", f"flip1 .*{TWO}")
+            )
 
     def test_missing_address_is_excused_while_the_kernel_refuses_it(self) -> None:
         self.world = self.converged_cluster()
-        self.refuse(PUT_BACK - 0.2)
+        self.refuse(RESTORE_TIME - 0.2)
         self.world["flip1"].take_away(("ip", TWO))
-        self.world.run(PUT_BACK - 0.1)
+        self.world.run(RESTORE_TIME - 0.1)
         assert_that(self.world["flip1"].served, empty())  # the retry follows the first check
-        self.world.run(PUT_BACK)
+        self.world.run(RESTORE_TIME)
         assert_that(self.world["flip1"].served, equal_to({("ip", TWO)}))
 
     def refuse(self, seconds: float) -> None:
@@ -148,7 +152,7 @@ class AddressInvariantTests(ClusterTestCase):
     def test_cluster_converges_after_a_removed_address_is_restored(self) -> None:
         self.world["flip1"].take_away(("ip", TWO))
         assert_that(self.world["flip1"].served, empty())
-        self.world.run(PUT_BACK + 0.1)
+        self.world.run(RESTORE_TIME + 0.1)
         assert_that(list(Convergence(self.world, self.invariants.neighbours).missing()), empty())
 
     def test_cluster_has_not_converged_while_an_owners_link_is_down(self) -> None:
@@ -184,11 +188,11 @@ class EligibilityInvariantTests(ClusterTestCase):
         self.diagnosis = diagnosis_bound(check)
         self.moving = self.invariants.truth.settling + 2 * PACE
 
-    def pretend(self, machine: Machine, standing: EligibilityState) -> None:
+    def pretend(self, machine: Machine, state: EligibilityState) -> None:
         """Make a node appear to report an eligibility state."""
-        self.patch(machine, "standing", lambda system: standing)
-        for standing_changed in self.world.observers.standing_changed:
-            standing_changed(machine, "ip", standing)
+        self.patch(machine, "eligibility_state", lambda system: state)
+        for eligibility_changed in self.world.observers.eligibility_changed:
+            eligibility_changed(machine, "ip", state)
 
     def call(self, event: str, datum: str) -> HookCall:
         """Return a hook call on the node "flip"."""
@@ -212,7 +216,7 @@ class EligibilityInvariantTests(ClusterTestCase):
     def test_reporting_healthy_with_a_failing_check_is_a_violation(self) -> None:
         machine = self.world["flip1"]
         self.pretend(machine, EligibilityState.FIT)
-        machine.ailing.fails.add("ip")
+        machine.check_faults.fails.add("ip")
         self.world.fault("fail-check flip1")
         self.assert_broken(
             self.diagnosis + 0.1, violation_of("FailureDetected", "flip1 .* ip .* FIT")
@@ -231,17 +235,17 @@ class EligibilityInvariantTests(ClusterTestCase):
         self.world = world = self.cluster(vip_config(check=CHECK, config=config))
         world.start()
         machine = world["flip1"]
-        machine.ailing.fails.add("ip")
+        machine.check_faults.fails.add("ip")
         world.fault("fail-check flip1")
         world.run(self.diagnosis)
-        assert_that(machine.standing("ip"), equal_to(EligibilityState.UNFIT))
+        assert_that(machine.eligibility_state("ip"), equal_to(EligibilityState.UNFIT))
         world.reload("flip1", world.configure(vip_config(config=config)))
         return machine
 
     def test_node_is_healthy_once_its_failing_check_is_removed(self) -> None:
         machine = self.without_check()
         self.world.run(self.diagnosis)
-        assert_that(machine.standing("ip"), equal_to(EligibilityState.FIT))
+        assert_that(machine.eligibility_state("ip"), equal_to(EligibilityState.FIT))
 
     def test_reporting_unhealthy_after_the_check_is_removed_is_a_violation(self) -> None:
         self.pretend(self.without_check(), EligibilityState.UNFIT)
@@ -249,11 +253,11 @@ class EligibilityInvariantTests(ClusterTestCase):
 
     def test_failing_check_causes_handover_and_failback_without_violation(self) -> None:
         machine = self.world["flip1"]
-        machine.ailing.fails.add("ip")
+        machine.check_faults.fails.add("ip")
         self.world.fault("fail-check flip1")
         self.world.run(self.diagnosis + self.moving)
         assert_that(holdings(self.world)["flip"], equal_to({ONE, TWO}))
-        machine.ailing.fails.clear()
+        machine.check_faults.fails.clear()
         self.world.fault("fail-check flip1", False)
         self.world.run(self.diagnosis + self.moving)
         assert_that(holdings(self.world), equal_to(ALL_ACTIVE))
@@ -265,7 +269,7 @@ class EligibilityInvariantTests(ClusterTestCase):
 
     def test_forgetting_a_drain_across_a_restart_is_a_violation(self) -> None:
         drain = Drain.parse("flip1/ip@1")
-        drain.befall(self.world["flip1"], "ip")
+        drain.inject(self.world["flip1"], "ip")
         self.world.run(1)
         assert_that(holdings(self.world)["flip"], equal_to({ONE, TWO}))
         self.world["flip1"].kill()
@@ -275,7 +279,7 @@ class EligibilityInvariantTests(ClusterTestCase):
 
     def test_releasing_while_no_node_is_healthy_is_a_violation(self) -> None:
         for id in ("flip", "flip1"):
-            self.world[id].ailing.fails.add("ip")
+            self.world[id].check_faults.fails.add("ip")
         self.world.run(self.diagnosis)
         machine = self.world["flip1"]
         assert_that(machine.held(), equal_to({TWO}))
@@ -287,7 +291,7 @@ class EligibilityInvariantTests(ClusterTestCase):
     def test_acquiring_while_drained_is_a_violation(self) -> None:
         self.world["flip"].running_node.parts.reconciler.failback.drain(("ip",))
         self.world.run(self.moving)
-        assert_that(self.world["flip"].standing("ip"), equal_to(EligibilityState.DRAINED))
+        assert_that(self.world["flip"].eligibility_state("ip"), equal_to(EligibilityState.DRAINED))
         stays = NoNeedlessMove(self.world, GroundTruth(self.world))
         with self.assertRaises(Violation) as caught:
             stays.hook_started(self.world["flip"], self.call("alive", TWO))
@@ -334,7 +338,7 @@ class EligibilityInvariantTests(ClusterTestCase):
         next_owner.freeze()
         command = Drain.parse("flip/ip@1-2")
         self.world.fault(str(command), False)
-        command.relieve(next_owner, "ip")
+        command.clear(next_owner, "ip")
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
         assert_that(caught.exception, violation_of("FailbackRespected", rf"{TWO} to flip\b"))

@@ -7,7 +7,7 @@ import json
 from hamcrest import assert_that, close_to, empty, equal_to, none
 
 from flip.membership.roster import State
-from flip.simulation.report.answering import answer
+from flip.simulation.playback import answer
 from flip.simulation.report.answers import Answers, NodeFailure, Ownership
 from flip.simulation.report.failures import Opinion, detect
 from flip.simulation.report.recording import ProcessState, Recording, View
@@ -29,7 +29,7 @@ class RecordingCase(ClusterTestCase):
         recording = Recording(self.cluster(system(**settings) if settings else EXAMPLE_CONFIG))
         recording.end = 100.0
         self._sound(recording, 0.5, ALL)
-        for life in recording.life.values():
+        for life in recording.process_states.values():
             life.set(0.5, ProcessState.RUNNING)
         return recording
 
@@ -42,14 +42,14 @@ class RecordingCase(ClusterTestCase):
         self.recording.views.append(View(at, by, member, State.ALIVE, after))
 
     def lose(self, id: str, at: float, life: ProcessState = ProcessState.STOPPED) -> None:
-        self.recording.life[id].set(at, life)
+        self.recording.process_states[id].set(at, life)
         self._sound(self.recording, at, self.recording.sound.now - {id})
         live = self.recording.live.get((id, POINT))
         if live is not None and life is ProcessState.STOPPED:
             live.set(at, False)
 
     def recover(self, id: str, at: float) -> None:
-        self.recording.life[id].set(at, ProcessState.RUNNING)
+        self.recording.process_states[id].set(at, ProcessState.RUNNING)
         self._sound(self.recording, at, self.recording.sound.now | {id})
 
     def own(self, id: str, begin: float, end: float | None = None) -> None:

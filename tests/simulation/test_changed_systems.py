@@ -14,8 +14,8 @@ from flip.reconciler.former_holders import FormerHolders
 from flip.reconciler.succession import Succession
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
+from flip.simulation.invariants.convergence import state_hook_mismatches
 from flip.simulation.invariants.owners import Exclusive
-from flip.simulation.invariants.state_hooks import state_hook_mismatches
 from flip.simulation.world import Violation
 from flip.wire.eligibility import ExclusionCause
 from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, system

@@ -45,7 +45,7 @@ class ConfigurationsTests(ClusterTestCase):
             world.reload(id, base)
             found.update()
         assert_that((found.slowest.ping_timeout, found.slowest.gossip_interval), equal_to((2, 0.7)))
-        assert_that(found.patience, equal_to(0.5))
+        assert_that(found.shortest_timeout, equal_to(0.5))
         world.run(20)
         assert_that(self.invariants.truth.configs.slowest.ping_timeout, equal_to(0.5))
 

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
 from flip.simulation.distributions import Uniform
-from flip.simulation.playback import rehearse
+from flip.simulation.playback import record_run
 from flip.simulation.report.series import Interval
 from flip.simulation.schedules import Schedule
 from tests.cluster.case import TWO, system
@@ -29,7 +29,7 @@ class FalseAlarmTests(SynchronousTestCase):
         config = system(data=[f"d{number}" for number in range(data)], **more)
         config["servers"] = SERVERS
         faults = (fault,) if fault else ()
-        found = rehearse(Schedule(config, 1, duration, faults), hook_time=hooks)
+        found = record_run(Schedule(config, 1, duration, faults), hook_time=hooks)
         return (found.answers.violation or "").partition("\n")[0]
 
     def test_slow_hooks_cause_no_violation(self) -> None:
@@ -61,7 +61,7 @@ class FalseAlarmTests(SynchronousTestCase):
         config = system(provider="address", config={"interface": "eth0", "on_conflict": "wait"})
         for event in ("alive", "down"):
             del config["cluster"]["system"]["ip"][event]
-        answers = rehearse(Schedule(config, 1, 40, ("kill flip1@10",))).answers
+        answers = record_run(Schedule(config, 1, 40, ("kill flip1@10",))).answers
         assert_that(answers.violation, none())
         (gap,) = [point.gaps for point in answers.data if point.datum == TWO]
         assert_that(gap, equal_to([Interval(10.0, 40.0)]))

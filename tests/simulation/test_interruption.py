@@ -1,4 +1,4 @@
-"""Tests for `flip.simulation.interruption`."""
+"""Tests for `flip.simulation.playback`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from hamcrest import assert_that, calling, equal_to, same_instance
 from twisted.internet.defer import succeed
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.simulation.interruption import interruptible
+from flip.simulation.playback import interruptible
 from flip.simulation.world import World
 from tests.cluster.case import EXAMPLE_CONFIG
 from tests.matchers import raises

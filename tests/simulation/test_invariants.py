@@ -26,11 +26,10 @@ from flip.simulation.invariants.claims import BreakBeforeMake
 from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
 from flip.simulation.invariants.detection import SLACK
 from flip.simulation.invariants.owners import SCHEDULING, Exclusive
-from flip.simulation.invariants.queues import queueing
 from flip.simulation.invariants.served import Served
-from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
+from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth, queueing
 from flip.simulation.machine import HOOK_TIME, Machine
-from flip.simulation.playback import rehearse
+from flip.simulation.playback import record_run
 from flip.simulation.schedules import Schedule, play
 from flip.simulation.world import Violation, World
 from flip.wire.claims import Phase
@@ -261,7 +260,7 @@ class InvariantTests(ClusterTestCase):
 
     def test_down_retried_long_after_the_lease_is_not_a_new_lapse(self) -> None:
         faults = ("fail-hook flip/down@20", "kill flip1,flip2@25")
-        found = rehearse(Schedule(exclusive_config(), 1, 60, faults))
+        found = record_run(Schedule(exclusive_config(), 1, 60, faults))
         assert_that(found.answers.violation, equal_to(None))
 
 

@@ -171,5 +171,5 @@ class KernelTests(SynchronousTestCase):
         assert_that(self.successResultOf(self.kernel.probe(ONE)), equal_to(None))
 
     def test_probe_finds_a_host_outside_the_cluster(self) -> None:
-        self.world.strangers[ONE.ip] = FOREIGN_MAC
+        self.world.foreign_hosts[ONE.ip] = FOREIGN_MAC
         assert_that(self.fired(self.kernel.probe(ONE)), equal_to(FOREIGN_MAC))

@@ -211,7 +211,7 @@ class WarmStartTests(ClusterTestCase):
     def test_nodes_are_ready_and_hold_their_share_within_two_seconds(self) -> None:
         world = World(larger(30, 30), 1)
         self.addCleanup(world.close)
-        world.start_acquainted()
+        world.warm_start()
         world.run(2.0)
         nodes = [machine.running_node.parts for machine in world.machines.values()]
         assert_that(all(node.membership.ready for node in nodes), equal_to(True))
@@ -220,7 +220,7 @@ class WarmStartTests(ClusterTestCase):
     def test_nodes_send_only_small_packets(self) -> None:
         world = World(larger(30, 0), 1)
         self.addCleanup(world.close)
-        world.start_acquainted()
+        world.warm_start()
         world.run(3)
         sent, sent_bytes = world.network.sent, world.network.sent_bytes
         assert_that(sum(sent_bytes.values()) / sum(sent.values()), less_than(200))
@@ -228,7 +228,7 @@ class WarmStartTests(ClusterTestCase):
     def test_killed_nodes_resource_fails_over(self) -> None:
         world = World(larger(30, 30), 1)
         self.addCleanup(world.close)
-        world.start_acquainted()
+        world.warm_start()
         world.run(5)
         victim = random.Random(1).choice(list(world.machines))
         orphan = world[victim].held()

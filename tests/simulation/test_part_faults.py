@@ -13,7 +13,7 @@ from flip.config import Config, load
 from flip.errors import BadFault
 from flip.kernel.interface import Address
 from flip.simulation.faults import check, read, schedule_faults
-from flip.simulation.faults.links import STRANGER
+from flip.simulation.faults.links import FOREIGN_MAC
 from flip.simulation.kernel import answers
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
@@ -103,7 +103,7 @@ class LinkTests(FaultTestCase):
         world = self.faulty(addresses(), f"conflict {TWO}@5-8", f"conflict {TWO}@6-9")
         ip = Address("eth0", TWO, 32).ip
         world.run(4.5)
-        assert_that([mac for _, mac in answers(world["flip1"], ip)], equal_to([STRANGER]))
+        assert_that([mac for _, mac in answers(world["flip1"], ip)], equal_to([FOREIGN_MAC]))
         world.run(1)
         assert_that(list(answers(world["flip1"], ip)), empty())
 
@@ -124,7 +124,7 @@ class CheckFaultTests(FaultTestCase):
         for kind in ("fail-check", "hang-check"):
             world = self.faulty(system(check=CHECK), f"{kind} flip1/ip@5-10")
             world.run(5)
-            assert_that(world["flip1"].standing("ip"), equal_to(EligibilityState.UNFIT))
+            assert_that(world["flip1"].eligibility_state("ip"), equal_to(EligibilityState.UNFIT))
             assert_that(holdings(world), equal_to(FLIP1_DOWN))
             world.run(6)
             assert_that(holdings(world), equal_to(ALL_ACTIVE))
@@ -134,7 +134,7 @@ class CheckFaultTests(FaultTestCase):
         reported: set[EligibilityState] = set()
         for _ in range(100):
             world.run(0.1)
-            reported.add(world["flip1"].standing("ip"))
+            reported.add(world["flip1"].eligibility_state("ip"))
         assert_that(reported, equal_to({EligibilityState.FIT, EligibilityState.UNFIT}))
 
 
@@ -151,10 +151,10 @@ class OperatorTests(FaultTestCase):
     def test_drain_of_a_stopped_node_is_retried_until_superseded(self) -> None:
         world = self.faulty(EXAMPLE_CONFIG, "kill flip1@4.5-9", "drain flip1@5-7")
         world.run(10)
-        assert_that(world["flip1"].standing("ip"), equal_to(EligibilityState.FIT))
+        assert_that(world["flip1"].eligibility_state("ip"), equal_to(EligibilityState.FIT))
         world = self.faulty(EXAMPLE_CONFIG, "kill flip1@4.5-9", "drain flip1@5-20")
         world.run(10)
-        assert_that(world["flip1"].standing("ip"), equal_to(EligibilityState.DRAINED))
+        assert_that(world["flip1"].eligibility_state("ip"), equal_to(EligibilityState.DRAINED))
 
     def test_last_node_acquires_everything_after_confirm_down(self) -> None:
         world = self.faulty(EXAMPLE_CONFIG, "reboot flip1,flip2@5", "confirm-down flip1,flip2@12")

@@ -19,10 +19,9 @@ from hamcrest import (
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.picture import draw, page
-from flip.simulation.picture.palette import TROUBLE, colour, on, pale
+from flip.simulation.picture.palette import PROBLEM, colour, on, pale
 from flip.simulation.picture.svg import Canvas
-from flip.simulation.playback import RecordedRun, rehearse
-from flip.simulation.report.answering import answer
+from flip.simulation.playback import RecordedRun, answer, record_run
 from flip.simulation.report.recording import FaultMark, ProcessState, Recording
 from flip.simulation.report.timeline import timeline
 from flip.simulation.schedules import Schedule
@@ -34,7 +33,7 @@ SVG = "{http://www.w3.org/2000/svg}"
 
 
 def run(*faults: str, config: Any = EXAMPLE_CONFIG, duration: float = 60) -> RecordedRun:
-    return rehearse(Schedule(config, 1, duration, faults))
+    return record_run(Schedule(config, 1, duration, faults))
 
 
 def drawn(recorded: RecordedRun) -> ET.Element:
@@ -65,7 +64,7 @@ class PictureTests(SynchronousTestCase):
         picture = drawn(run())
         wanted = "no faults", "flip", "flip1", "flip2", ONE, TWO, "60 s", "running"
         assert_that(texts(picture), has_items(*wanted))
-        assert_that(filled(picture, TROUBLE), equal_to([]))
+        assert_that(filled(picture, PROBLEM), equal_to([]))
 
     def test_gap_in_which_the_host_still_answers_has_its_own_texture(self) -> None:
         picture = drawn(run("kill flip1@20"))
@@ -75,7 +74,7 @@ class PictureTests(SynchronousTestCase):
     def test_narrow_gap_is_labelled_on_its_left(self) -> None:
         picture = drawn(run("reboot flip1@100", duration=180))
         (gap,) = [text for text in picture.iter(f"{SVG}text") if "no owner" in (text.text or "")]
-        (bar,) = [rect for rect in filled(picture, TROUBLE) if float(rect.get("height", "0")) > 10]
+        (bar,) = [rect for rect in filled(picture, PROBLEM) if float(rect.get("height", "0")) > 10]
         assert_that(gap.get("text-anchor"), equal_to("end"))
         assert_that(float(gap.get("x", "0")), less_than(float(bar.get("x", "0"))))
         # Soon after the start there is room for the time only, or for nothing.
@@ -248,7 +247,7 @@ class LargeClusterTests(SynchronousTestCase):
         recording = Recording(world)
         recording.end = 20.0
         recording.faults.append(FaultMark(10, "kill n7@10", True))
-        for id, life in recording.life.items():
+        for id, life in recording.process_states.items():
             life.set(0.5, ProcessState.RUNNING)
             if id == "n7":
                 life.set(10, ProcessState.STOPPED)

@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.membership.detector import Detector
 from flip.simulation.distributions import Uniform
-from flip.simulation.playback import LARGE, RecordedRun, rehearse, replay
+from flip.simulation.playback import LARGE, RecordedRun, record_run, replay
 from flip.simulation.report.answers import Ownership
 from flip.simulation.report.recording import ProcessState
 from flip.simulation.report.series import Interval, total
@@ -31,7 +31,7 @@ class RecordingTests(SynchronousTestCase):
 
     def run_example(self, *faults: str, duration: float = 60, **settings: object) -> RecordedRun:
         config = system(**settings) if settings else EXAMPLE_CONFIG
-        return rehearse(Schedule(config, 1, duration, faults))
+        return record_run(Schedule(config, 1, duration, faults))
 
     def point(self, recorded: RecordedRun, datum: str) -> Ownership:
         (found,) = [point for point in recorded.answers.data if point.datum == datum]
@@ -39,7 +39,7 @@ class RecordingTests(SynchronousTestCase):
 
     def test_faultless_run_has_staggered_starts_and_no_gaps_or_moves(self) -> None:
         found = self.run_example()
-        starts = [series.changes[1][0] for series in found.recording.life.values()]
+        starts = [series.changes[1][0] for series in found.recording.process_states.values()]
         assert_that(max(starts), less_than(1.0))
         assert_that(len(set(starts)), equal_to(3))
         quiet = has_properties(gaps=[], together=[], apart=[], leftover=[], moves=0)
@@ -78,7 +78,7 @@ class RecordingTests(SynchronousTestCase):
             ip = config["cluster"]["system"]["ip"]
             for event in [event for event in ("alive", "down") if ip[event] is None]:
                 del ip[event]
-            point = self.point(rehearse(Schedule(config, 1, 40, (fault,))), TWO)
+            point = self.point(record_run(Schedule(config, 1, 40, (fault,))), TWO)
             assert_that(total(point.unanswered), close_to(seconds, 0.55), f"{fault} {settings}")
 
     def test_uplink_failure_isolates_the_node_until_it_is_detected(self) -> None:
@@ -86,7 +86,7 @@ class RecordingTests(SynchronousTestCase):
         config = system(provider="address", config={"interface": "eth0"})
         for event in ("alive", "down"):
             del config["cluster"]["system"]["ip"][event]
-        found = rehearse(Schedule(config, 1, 60, ("link flip1@20-40",)), uplink="eth0")
+        found = record_run(Schedule(config, 1, 60, ("link flip1@20-40",)), uplink="eth0")
         (failure,) = found.answers.failures
         assert_that(failure, has_properties(how="cut off", lasted=20.0))
         away, _ = self.point(found, TWO).unanswered
@@ -101,7 +101,7 @@ class RecordingTests(SynchronousTestCase):
             ((), served),
             (("no-witness flip@10",), has_properties(moves=0, live_at_end=False)),
         ):
-            found = rehearse(Schedule(pair, 1, 60, ("kill flip1@20", *faults)))
+            found = record_run(Schedule(pair, 1, 60, ("kill flip1@20", *faults)))
             assert_that(self.point(found, TWO), expected)
             assert_that(self.point(found, ONE), has_properties(live_at_end=not faults))
 
@@ -142,7 +142,7 @@ class RecordingTests(SynchronousTestCase):
         assert_that(failure.how, equal_to("left"))
         assert_that(total(self.point(found, TWO).nowhere), less_than(0.1))
         assert_that(self.point(found, TWO).unnecessary, equal_to(0))
-        states = [life for _, life in found.recording.life["flip1"].changes]
+        states = [life for _, life in found.recording.process_states["flip1"].changes]
         assert_that(
             states,
             equal_to(
@@ -168,21 +168,21 @@ class RecordingTests(SynchronousTestCase):
         assert_that(self.point(found, ONE).owners, equal_to(["flip1"]))
 
     def test_slow_alive_hook_delays_placement_by_its_duration(self) -> None:
-        slow = rehearse(Schedule(EXAMPLE_CONFIG, 1, 20, ()), hook_time=Uniform(2.0, 2.0))
-        fast = rehearse(Schedule(EXAMPLE_CONFIG, 1, 20, ()))
+        slow = record_run(Schedule(EXAMPLE_CONFIG, 1, 20, ()), hook_time=Uniform(2.0, 2.0))
+        fast = record_run(Schedule(EXAMPLE_CONFIG, 1, 20, ()))
         late = self.point(slow, ONE).placed, self.point(fast, ONE).placed
         assert_that((late[0] or 0) - (late[1] or 0), close_to(1.98, 0.05))
 
     def test_node_killed_at_time_zero_never_starts(self) -> None:
         found = self.run_example("kill flip1@0")
-        assert_that(found.recording.life["flip1"].at(10), equal_to(ProcessState.STOPPED))
+        assert_that(found.recording.process_states["flip1"].at(10), equal_to(ProcessState.STOPPED))
         assert_that(self.point(found, TWO), has_properties(owners=["flip"], gaps=[]))
 
     def test_seed_determines_the_recording(self) -> None:
         one, two = (self.run_example("kill flip1@20", "loss 10%@30-50") for _ in range(2))
         assert_that(one.answers.as_json(), equal_to(two.answers.as_json()))
         assert_that(one.recording.views, equal_to(two.recording.views))
-        other = rehearse(Schedule(EXAMPLE_CONFIG, 2, 60, ("kill flip1@20", "loss 10%@30-50")))
+        other = record_run(Schedule(EXAMPLE_CONFIG, 2, 60, ("kill flip1@20", "loss 10%@30-50")))
         assert_that(other.answers.failures, is_not(equal_to(one.answers.failures)))
 
     def test_error_logged_by_a_node_is_reported_as_a_violation(self) -> None:
@@ -202,7 +202,7 @@ class RecordingTests(SynchronousTestCase):
         assert_that(self.point(found, TWO).owners, equal_to(["flip1"]))
 
     def test_large_cluster_starts_with_quorum(self) -> None:
-        found = rehearse(Schedule(larger(LARGE + 1, 2), 1, 2, ()))
+        found = record_run(Schedule(larger(LARGE + 1, 2), 1, 2, ()))
         assert_that(
             {series.at(0.0) for series in found.recording.has_quorum.values()}, equal_to({True})
         )

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.simulation.playback import rehearse
+from flip.simulation.playback import record_run
 from flip.simulation.repetition import AnswerDistribution, repeated, spread, spreads
 from flip.simulation.report.answers import Answers
 from flip.simulation.schedules import Schedule
@@ -42,7 +42,7 @@ class RepetitionTests(SynchronousTestCase):
     """Many runs."""
 
     def play(self, count: int, workers: int) -> list[Answers]:
-        with repeated(rehearse, SCHEDULE, count, workers) as runs:
+        with repeated(record_run, SCHEDULE, count, workers) as runs:
             return list(runs)
 
     def test_results_do_not_depend_on_the_number_of_workers(self) -> None:
@@ -51,7 +51,7 @@ class RepetitionTests(SynchronousTestCase):
         assert_that(shared, equal_to(alone))
 
     def test_caller_can_stop_after_the_first_result(self) -> None:
-        with repeated(rehearse, SCHEDULE, 1000, 2) as runs:
+        with repeated(record_run, SCHEDULE, 1000, 2) as runs:
             first = next(runs)
         assert_that(first.seed, equal_to(3))
 

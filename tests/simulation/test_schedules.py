@@ -31,7 +31,7 @@ from flip.reconciler.reconciler import Reconciler
 from flip.simulation.faults.changes import Apply
 from flip.simulation.scaling import configured
 from flip.simulation.schedules import Schedule, play
-from flip.simulation.schedules.campaign import CHUNK, Progress, campaign, rehearse
+from flip.simulation.schedules.campaign import CHUNK, Progress, campaign, play_seeds
 from flip.simulation.schedules.changing import CHANGES
 from flip.simulation.schedules.generator import CHANGING, CONSENSUS, PENALTIES, generate
 from flip.simulation.schedules.shrinking import broken, shrink
@@ -259,7 +259,7 @@ class RandomTests(SynchronousTestCase):
 
     def sample(self, seeds: range) -> None:
         """Check that these schedules violate no invariant and converge afterwards."""
-        assert_that([failure.report for failure in rehearse(seeds).failures], empty())
+        assert_that([failure.report for failure in play_seeds(seeds).failures], empty())
 
     def test_seed_determines_the_schedule_and_its_run(self) -> None:
         assert_that(generate(7), equal_to(generate(7)))
@@ -403,14 +403,14 @@ class CampaignTests(SynchronousTestCase):
 
     def test_violation_is_tallied_and_the_campaign_continues(self) -> None:
         with switched_off("R2"):
-            tally = rehearse(range(4))
+            tally = play_seeds(range(4))
         self.flushLoggedErrors(Violation)
         assert_that(tally.count, equal_to(4))
         assert_that({failure.invariant for failure in tally.failures}, has_items("BreakBeforeMake"))
 
     def test_exception_in_a_node_fails_only_its_seed(self):
         self.patch(Reconciler, "claims", lambda self: {}["missing"])
-        tally = rehearse(range(2))
+        tally = play_seeds(range(2))
         failures = [(failure.seed, failure.invariant) for failure in tally.failures]
         assert_that(failures, equal_to([(0, "Error"), (1, "Error")]))
 

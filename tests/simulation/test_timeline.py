@@ -136,7 +136,7 @@ class TimelineTests(ClusterTestCase):
         recording = Recording(world)
         world.start()
         world.run(10)
-        read("upgrade flip1@10").befall(world["flip1"])
+        read("upgrade flip1@10").inject(world["flip1"])
         world.run(10)
         lines = [line.text for line in timeline(recording) if "exit" in line.text]
         assert_that(lines, equal_to(["flip1 exits for a graceful restart"]))

@@ -72,12 +72,12 @@ class ConfigurationTests(ClusterTestCase):
 
 
 class WarmStartTests(ClusterTestCase):
-    """`start_acquainted`."""
+    """`warm_start`."""
 
     def test_warm_start_restores_the_network_settings(self) -> None:
         world = self.cluster()
         world.network.loss = 0.25
-        world.start_acquainted()
+        world.warm_start()
         assert_that(world.network.loss, equal_to(0.25))
         world.network.loss = 0.0
         self.await_holdings(world, ALL_ACTIVE, limit=2)

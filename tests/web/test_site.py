@@ -55,7 +55,7 @@ class SiteTests(ClusterTestCase):
         """A quorum alone is not enough: every peer must have answered or timed out."""
         world = self.cluster()
         world.start("flip", "flip1")
-        world.await_touch("flip", 5)
+        world.await_quorum("flip", 5)
         assert_that(world["flip"].running_node.parts.membership.ready, equal_to(False))
         assert_that(get(site_of(world, "flip"), "/v1/ready").code, equal_to(503))
 

@@ -19,7 +19,7 @@ from flip.simulation.distributions import Distribution, Uniform
 from flip.simulation.faults import Fault, check, notation, parse
 from flip.simulation.faults.changes import Apply
 from flip.simulation.placement import interfaces, uplink
-from flip.simulation.playback import Play, rehearse, replay
+from flip.simulation.playback import Play, record_run, replay
 from flip.simulation.rollout import follow
 from flip.simulation.scaling import configured, scaled, simulated
 from flip.simulation.schedules import Schedule
@@ -93,7 +93,7 @@ def read_input(args: argparse.Namespace) -> SimulationInput:
     for one in (config, *later.values()):
         _check_work(schedule, one, args.repeat or 1)
     carrier = _uplink(args.gossip_interface, given)
-    play = partial(rehearse, hook_time=_hook_time(args.hook_time), uplink=carrier)
+    play = partial(record_run, hook_time=_hook_time(args.hook_time), uplink=carrier)
     return SimulationInput(schedule, play, source)
 
 

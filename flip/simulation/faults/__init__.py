@@ -5,9 +5,8 @@ and a time span. The same notation is used in ``flip simulate`` options, in sche
 the output of a search. `str` of a fault parses back to an equal fault.
 """
 
-from flip.simulation.faults.fault import Fault
+from flip.simulation.faults.fault import Fault, schedule_faults
 from flip.simulation.faults.language import KINDS, check, parse, read
 from flip.simulation.faults.notation import Span
-from flip.simulation.faults.schedule import schedule_faults
 
 __all__ = ["KINDS", "Fault", "Span", "check", "parse", "read", "schedule_faults"]

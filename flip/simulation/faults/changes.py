@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Self
 
 from flip.errors import BadFault
 from flip.simulation.faults import notation
-from flip.simulation.faults.fault import Fault
+from flip.simulation.faults.fault import Fault, SingleEvent
 from flip.simulation.method import Method
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True)
-class Apply(Fault):
+class Apply(SingleEvent):
     """``flip apply`` on one node, repeated until it is committed."""
 
     kind: ClassVar[str] = "apply"
@@ -32,10 +32,6 @@ class Apply(Fault):
 
     file: str
 
-    def __post_init__(self) -> None:
-        if self.span.end is not None:
-            raise BadFault("this fault is a single event and takes no end time")
-
     @classmethod
     def parse(cls, text: str) -> Self:
         file, span = notation.timed(text)
@@ -47,18 +43,11 @@ class Apply(Fault):
     def rest(self) -> str:
         return f"{self.file}@{self.span}"
 
-    @property
-    def lasts(self) -> bool:
-        return False
-
     def impose(self, world: World) -> None:
         if self.method is None:
             world.roll_out(self.file)
         else:
             world.change(self.method, self.file)
-
-    def lift(self, world: World, others: Sequence[Fault]) -> None:
-        raise AssertionError("this fault has no end time")
 
 
 @dataclass(frozen=True)

@@ -46,10 +46,10 @@ class Slow(_Delay):
         "the node spends this long on each timer and each packet, while the others queue up."
     )
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         machine.slowness = self.milliseconds / 1000
 
-    def relieve(self, machine: Machine) -> None:
+    def clear(self, machine: Machine) -> None:
         from flip.simulation.reactor import WORK  # deferred: parsing must not load Twisted
 
         machine.slowness = WORK
@@ -66,10 +66,10 @@ class SlowDisk(_Delay):
     example: ClassVar[str] = "flip:3000ms@60-120"
     meaning: ClassVar[str] = "each durable write, such as a lease voter's grant, takes this long."
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         machine.disk.latency = self.milliseconds / 1000
 
-    def relieve(self, machine: Machine) -> None:
+    def clear(self, machine: Machine) -> None:
         machine.disk.latency = 0.0
 
 
@@ -96,10 +96,10 @@ class Drift(NodeFault):
     def rest(self) -> str:
         return f"{','.join(self.nodes)}:{signed(self.percent)}%@{self.span}"
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         machine.drift = self.percent / 100
 
-    def relieve(self, machine: Machine) -> None:
+    def clear(self, machine: Machine) -> None:
         machine.drift = 0.0
 
 
@@ -128,8 +128,8 @@ class ClockStep(NodeFault):
     def rest(self) -> str:
         return f"{','.join(self.nodes)}:{signed(self.seconds)}s@{self.span}"
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         machine.wall_offset = self.seconds
 
-    def relieve(self, machine: Machine) -> None:
+    def clear(self, machine: Machine) -> None:
         machine.wall_offset = 0.0

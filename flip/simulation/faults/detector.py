@@ -35,14 +35,14 @@ class BlindDetector(NodeFault):
 
     offered: ClassVar[bool] = False
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         # Deferred: parsing must not load Twisted.
         from flip.simulation.blind_view import BlindView
 
         machine.blind = True
         self._see(machine, BlindView)
 
-    def relieve(self, machine: Machine) -> None:
+    def clear(self, machine: Machine) -> None:
         from flip.reconciler.cluster_view import ClusterView
 
         machine.blind = False

@@ -1,13 +1,16 @@
-"""Base classes for faults, which have a notation, a time span and an effect on the world."""
+"""Base classes for faults, and their scheduling in a simulated world."""
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, ClassVar, Self
 
 from flip.config import Config
+from flip.config.locations import meant, shown
+from flip.errors import BadFault
 from flip.simulation.faults import notation
 from flip.simulation.faults.notation import Span
 
@@ -85,6 +88,25 @@ class Fault(ABC):
 
 
 @dataclass(frozen=True)
+class SingleEvent(Fault):
+    """A mixin for faults that happen at one moment, and are never cleared."""
+
+    def __post_init__(self) -> None:
+        if self.span.end is not None:
+            raise BadFault("this fault is a single event and takes no end time")
+
+    @property
+    def lasts(self) -> bool:
+        return False
+
+    def lift(self, world: World, others: Sequence[Fault]) -> None:
+        raise AssertionError("this fault has no end time")
+
+    def clear(self, machine: Machine, name: str = "") -> None:
+        raise AssertionError("this fault has no end time")
+
+
+@dataclass(frozen=True)
 class NodeFault(Fault):
     """Base class for faults that affect each named node independently."""
 
@@ -107,21 +129,114 @@ class NodeFault(Fault):
 
     def impose(self, world: World) -> None:
         for node in self.nodes:
-            self.befall(world[node])
+            self.inject(world[node])
 
     def lift(self, world: World, others: Sequence[Fault]) -> None:
         alike = [other for other in others if isinstance(other, type(self))]
         for node in self.nodes:
             still = [other for other in alike if node in other.nodes]
             if still:
-                still[-1].befall(world[node])
+                still[-1].inject(world[node])
             else:
-                self.relieve(world[node])
+                self.clear(world[node])
 
     @abstractmethod
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         """Inject the fault on one machine; do nothing if the machine already has it."""
 
     @abstractmethod
-    def relieve(self, machine: Machine) -> None:
+    def clear(self, machine: Machine) -> None:
         """Clear the fault on one machine."""
+
+
+@dataclass(frozen=True)
+class Scoped(Fault):
+    """A fault that affects one part, or all parts, of each named node.
+
+    :cvar part: the term for such a part in error messages.
+    :cvar lacking: the error message, after the node's ID, for a node without such parts.
+    :ivar name: the affected part; None for all of a node's parts.
+    """
+
+    part: ClassVar[str]
+    lacking: ClassVar[str]
+
+    nodes: tuple[str, ...]
+    name: str | None
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        what, span = notation.timed(text)
+        nodes, slash, name = what.partition("/")
+        return cls(span, notation.names(nodes), name if slash else None)
+
+    @property
+    def rest(self) -> str:
+        name = "" if self.name is None else f"/{self.name}"
+        return f"{','.join(self.nodes)}{name}@{self.span}"
+
+    @property
+    def named(self) -> Sequence[str]:
+        return self.nodes
+
+    def problems(self, config: Config) -> Iterator[str]:
+        for node in self.nodes:
+            parts = self.parts(config, node)
+            if not parts:
+                yield f"{shown(node)} {self.lacking}"
+            elif self.name is not None and self.name not in parts:
+                hint = meant(self.name, parts)
+                yield f"{shown(node)} has no {self.part} {shown(self.name)}{hint}"
+
+    def impose(self, world: World) -> None:
+        for node in self.nodes:
+            for name in self._targets(world[node].config, node):
+                self.inject(world[node], name)
+
+    def lift(self, world: World, others: Sequence[Fault]) -> None:
+        known = [(node, one) for node in self.nodes for one in world.configurations]
+        for node, config in known:
+            for name in self._targets(config, node):
+                self.clear(world[node], name)
+        for other in others:
+            if isinstance(other, type(self)):
+                other.impose(world)
+
+    def _targets(self, config: Config, node: str) -> list[str]:
+        parts = self.parts(config, node) if node in config.servers else ()
+        return [name for name in parts if self.name in (None, name)]
+
+    @abstractmethod
+    def parts(self, config: Config, node: str) -> Sequence[str]:
+        """Return the names of the node's parts that this fault can target."""
+
+    @abstractmethod
+    def inject(self, machine: Machine, name: str) -> None:
+        """Inject the fault into one part; do nothing if the part already has it."""
+
+    @abstractmethod
+    def clear(self, machine: Machine, name: str) -> None:
+        """Clear the fault from one part."""
+
+
+def schedule_faults(world: World, faults: Iterable[Fault]) -> None:
+    """Schedule the start and end of each fault; call this before the first one is due.
+
+    If faults overlap, the end of one does not clear the others.
+    """
+    active: list[Fault] = []
+
+    def begin(fault: Fault) -> None:
+        world.fault(str(fault), True)
+        active.append(fault)
+        fault.impose(world)
+
+    def end(fault: Fault) -> None:
+        world.fault(str(fault), False)
+        active.remove(fault)
+        fault.lift(world, active)
+
+    for fault in faults:
+        world.schedule(fault.span.begin - world.now, partial(begin, fault))
+        if fault.span.end is not None:
+            world.schedule(fault.span.end - world.now, partial(end, fault))

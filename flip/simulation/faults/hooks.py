@@ -1,4 +1,4 @@
-"""Hook faults: failing, hanging and slow hooks."""
+"""Faults of hooks and health checks, which fail, hang, flap or are slow."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from flip.config.locations import meant, shown
 from flip.config.values import System
 from flip.errors import BadFault
 from flip.simulation.faults import notation
-from flip.simulation.faults.fault import Fault
+from flip.simulation.faults.fault import Fault, Scoped
 
 if TYPE_CHECKING:
     from flip.simulation.machine import Machine
@@ -67,12 +67,12 @@ class _HookFault(Fault):
 
     def impose(self, world: World) -> None:
         for node in self.nodes:
-            self.afflicted(world[node]).update(self._hooks(world, node))
+            self.affected(world[node]).update(self._hooks(world, node))
 
     def lift(self, world: World, others: Sequence[Fault]) -> None:
         for node in self.nodes:
-            afflicted = self.afflicted(world[node])
-            afflicted -= {one for one in afflicted if self._matches(*one)}
+            affected = self.affected(world[node])
+            affected -= {one for one in affected if self._matches(*one)}
         for other in others:
             if isinstance(other, type(self)):
                 other.impose(world)
@@ -92,7 +92,7 @@ class _HookFault(Fault):
                 yield config.systems[name]
 
     @abstractmethod
-    def afflicted(self, machine: Machine) -> set[tuple[str, str]]:
+    def affected(self, machine: Machine) -> set[tuple[str, str]]:
         """Return the machine's set of (event, data point) pairs whose hooks have this fault."""
 
 
@@ -114,7 +114,7 @@ class FailHook(_HookFault):
     )
     of_kernel: ClassVar[bool] = True
 
-    def afflicted(self, machine: Machine) -> set[tuple[str, str]]:
+    def affected(self, machine: Machine) -> set[tuple[str, str]]:
         return machine.failing
 
 
@@ -126,7 +126,7 @@ class HangHook(_HookFault):
     example: ClassVar[str] = "flip/down@5-30"
     meaning: ClassVar[str] = "the hook hangs until it is killed at its timeout."
 
-    def afflicted(self, machine: Machine) -> set[tuple[str, str]]:
+    def affected(self, machine: Machine) -> set[tuple[str, str]]:
         return machine.hanging
 
 
@@ -138,5 +138,66 @@ class SlowHook(_HookFault):
     example: ClassVar[str] = "flip/alive@5-30"
     meaning: ClassVar[str] = "the hook succeeds, but only just before its timeout."
 
-    def afflicted(self, machine: Machine) -> set[tuple[str, str]]:
+    def affected(self, machine: Machine) -> set[tuple[str, str]]:
         return machine.slow
+
+
+@dataclass(frozen=True)
+class _CheckFault(Scoped):
+    form: ClassVar[str] = "NODE[,NODE][/SYSTEM[/CHECK]]@TIME[-TIME]"
+    part: ClassVar[str] = "health-checked system"
+    lacking: ClassVar[str] = "has no system with a health check"
+
+    def parts(self, config: Config, node: str) -> Sequence[str]:
+        found = []
+        for name in config.servers[node].systems:
+            probed = [one for one in config.systems[name].checks if one.kind != "link"]
+            if probed:
+                found += [name, *(f"{name}/{one.name}" for one in probed if one.name)]
+        return found
+
+    def inject(self, machine: Machine, name: str) -> None:
+        self.affected(machine).add(name)
+
+    def clear(self, machine: Machine, name: str) -> None:
+        self.affected(machine).discard(name)
+
+    @abstractmethod
+    def affected(self, machine: Machine) -> set[str]:
+        """Return the machine's set of systems whose health checks have this fault."""
+
+
+@dataclass(frozen=True)
+class FailCheck(_CheckFault):
+    """A health check that fails immediately."""
+
+    kind: ClassVar[str] = "fail-check"
+    example: ClassVar[str] = "flip1/ip@20-40"
+    meaning: ClassVar[str] = "the system's health check fails immediately."
+
+    def affected(self, machine: Machine) -> set[str]:
+        return machine.check_faults.fails
+
+
+@dataclass(frozen=True)
+class HangCheck(_CheckFault):
+    """A health check that times out."""
+
+    kind: ClassVar[str] = "hang-check"
+    example: ClassVar[str] = "flip1/ip@20-40"
+    meaning: ClassVar[str] = "the system's health check hangs until it times out."
+
+    def affected(self, machine: Machine) -> set[str]:
+        return machine.check_faults.hangs
+
+
+@dataclass(frozen=True)
+class FlapCheck(_CheckFault):
+    """A health check that fails intermittently."""
+
+    kind: ClassVar[str] = "flap-check"
+    example: ClassVar[str] = "flip1/ip@20-40"
+    meaning: ClassVar[str] = "the system's health check fails at random, half of the time."
+
+    def affected(self, machine: Machine) -> set[str]:
+        return machine.check_faults.flaps

@@ -9,7 +9,6 @@ from flip.config.locations import meant, shown
 from flip.errors import BadFault
 from flip.simulation.faults import (
     changes,
-    checks,
     clocks,
     detector,
     hooks,
@@ -17,7 +16,6 @@ from flip.simulation.faults import (
     network,
     operators,
     processes,
-    restart,
 )
 from flip.simulation.faults.fault import Fault
 from flip.simulation.faults.notation import number
@@ -33,7 +31,7 @@ KINDS: dict[str, type[Fault]] = {
         processes.RestartEmpty,
         processes.Reboot,
         processes.Leave,
-        restart.Upgrade,
+        processes.Upgrade,
         processes.Freeze,
         processes.KillGuard,
         processes.FreezeGuard,
@@ -49,9 +47,9 @@ KINDS: dict[str, type[Fault]] = {
         hooks.FailHook,
         hooks.HangHook,
         hooks.SlowHook,
-        checks.FailCheck,
-        checks.HangCheck,
-        checks.FlapCheck,
+        hooks.FailCheck,
+        hooks.HangCheck,
+        hooks.FlapCheck,
         links.LinkDown,
         links.Unplug,
         links.Vanish,

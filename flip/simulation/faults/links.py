@@ -8,16 +8,14 @@ from typing import TYPE_CHECKING, ClassVar, Self
 
 from flip.config import Config
 from flip.config.locations import meant, shown
-from flip.errors import BadFault
 from flip.simulation.faults import notation
-from flip.simulation.faults.fault import Fault, NodeFault
-from flip.simulation.faults.scoped import Scoped
+from flip.simulation.faults.fault import Fault, NodeFault, Scoped, SingleEvent
 
 if TYPE_CHECKING:
     from flip.simulation.machine import Machine
     from flip.simulation.world import World
 
-STRANGER = "02:ff:ff:ff:ff:ff"  # MAC address of the conflicting host
+FOREIGN_MAC = "02:ff:ff:ff:ff:ff"  # MAC address of the conflicting host
 
 
 @dataclass(frozen=True)
@@ -42,10 +40,10 @@ class LinkDown(_OfInterface):
         "an interface that carries VIPs or is checked loses its link; see --gossip-interface."
     )
 
-    def befall(self, machine: Machine, name: str) -> None:
+    def inject(self, machine: Machine, name: str) -> None:
         machine.stack.set_link(name, up=False)
 
-    def relieve(self, machine: Machine, name: str) -> None:
+    def clear(self, machine: Machine, name: str) -> None:
         machine.stack.set_link(name, up=True)
 
 
@@ -59,15 +57,15 @@ class Unplug(_OfInterface):
         "an interface is removed with its addresses, and returns without them at the end time."
     )
 
-    def befall(self, machine: Machine, name: str) -> None:
+    def inject(self, machine: Machine, name: str) -> None:
         machine.stack.pull_out(name)
 
-    def relieve(self, machine: Machine, name: str) -> None:
+    def clear(self, machine: Machine, name: str) -> None:
         machine.stack.plug_in(name)
 
 
 @dataclass(frozen=True)
-class Vanish(Scoped):
+class Vanish(SingleEvent, Scoped):
     """The removal of an active resource without flip's involvement."""
 
     kind: ClassVar[str] = "vanish"
@@ -82,14 +80,6 @@ class Vanish(Scoped):
         "cannot detect a removed resource: it has no flip-managed addresses and no `verify` hook"
     )
 
-    def __post_init__(self) -> None:
-        if self.span.end is not None:
-            raise BadFault("this fault is a single event and takes no end time")
-
-    @property
-    def lasts(self) -> bool:
-        return False
-
     def parts(self, config: Config, node: str) -> Sequence[str]:
         from flip.simulation.placement import provided
 
@@ -101,13 +91,10 @@ class Vanish(Scoped):
             for datum in system.data
         ]
 
-    def befall(self, machine: Machine, name: str) -> None:
+    def inject(self, machine: Machine, name: str) -> None:
         for point in sorted(machine.served):
             if point[1] == name:
                 machine.take_away(point)
-
-    def relieve(self, machine: Machine, name: str) -> None:
-        raise AssertionError("this fault has no end time")
 
 
 @dataclass(frozen=True)
@@ -127,10 +114,10 @@ class Overrun(NodeFault):
             if not any(addresses_in(config, node)):
                 yield f"{shown(node)} {_OfInterface.lacking}"
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         machine.overruns = 0.5
 
-    def relieve(self, machine: Machine) -> None:
+    def clear(self, machine: Machine) -> None:
         machine.overruns = 0.0
 
 
@@ -166,11 +153,11 @@ class Conflict(Fault):
 
     def impose(self, world: World) -> None:
         for ip in self._addresses(world):
-            world.strangers[ip] = STRANGER
+            world.foreign_hosts[ip] = FOREIGN_MAC
 
     def lift(self, world: World, others: Sequence[Fault]) -> None:
         for ip in self._addresses(world):
-            world.strangers.pop(ip, None)
+            world.foreign_hosts.pop(ip, None)
         for other in others:
             if isinstance(other, Conflict):
                 other.impose(world)

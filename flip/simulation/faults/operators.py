@@ -8,15 +8,14 @@ from typing import TYPE_CHECKING, ClassVar
 
 from flip.config import Config
 from flip.config.locations import shown
-from flip.errors import BadFault, CannotConfirm
-from flip.simulation.faults.fault import NodeFault
-from flip.simulation.faults.scoped import Scoped
+from flip.errors import CannotConfirm
+from flip.simulation.faults.fault import NodeFault, Scoped, SingleEvent
 
 if TYPE_CHECKING:
     from flip.simulation.machine import Machine
     from flip.simulation.world import World
 
-PATIENCE = 0.5  # seconds between retries of an unacknowledged command
+RETRY_INTERVAL = 0.5  # seconds between retries of an unacknowledged command
 
 
 @dataclass(frozen=True)
@@ -36,14 +35,14 @@ class Drain(Scoped):
     def parts(self, config: Config, node: str) -> Sequence[str]:
         return config.servers[node].systems
 
-    def befall(self, machine: Machine, name: str) -> None:
+    def inject(self, machine: Machine, name: str) -> None:
         if self.name is None and not machine.drained_node:
             machine.drained_node = True
             machine.drained.pop(name, None)  # repeat the command, now for the node
-            machine.told.pop(name, None)
+            machine.drain_acknowledged.pop(name, None)
         self._want(machine, name, True)
 
-    def relieve(self, machine: Machine, name: str) -> None:
+    def clear(self, machine: Machine, name: str) -> None:
         machine.drained_node = False
         self._want(machine, name, False)
 
@@ -56,31 +55,33 @@ class Drain(Scoped):
 
 def _drain(machine: Machine, name: str, drained: bool) -> None:
     """Retry a drain or undrain command until it is durable or superseded."""
-    if machine.drained[name] is not drained or machine.told.get(name) is drained:
+    if machine.drained[name] is not drained or machine.drain_acknowledged.get(name) is drained:
         return
     if machine.node is not None and machine.reactor is not None and not machine.reactor.frozen:
-        machine.told.pop(name, None)  # until the reply, the state after a restart is unknown
-        machine.obeyed[name] = machine.world.now
+        machine.drain_acknowledged.pop(
+            name, None
+        )  # until the reply, the state after a restart is unknown
+        machine.drain_commanded_at[name] = machine.world.now
         failback = machine.node.parts.reconciler.failback
         if drained:
             # The drain may spread to systems that the node does not have at present.
-            for other in machine.told.keys() - machine.config.me.systems:
-                del machine.told[other]
+            for other in machine.drain_acknowledged.keys() - machine.config.me.systems:
+                del machine.drain_acknowledged[other]
             answer = failback.drain(None if machine.drained_node else (name,))
         else:
             answer = failback.undrain((name,) if any(machine.drained.values()) else None)
         answer.addCallback(lambda durable: _done(machine, name, drained, durable))
-    if machine.told.get(name) is not drained:
-        machine.world.schedule(PATIENCE, lambda: _drain(machine, name, drained))
+    if machine.drain_acknowledged.get(name) is not drained:
+        machine.world.schedule(RETRY_INTERVAL, lambda: _drain(machine, name, drained))
 
 
 def _done(machine: Machine, name: str, drained: bool, durable: bool) -> None:
     if durable and machine.drained[name] is drained:
-        machine.told[name] = drained
+        machine.drain_acknowledged[name] = drained
 
 
 @dataclass(frozen=True)
-class ConfirmDown(NodeFault):
+class ConfirmDown(SingleEvent, NodeFault):
     """``flip confirm-down``, run on every other running node."""
 
     kind: ClassVar[str] = "confirm-down"
@@ -90,14 +91,6 @@ class ConfirmDown(NodeFault):
         "the operator runs flip confirm-down for these nodes on every other running node; this is"
         " safe only if they really are down."
     )
-
-    def __post_init__(self) -> None:
-        if self.span.end is not None:
-            raise BadFault("this fault is a single event and takes no end time")
-
-    @property
-    def lasts(self) -> bool:
-        return False
 
     def problems(self, config: Config) -> Iterator[str]:
         if len(self.nodes) == len(config.servers):
@@ -111,11 +104,8 @@ class ConfirmDown(NodeFault):
                 except CannotConfirm as error:
                     world.note(f"{machine.id} rejects confirm-down: {error}")
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         raise AssertionError("this fault acts on the other nodes")
-
-    def relieve(self, machine: Machine) -> None:
-        raise AssertionError("this fault has no end time")
 
 
 @dataclass(frozen=True)
@@ -130,11 +120,11 @@ class NoWitness(NodeFault):
         if config.witness is None:
             yield f"{shown(self.nodes[0])} has no witness configured"
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         for source, target in self._directions(machine):
             machine.world.network.cut(source, target)
 
-    def relieve(self, machine: Machine) -> None:
+    def clear(self, machine: Machine) -> None:
         for source, target in self._directions(machine):
             machine.world.network.heal(source, target)
 

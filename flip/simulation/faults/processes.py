@@ -9,12 +9,14 @@ from typing import TYPE_CHECKING, ClassVar
 
 from flip.config import Config
 from flip.config.locations import shown
-from flip.errors import BadFault
-from flip.simulation.faults.fault import Fault, NodeFault
+from flip.errors import CannotRestart
+from flip.simulation.faults.fault import Fault, NodeFault, SingleEvent
 
 if TYPE_CHECKING:
     from flip.simulation.machine import Machine
     from flip.simulation.world import World
+
+STARTUP = 1.0  # seconds that the new process needs to load
 
 
 @dataclass(frozen=True)
@@ -27,9 +29,9 @@ class _Ending(NodeFault):
 
     def lift(self, world: World, others: Sequence[Fault]) -> None:
         for node in self.nodes:  # ignore `others`: a restart is an event, not a state
-            self.relieve(world[node])
+            self.clear(world[node])
 
-    def relieve(self, machine: Machine) -> None:
+    def clear(self, machine: Machine) -> None:
         if machine.node is None:
             machine.start()
 
@@ -44,7 +46,7 @@ class Sigkill(_Ending):
         "SIGKILL; the node's resources stay active on its host. The node restarts at the end time."
     )
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         if machine.node is not None:
             machine.kill()
 
@@ -60,7 +62,7 @@ class Reboot(_Ending):
         " The node restarts at the end time."
     )
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         machine.reboot()
 
 
@@ -74,7 +76,7 @@ class Leave(_Ending):
         "SIGTERM; the node hands over its resources and exits. It restarts at the end time."
     )
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         if machine.reactor is None:
             return  # the daemon may have been killed during its shutdown
         if machine.leaving:
@@ -83,10 +85,10 @@ class Leave(_Ending):
             # A frozen process handles the signal when it resumes.
             machine.reactor.deliver(partial(_handle_sigterm, machine))
 
-    def relieve(self, machine: Machine) -> None:
+    def clear(self, machine: Machine) -> None:
         if machine.node is not None and machine.leaving:
-            machine.clock.after(0.1, partial(self.relieve, machine))  # it still waits for hooks
-        super().relieve(machine)
+            machine.clock.after(0.1, partial(self.clear, machine))  # it still waits for hooks
+        super().clear(machine)
 
 
 def _handle_sigterm(machine: Machine) -> None:
@@ -94,7 +96,7 @@ def _handle_sigterm(machine: Machine) -> None:
 
 
 @dataclass(frozen=True)
-class Restart(NodeFault):
+class Restart(SingleEvent, NodeFault):
     """A start of the daemon, which is killed first if it is running."""
 
     kind: ClassVar[str] = "restart"
@@ -102,21 +104,10 @@ class Restart(NodeFault):
     example: ClassVar[str] = "flip1@20"
     meaning: ClassVar[str] = "the node starts; if it is running, it is killed first."
 
-    def __post_init__(self) -> None:
-        if self.span.end is not None:
-            raise BadFault("this fault is a single event and takes no end time")
-
-    @property
-    def lasts(self) -> bool:
-        return False
-
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         if machine.node is not None:
             machine.kill()
         machine.start()
-
-    def relieve(self, machine: Machine) -> None:
-        raise AssertionError("this fault has no end time")
 
 
 @dataclass(frozen=True)
@@ -126,7 +117,7 @@ class RestartEmpty(Restart):
     kind: ClassVar[str] = "restart-empty"
     meaning: ClassVar[str] = "like --restart, but the node's state directory is lost."
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         if machine.node is not None:
             machine.kill()
         machine.lose_disk()
@@ -139,6 +130,55 @@ class RestartEmpty(Restart):
 
 
 @dataclass(frozen=True)
+class Upgrade(NodeFault):
+    """A graceful restart; an end time models a new version that is slow to start."""
+
+    kind: ClassVar[str] = "upgrade"
+    example: ClassVar[str] = "flip1@20"
+    meaning: ClassVar[str] = (
+        "'flip restart'; the node keeps its resources. The new process starts after 1 s, or at the"
+        " end time."
+    )
+
+    @property
+    def lasts(self) -> bool:
+        return False
+
+    def inject(self, machine: Machine) -> None:
+        if machine.reactor is not None:
+            machine.reactor.deliver(partial(self._begin, machine))
+
+    def lift(self, world: World, others: Sequence[Fault]) -> None:
+        """Do nothing: the restart has scheduled the start of the new process."""
+
+    def clear(self, machine: Machine) -> None:
+        raise AssertionError("a restart is not a state")
+
+    def _begin(self, machine: Machine) -> None:
+        from twisted.internet.defer import Deferred  # late, because flip --help imports the faults
+
+        if not machine.leaving:
+            Deferred.fromCoroutine(self._restart(machine))
+
+    async def _restart(self, machine: Machine) -> None:
+        node, world = machine.running_node, machine.world
+        try:
+            reason = await node.restart.prepare()
+        except CannotRestart:
+            return
+        world.note(f"{machine.id} restarts" + (f" with a handover: {reason}" if reason else ""))
+        await machine.leave()
+        machine.ticket = node.next_ticket
+        due = max(world.now + STARTUP, self.span.end or 0.0)
+        world.schedule(due - world.now, partial(_start, machine))
+
+
+def _start(machine: Machine) -> None:
+    if machine.node is None:
+        machine.start()
+
+
+@dataclass(frozen=True)
 class Freeze(NodeFault):
     """A daemon paused with SIGSTOP, and resumed with SIGCONT at the end time."""
 
@@ -146,17 +186,17 @@ class Freeze(NodeFault):
     example: ClassVar[str] = "flip@50-58"
     meaning: ClassVar[str] = "SIGSTOP, then SIGCONT at the end time; running hooks continue."
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         if machine.reactor is not None and not machine.reactor.frozen:
             machine.freeze()
 
-    def relieve(self, machine: Machine) -> None:
+    def clear(self, machine: Machine) -> None:
         if machine.reactor is not None and machine.reactor.frozen:
             machine.thaw()
 
 
 @dataclass(frozen=True)
-class KillGuard(NodeFault):
+class KillGuard(SingleEvent, NodeFault):
     """A guard killed with SIGKILL; the daemon starts a new one."""
 
     kind: ClassVar[str] = "kill-guard"
@@ -166,22 +206,11 @@ class KillGuard(NodeFault):
         "SIGKILL to the lease watchdog of exclusive systems; the node starts a new one."
     )
 
-    def __post_init__(self) -> None:
-        if self.span.end is not None:
-            raise BadFault("this fault is a single event and takes no end time")
-
-    @property
-    def lasts(self) -> bool:
-        return False
-
     def problems(self, config: Config) -> Iterator[str]:
         return _unguarded(self, config)
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         machine.kill_guard()
-
-    def relieve(self, machine: Machine) -> None:
-        raise AssertionError("this fault has no end time")
 
 
 @dataclass(frozen=True)
@@ -195,10 +224,10 @@ class FreezeGuard(NodeFault):
     def problems(self, config: Config) -> Iterator[str]:
         return _unguarded(self, config)
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         machine.freeze_guard()
 
-    def relieve(self, machine: Machine) -> None:
+    def clear(self, machine: Machine) -> None:
         machine.thaw_guard()
 
 
@@ -210,10 +239,10 @@ class SlowGuard(FreezeGuard):
     example: ClassVar[str] = "flip@50-58"
     meaning: ClassVar[str] = "the lease watchdog, and any replacement for it, gets no CPU time."
 
-    def befall(self, machine: Machine) -> None:
+    def inject(self, machine: Machine) -> None:
         machine.starve_guards()
 
-    def relieve(self, machine: Machine) -> None:
+    def clear(self, machine: Machine) -> None:
         machine.feed_guards()
 
 

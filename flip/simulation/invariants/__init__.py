@@ -16,6 +16,7 @@ from flip.simulation.invariants.addresses import (
     WaitForLease,
 )
 from flip.simulation.invariants.claims import BreakBeforeMake, ClaimsPersisted, Minority
+from flip.simulation.invariants.convergence import UnpairedCalls
 from flip.simulation.invariants.detection import FalseDown, MissedDown
 from flip.simulation.invariants.eligibility import (
     DrainHonoured,
@@ -25,10 +26,8 @@ from flip.simulation.invariants.eligibility import (
 )
 from flip.simulation.invariants.failback import FailbackRespected
 from flip.simulation.invariants.isolation import Isolated, LiveNextOwner
-from flip.simulation.invariants.leases import LeaseStability
-from flip.simulation.invariants.owners import Exclusive, Neighbours, Overlaps
+from flip.simulation.invariants.owners import Exclusive, LeaseStability, Neighbours, Overlaps
 from flip.simulation.invariants.served import Served
-from flip.simulation.invariants.state_hooks import UnpairedCalls
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.world import World
 

@@ -7,9 +7,8 @@ from collections import defaultdict
 from functools import partial
 
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.kernel_leases import holds
-from flip.simulation.invariants.kernel_leases import lease_of as lease_of
-from flip.simulation.invariants.truth import GroundTruth
+from flip.simulation.invariants.truth import GroundTruth, holds
+from flip.simulation.invariants.truth import lease_of as lease_of
 from flip.simulation.lifetimes import longest_delay
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
@@ -17,7 +16,7 @@ from flip.simulation.world import World
 from flip.wire.claims import Phase
 
 SLACK = 0.1  # seconds allowed for scheduling delays
-PUT_BACK = 2.5  # seconds within which an externally removed address must be restored
+RESTORE_TIME = 2.5  # seconds within which an externally removed address must be restored
 
 
 class LeaseExpiry(Invariant):
@@ -180,7 +179,7 @@ class RegainAfterStall(Invariant):
 class AddressRestored(Invariant):
     """An address that is removed externally is restored.
 
-    If a running node claims to hold an address both when it disappears and `PUT_BACK` seconds
+    If a running node claims to hold an address both when it disappears and `RESTORE_TIME` seconds
     later, the address must be back by then. A node cannot restore an address that the kernel
     rejects or that has no link, so the timer is suspended while the machine's hooks fail or a link
     is down. It restarts when that ends, and when a process stops or resumes.
@@ -220,7 +219,7 @@ class AddressRestored(Invariant):
 
     def _verify_later(self, machine: Machine, point: Point, gone: float, since: float) -> None:
         verify = partial(self._verify, machine, point, gone, since)
-        self.world.schedule(since + PUT_BACK - self.world.now, verify)
+        self.world.schedule(since + RESTORE_TIME - self.world.now, verify)
 
     def _verify(self, machine: Machine, point: Point, gone: float, since: float) -> bool:
         if self._gone.get((machine.id, point)) != gone:

@@ -37,7 +37,7 @@ class Configurations:
     node that has just switched may still be waiting on an old timer.
 
     :ivar slowest: the newest configuration, with the longest timings that count.
-    :ivar patience: the shortest `ping_timeout` that counts, in seconds.
+    :ivar shortest_timeout: the shortest `ping_timeout` that counts, in seconds.
     :ivar delay: the longest `delay` that counts, in seconds.
     :ivar apart: by machine, the machines it cannot talk to because either does not list the other.
     :ivar expires: when `update` must be called, even if no machine has switched.
@@ -73,7 +73,7 @@ class Configurations:
             ping_per_interval=min(one.ping_per_interval for one in configs),
             servers=max((one.servers for one in configs), key=len),
         )
-        self.patience = min(one.ping_timeout for one in configs)
+        self.shortest_timeout = min(one.ping_timeout for one in configs)
         self.delay = max(map(_delay, configs))
 
     def _separate(self, configs: list[Config]) -> None:

@@ -18,7 +18,7 @@ from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
 
 SLACK = 1.0  # seconds allowed for scheduling delays
-LOOK = 0.25  # seconds between checks of the drain state
+DRAIN_INTERVAL = 0.25  # seconds between checks of the drain state
 CHANCES = 3  # handovers allowed to a node that cannot hold the data point
 PACE = 1.1  # maximum ratio of the actual to the nominal time between health check results
 
@@ -75,7 +75,7 @@ class FailureDetected(Invariant):
 
     def _compare(self) -> bool:
         for machine in self.world.machines.values():
-            current = repr(machine.ailing), machine.drift, machine.slowness
+            current = repr(machine.check_faults), machine.drift, machine.slowness
             if self._conditions.get(machine.id) != current:
                 self._conditions[machine.id] = current
                 self._changed(machine)
@@ -90,7 +90,7 @@ class FailureDetected(Invariant):
 
     def _verify(self, machine: Machine, name: str, change: int) -> bool:
         if self._changes[machine.id] == change and machine.running and not machine.leaving:
-            (best, worst), state = true_health(machine, name), machine.standing(name)
+            (best, worst), state = true_health(machine, name), machine.eligibility_state(name)
             if best.unhealthy and state < EligibilityState.UNFIT:
                 raise self.violated(
                     f"{machine.id} is unhealthy for {name} but reports {state.name}"
@@ -118,10 +118,12 @@ class DrainHonoured(Invariant):
         """Periodically compare the advertised states with the operator's commands."""
         if now < self._next:
             return
-        self._next = now + LOOK
+        self._next = now + DRAIN_INTERVAL
         for machine in self.world.machines.values():
-            for name in machine.config.me.systems if machine.told and machine.running else ():
-                drained, state = self._expected(machine, name), machine.standing(name)
+            for name in (
+                machine.config.me.systems if machine.drain_acknowledged and machine.running else ()
+            ):
+                drained, state = self._expected(machine, name), machine.eligibility_state(name)
                 if drained is not None and (
                     state < EligibilityState.DRAINED
                     if drained
@@ -134,10 +136,10 @@ class DrainHonoured(Invariant):
 
     def _expected(self, machine: Machine, name: str) -> bool | None:
         """Return whether acknowledged commands have drained a system; None if that is open."""
-        if name in machine.told:
-            return machine.told[name]
+        if name in machine.drain_acknowledged:
+            return machine.drain_acknowledged[name]
         wanted = (one for one, drained in machine.drained.items() if drained)
-        if machine.drained_node and all(map(machine.told.get, wanted)):
+        if machine.drained_node and all(map(machine.drain_acknowledged.get, wanted)):
             return True
         return True if name not in machine.drained and self._inherits(machine, name) else None
 
@@ -147,8 +149,8 @@ class DrainHonoured(Invariant):
             if name not in before.config.me.systems:
                 taken = {one.resource for one in slots(after.config.systems[name])}
                 return any(
-                    machine.told.get(old)
-                    and machine.obeyed[old] < after.since
+                    machine.drain_acknowledged.get(old)
+                    and machine.drain_commanded_at[old] < after.since
                     and any(one.resource in taken for one in slots(before.config.systems[old]))
                     for old in before.config.me.systems
                     if old not in after.config.me.systems
@@ -182,7 +184,10 @@ class NoNeedlessMove(Invariant):
             if states == {EligibilityState.UNFIT} and releases_alone(machine, point):
                 raise self.violated(f"{machine.id} releases {call.datum} while no node is healthy")
         elif call.event == "alive" and point not in machine.served and not settings.exclusive:
-            waits = machine.standing(name) in (EligibilityState.RETURNED, EligibilityState.DRAINED)
+            waits = machine.eligibility_state(name) in (
+                EligibilityState.RETURNED,
+                EligibilityState.DRAINED,
+            )
             if waits and EligibilityState.FIT in states:
                 raise self.violated(
                     f"{machine.id} acquires {call.datum} while drained or waiting for failback"

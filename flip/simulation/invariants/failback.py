@@ -101,13 +101,13 @@ class FailbackRespected(Invariant):
                 if machine.node and machine.id not in self._acts and machine.beliefs.may_act:
                     self._acts[machine.id] = now
 
-    def standing_changed(self, machine: Machine, system: str, standing: EligibilityState) -> None:
+    def eligibility_changed(self, machine: Machine, system: str, state: EligibilityState) -> None:
         """Record a recovery as a return; the end of a failback wait is not a new return."""
         before = self._advertised.get((machine.id, system), EligibilityState.FIT)
-        self._advertised[machine.id, system] = standing
-        if before is EligibilityState.RETURNED and standing is EligibilityState.FIT:
+        self._advertised[machine.id, system] = state
+        if before is EligibilityState.RETURNED and state is EligibilityState.FIT:
             self._wait_ended[machine.id, system] = self.world.now
-        if before >= EligibilityState.UNFIT > standing:
+        if before >= EligibilityState.UNFIT > state:
             self._back[machine.id, system] = self.world.now
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
@@ -143,7 +143,7 @@ class FailbackRespected(Invariant):
         thawed, _ = self._thawed.get(machine.id, (0.0, 0))
         came = self._recovered(machine.id, call.system)
         nodes = machine, self.world.machines[next_owner]
-        commanded = max(one.obeyed.get(call.system, 0.0) for one in nodes)
+        commanded = max(one.drain_commanded_at.get(call.system, 0.0) for one in nodes)
         back = self._came_back(next_owner, call.system)
         here = (
             max(

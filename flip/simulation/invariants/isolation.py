@@ -8,8 +8,7 @@ from flip.membership.detector import rotation
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.detection import SLACK, detection_bound
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.queues import queueing
-from flip.simulation.invariants.truth import STRETCH, GroundTruth
+from flip.simulation.invariants.truth import STRETCH, GroundTruth, queueing
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
 from flip.wire.claims import Phase

@@ -1,4 +1,4 @@
-"""Invariants on how many machines serve the same data point, and for how long."""
+"""Invariants on how many machines serve a data point, for how long, and under which lease."""
 
 from __future__ import annotations
 
@@ -17,7 +17,11 @@ from flip.simulation.invariants.truth import CALLS, STRETCH, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point, provided
+from flip.simulation.reactor import WORK
 from flip.simulation.world import World
+
+SLACK = 1.0  # seconds allowed for a guard to start and receive its state
+SCHEDULING = 0.01  # seconds allowed for calls scheduled at the same instant
 
 # A data point and two machines that both serve it.
 _Pair = tuple[Point, str, str]
@@ -198,10 +202,6 @@ class Overlaps(Invariant):
         longest = max(machine.hook_time.longest for machine in both)
         delay = max(system.delay for system in systems)
         return self.truth.round_trip + 2 * rounds * longest + delay + SCHEDULING
-
-
-SLACK = 1.0  # seconds allowed for a guard to start and receive its state
-SCHEDULING = 0.01  # seconds allowed for calls scheduled at the same instant
 
 
 class Neighbours(WorldObserver):
@@ -392,3 +392,49 @@ class Exclusive(Invariant):
 
     def _is_bound(self, id: str, point: Point) -> bool:
         return (id, point) not in self._exempt and (id, point) not in self._ungranted
+
+
+class LeaseStability(Invariant):
+    """A lease does not expire while nothing disturbs its renewal (E8).
+
+    A system that kept acquiring and releasing would be safe but useless. An owner is undisturbed if
+    no fault has started or ended anywhere and no node has switched configuration for a whole lease,
+    no packet can be lost or late, and neither its machine nor a voter's is slow (queued calls could
+    delay a response too long).
+
+    Earlier faults and changes have taken effect by then: an owner that reaches no quorum of voters,
+    or only voters in hold-down (E4) or with a different voter list, releases within one lease. A
+    retry of `down` is not a new release.
+    """
+
+    def __init__(self, world: World, truth: GroundTruth) -> None:
+        super().__init__(world, truth)
+        self._failed: set[tuple[str, Point]] = set()  # (machine, point) whose last `down` failed
+
+    def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
+        """Record whether the next `down` will be a retry."""
+        key = machine.id, (call.system, call.datum)
+        if call.event == "down" and not good:
+            self._failed.add(key)
+        else:
+            self._failed.discard(key)
+
+    def hook_started(self, machine: Machine, call: HookCall) -> None:
+        """Check that a release is not caused by an unexplained lease expiry."""
+        if call.event != "down" or machine.node is None:
+            return
+        if (machine.id, (call.system, call.datum)) in self._failed:
+            return
+        if not machine.beliefs.lease_expired((call.system, call.datum)):
+            return
+        if not machine.exclusive(call.system):
+            return
+        calm, system = self.truth.calm, machine.config.systems[call.system]
+        machines = self.world.machines.values()
+        involved = (one for one in machines if one is machine or one.id in system.voters)
+        quick = all(one.slowness <= WORK for one in involved)
+        if calm > system.lease and not self.truth.lossy and quick:
+            raise self.violated(
+                f"{machine.id} releases {call.datum} because its lease was not renewed in time,"
+                f" although nothing has changed for {calm:.3f} s"
+            )

@@ -11,8 +11,7 @@ from flip.simulation.health import advertised_penalty
 from flip.simulation.invariants.claims import CALM
 from flip.simulation.invariants.configurations import resources
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.queues import queueing
-from flip.simulation.invariants.truth import PACE, GroundTruth
+from flip.simulation.invariants.truth import PACE, GroundTruth, queueing
 from flip.simulation.lifetimes import longest_delay
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
@@ -127,7 +126,7 @@ class Served(Invariant):
             one.id: advertised_penalty(one, name)
             for one in side
             if name in one.config.me.systems
-            and one.standing(name) is EligibilityState.FIT
+            and one.eligibility_state(name) is EligibilityState.FIT
             and not one.leaving
         }
         lowest = min(penalties.values(), default=0)
@@ -135,7 +134,7 @@ class Served(Invariant):
             for datum in machine.held(name):
                 if outdated:
                     pass  # the next owner may be one of them
-                elif machine.standing(name) is not EligibilityState.FIT:
+                elif machine.eligibility_state(name) is not EligibilityState.FIT:
                     yield (name, datum), f"on ineligible node {machine.id}"
                 elif penalties.get(machine.id, 0) > lowest:
                     yield (name, datum), f"on demoted node {machine.id}"
@@ -179,9 +178,9 @@ class Served(Invariant):
         addressing = self._prevailing.systems[point[0]].addressing
         if addressing is None or addressing.on_conflict != "wait":
             return False
-        strangers = self.world.strangers
+        foreign_hosts = self.world.foreign_hosts
         return any(point in other.served for other in self.world.machines.values()) or any(
-            address.ip in strangers
+            address.ip in foreign_hosts
             for machine in side
             for address in machine.placement.addresses_of(point)
         )
@@ -204,7 +203,7 @@ class Served(Invariant):
             return False
         return any(
             self._is_current(machine)
-            and machine.standing(system.name) is EligibilityState.FIT
+            and machine.eligibility_state(system.name) is EligibilityState.FIT
             and not machine.leaving
             and machine.placement.connected(system.name)
             for machine in servers

@@ -2,25 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import math
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 
 from flip.allocation.topology import TOPOLOGIES
+from flip.config.values import System
 from flip.membership.detector import rotation
 from flip.membership.health import WORST
-from flip.membership.roster import Change
-from flip.simulation.invariants.configurations import Configurations
-from flip.simulation.invariants.kernel_leases import PromisedLeases
-from flip.simulation.invariants.restarts import DRIFT as DRIFT
-from flip.simulation.invariants.restarts import GracePeriods
-from flip.simulation.invariants.unleased import UnleasedHolds
+from flip.membership.roster import Change, State
+from flip.programs.runner import HookCall
+from flip.simulation.invariants.configurations import Configurations, resources
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point
 from flip.simulation.world import World
+from flip.wire.claims import Phase
+from flip.wire.messages import RESTART_GRACE, Record, RestartState
 
 PACE = 0.25  # seconds between periodic checks of long-lasting conditions
 STRETCH = 1 + WORST  # maximum factor by which a node's local health score lengthens its probes
 CALLS = 4  # calls on a slow machine that a ping and its ack may have to wait for
+
+
+DRIFT = 0.05  # the most by which a clock runs slow
 
 
 class GroundTruth(WorldObserver):
@@ -125,7 +131,7 @@ class GroundTruth(WorldObserver):
         An ack is late if network latency or a slow machine delays it past the next of a probe's six
         attempts.
         """
-        late = self.answer_time > self.configs.patience / 6
+        late = self.answer_time > self.configs.shortest_timeout / 6
         return self.world.network.loss > 0 or late
 
     @property
@@ -279,3 +285,190 @@ class GroundTruth(WorldObserver):
                 closed = all(self.neighbours(other) == side for other in ids)
                 return members if closed and len(members) >= self.world.needed(id) else []
         return []
+
+
+class GracePeriods:
+    """The time that announced restarts add to the bounds, derived from the announcements alone.
+
+    A node may wait for a peer for `RESTART_GRACE` from when it receives the peer's announcement.
+    That ends early when it learns that the peer is back, has cancelled, or has a vote against it.
+    An attempt that is never announced adds nothing.
+    """
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._waits: dict[Machine, dict[str, float]] = {}  # by peer, the end of the last wait
+        self._deadlines: dict[Machine, float] = {}
+
+    def roster_changed(self, machine: Machine, change: Change) -> None:
+        """Record the start or the end of a grace period."""
+        record, before = change.record, change.record_before
+        if record is None or not (_announces(record) or _announces(before)):
+            return
+        if change.member == machine.id:
+            if not _announces(record):
+                self._deadlines.pop(machine, None)
+            elif not _announces(before):
+                self._deadlines[machine] = machine.clock.seconds() + RESTART_GRACE
+            return
+        waits, now = self._waits.setdefault(machine, {}), self._world.now
+        if not _announces(record) or change.state is not State.ALIVE:
+            waits[change.member] = min(waits.get(change.member, -math.inf), now)
+        elif before is None or before.stamp != record.stamp:
+            waits[change.member] = now + RESTART_GRACE / (1 - DRIFT)
+
+    def waits(self, machine: Machine) -> Mapping[str, float]:
+        """Return, by peer, until when a node was or is allowed not to probe it."""
+        return self._waits.get(machine, {})
+
+    def until(self, member: str | None = None) -> float:
+        """Return until when any node was or is allowed not to probe a member, or any member."""
+        ends = (
+            end for one in self._waits.values() for id, end in one.items() if member in (None, id)
+        )
+        return max(ends, default=-math.inf)
+
+    def deadline(self, machine: Machine) -> float:
+        """Return when the last restart that a machine announced is due, by its own clock."""
+        return self._deadlines.get(machine, -math.inf)
+
+
+def _announces(record: Record | None) -> bool:
+    return record is not None and record.restart == RestartState.RESTARTING
+
+
+class PromisedLeases(WorldObserver):
+    """The lease that bounds the lifetime of each address on each machine.
+
+    This is the lease in the machine's configuration. An address that had a longer one before a
+    change keeps that until a node has held it for a whole new lease, and so must have renewed it.
+    """
+
+    def __init__(self, world: World, configs: Configurations) -> None:
+        self._world = world
+        self._configs = configs
+        self._former: dict[tuple[Machine, Point], float] = {}
+        self._disturbed: dict[Machine, float] = {}  # when each last may have been unable to renew
+
+    def lease(self, machine: Machine, point: Point) -> float:
+        """Return the seconds for which the kernel may keep a data point without a renewal."""
+        return max(self._configured(machine, point), self._former.get((machine, point), 0.0))
+
+    def _configured(self, machine: Machine, point: Point) -> float:
+        system = self._configs.system(machine, point[0])
+        return math.inf if system is None else lease_of(system)
+
+    def reconfigured(self, machine: Machine) -> None:
+        """Record the addresses whose lease has become shorter."""
+        before = self._configs.previous(machine).systems
+        for point in sorted(machine.served):
+            former = lease_of(before[point[0]]) if point[0] in before else 0.0
+            if former > self._configured(machine, point):
+                self._former[machine, point] = max(former, self.lease(machine, point))
+                self._disturbed[machine] = self._world.now
+                self._await(machine, point)
+
+    def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
+        """Forget the former lease of an address that is gone."""
+        self._former.pop((machine, point), None)
+
+    def process_changed(self, machine: Machine) -> None:
+        """Record that a node may have missed a renewal."""
+        self._disturbed[machine] = self._world.now
+
+    def link_changed(self, machine: Machine, interface: str, up: bool) -> None:
+        """Record that a node may have missed a renewal."""
+        self._disturbed[machine] = self._world.now
+
+    def fault(self, text: str, began: bool) -> None:
+        """Record the kernels that have rejected renewals up to now."""
+        refusing = (one for one in self._world.machines.values() if one.failing)
+        self._disturbed |= dict.fromkeys(refusing, self._world.now)
+
+    def _await(self, machine: Machine, point: Point) -> None:
+        if (lease := self._configured(machine, point)) < math.inf:
+            self._world.schedule(lease, partial(self._end, machine, point, self._world.now))
+
+    def _end(self, machine: Machine, point: Point, since: float) -> bool:
+        if self._disturbed[machine] <= since and holds(machine, point) and not machine.failing:
+            self._former.pop((machine, point), None)
+        elif (machine, point) in self._former:
+            self._await(machine, point)
+        return False
+
+
+def lease_of(system: System) -> float:
+    """Return the seconds until the kernel removes an unrenewed address; infinite if never."""
+    if system.addressing is None:
+        return math.inf
+    if system.exclusive:
+        return system.lease
+    return system.addressing.kernel_lease or math.inf
+
+
+def holds(machine: Machine, point: Point) -> bool:
+    """Return whether a running node claims to hold a data point, and runs no hook for it."""
+    if not machine.running:
+        return False
+    return machine.beliefs.claim(point) is Phase.HELD and point not in machine.current_hooks
+
+
+class UnleasedHolds(WorldObserver):
+    """Records when each machine last had a reason to claim a resource outside exclusive systems."""
+
+    def __init__(self, world: World, configs: Configurations) -> None:
+        self._world = world
+        self._configs = configs
+        self._until: defaultdict[str, dict[Point, float]] = defaultdict(dict)  # by machine
+        self._started: dict[str, float] = {}
+
+    def process_changed(self, machine: Machine) -> None:
+        """Record a start, at which a node may claim anything."""
+        if machine.running:
+            self._started[machine.id] = self._world.now
+
+    def hook_started(self, machine: Machine, call: HookCall) -> None:
+        """Record an attempt to acquire or release."""
+        point = call.system, call.datum
+        if not machine.exclusive(call.system) and point not in machine.served:
+            self._until[machine.id][point] = self._world.now
+
+    def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
+        """Record a hold that began without a lease, and its end."""
+        until = self._until[machine.id]
+        if serves and not machine.exclusive(point[0]):
+            until[point] = math.inf
+        elif not serves and until.get(point) == math.inf:
+            until[point] = self._world.now
+
+    def any_since(self, machine: Machine, wanted: Iterable[str], since: float) -> bool:
+        """Return whether a machine may have claimed one of these resources after a time."""
+        if self._started.get(machine.id, 0.0) > since:
+            return True
+        return any(
+            not resources(period.config.systems.get(name), datum).isdisjoint(wanted)
+            for (name, datum), until in self._until[machine.id].items()
+            if until > since
+            for period in self._configs.periods(machine)
+        )
+
+
+def queueing(system: System, machines: Iterable[Machine]) -> float:
+    """Return the maximum seconds that a data point waits for its system's hooks on `machines`.
+
+    `hook_concurrency` hooks run at once, and every other data point may have a hook queued ahead in
+    each stage: hooks still running, `down` on the previous owner, `down` for what the new owner
+    must release, and then `alive`. The hooks of a group run in sequence and share one
+    `hook_timeout`. A system whose addresses flip manages itself has no hooks.
+    """
+    if system.provider is not None:
+        return 0.0
+    members = max((len(point.members) for point in system.special.values()), default=1)
+    longest = max((_longest(machine, system) for machine in machines), default=0.0)
+    rounds = 1 + math.ceil(len(system.data) / system.hook_concurrency)
+    return 3 * rounds * min(members * longest, system.hook_timeout)
+
+
+def _longest(machine: Machine, system: System) -> float:
+    """Return the maximum seconds that one hook takes on a machine."""
+    return system.hook_timeout if machine.slow else machine.hook_time.longest

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from flip.simulation.picture import palette
-from flip.simulation.picture.lanes import draw_lanes
-from flip.simulation.picture.legend import draw_legend
+from flip.simulation.picture.lanes import FILLS, WORDS, draw_lanes
+from flip.simulation.picture.palette import CAUTION, FAINT, INK, PROBLEM, colour, pale
 from flip.simulation.picture.plot import Plot
 from flip.simulation.picture.points import BRIEF, draw_points
-from flip.simulation.picture.scene import Break, Scene
+from flip.simulation.picture.scene import FaultSpan, Scene
 from flip.simulation.picture.svg import Canvas, counted, fitted, width_of
 from flip.simulation.report.answers import Answers
 from flip.simulation.report.recording import Recording
@@ -22,22 +22,27 @@ MARK = 18.0  # height of a row of fault labels
 MOST_MARKS = 8  # maximum rows of labels; faults that do not fit are unlabelled
 
 
+SIZE = 10.5  # font size of the legend
+SWATCH = 16.0
+LINE = 18.0
+
+
 def draw(recording: Recording, answers: Answers) -> str:
     """Return a run as an SVG document."""
     scene = Scene(recording, answers)
     canvas = Canvas(WIDTH)
     palette.textures(canvas)
     canvas.rect(0, 0, "100%", "100%", fill="#ffffff")
-    names = [*recording.life, *map(scene.name, scene.points)]
+    names = [*recording.process_states, *map(scene.name, scene.points)]
     longest = max((width_of(name, 12, bold=True) for name in names), default=0.0)
     plot = Plot(canvas, scene.end, min(max(longest + 20, NARROWEST), WIDEST), WIDTH - RIGHT)
     marks = _draw_title(plot, scene)
-    rows = _rows(plot, scene.breaks)
+    rows = _rows(plot, scene.faults)
     top = marks + MARK * min(max(rows.values(), default=-1) + 1, MOST_MARKS) + 8
     lanes = draw_lanes(plot, scene, top)
     bottom = draw_points(plot, scene, lanes + 6)
     plot.grid(top, bottom)
-    _draw_breaks(plot, rows, marks, bottom)
+    _draw_faults(plot, rows, marks, bottom)
     y = plot.axis(bottom + 2)
     y = draw_legend(canvas, y + 10, plot.left, plot.right)
     return canvas.write(y + 8)
@@ -56,9 +61,9 @@ def _draw_title(plot: Plot, scene: Scene) -> float:
     )
     plot.canvas.text(16, 65, fitted(text, room, 11), 11, fill=palette.FAINT)
     if answers.violation is not None:
-        broken = "SAFETY VIOLATION: " + answers.violation.splitlines()[0]
+        violation = "SAFETY VIOLATION: " + answers.violation.splitlines()[0]
         plot.canvas.text(
-            16, 82, fitted(broken, room, 12), 12, fill=palette.TROUBLE, font_weight="bold"
+            16, 82, fitted(violation, room, 12), 12, fill=palette.PROBLEM, font_weight="bold"
         )
         return 92.0
     return 76.0
@@ -68,7 +73,7 @@ def summary(answers: Answers) -> str:
     """Return a one-line summary of a run's worst results, starting with the client impact."""
     parts = [
         f"Longest without a live owner: {answers.longest_gap:.2f} s,"
-        f" without an answer: {answers.longest_silence:.2f} s"
+        f" without an answer: {answers.longest_unanswered:.2f} s"
     ]
     if answers.ownerless:
         parts.append(f"{counted(len(answers.ownerless), 'data point')} ownerless at the end")
@@ -84,35 +89,35 @@ def summary(answers: Answers) -> str:
     return "; ".join(parts)
 
 
-def _rows(plot: Plot, breaks: Sequence[Break]) -> dict[Break, int]:
+def _rows(plot: Plot, faults: Sequence[FaultSpan]) -> dict[FaultSpan, int]:
     """Assign each fault's label to a row so that no labels overlap."""
     ends: list[float] = []
     rows = {}
-    for broken in breaks:
-        x, width = plot.across(broken.interval)
-        begin = _label_at(plot, broken)
-        end = max(x + width, begin + width_of(broken.what, LABEL, bold=True)) + 14
+    for fault in faults:
+        x, width = plot.across(fault.interval)
+        begin = _label_at(plot, fault)
+        end = max(x + width, begin + width_of(fault.what, LABEL, bold=True)) + 14
         row = next((number for number, taken in enumerate(ends) if taken <= x), len(ends))
         ends[row : row + 1] = [end]
-        rows[broken] = row
+        rows[fault] = row
     return rows
 
 
-def _label_at(plot: Plot, broken: Break) -> float:
+def _label_at(plot: Plot, fault: FaultSpan) -> float:
     """Return a label's x position: beside its marker, or further left at the right edge."""
-    x = plot.x(broken.interval.begin) + 8
-    return max(min(x, plot.right - width_of(broken.what, LABEL, bold=True)), plot.left)
+    x = plot.x(fault.interval.begin) + 8
+    return max(min(x, plot.right - width_of(fault.what, LABEL, bold=True)), plot.left)
 
 
-def _draw_breaks(plot: Plot, rows: dict[Break, int], top: float, bottom: float) -> None:
+def _draw_faults(plot: Plot, rows: dict[FaultSpan, int], top: float, bottom: float) -> None:
     canvas = plot.canvas
-    for broken, row in rows.items():
-        x, width = plot.across(broken.interval)
-        hover = f"{broken.what}: {broken.interval.begin:g} s"
-        if not broken.is_moment:
-            hover += f" to {broken.interval.end:g} s"
+    for fault, row in rows.items():
+        x, width = plot.across(fault.interval)
+        hover = f"{fault.what}: {fault.interval.begin:g} s"
+        if not fault.is_moment:
+            hover += f" to {fault.interval.end:g} s"
             canvas.rect(x, top + 4, width, bottom - top - 4, fill="#000000", fill_opacity=0.045)
-        for at in (x,) if broken.is_moment else (x, x + width):
+        for at in (x,) if fault.is_moment else (x, x + width):
             canvas.line(
                 at, top + 4, at, bottom, stroke=palette.INK, stroke_opacity=0.55,
                 stroke_dasharray="4 3",
@@ -120,12 +125,50 @@ def _draw_breaks(plot: Plot, rows: dict[Break, int], top: float, bottom: float) 
         if row >= MOST_MARKS:
             continue
         y = top + MARK * row
-        if broken.is_moment:
+        if fault.is_moment:
             canvas.path(f"M{x - 5:.1f},{y + 3:.1f} h10 l-5,9 Z", hover, fill=palette.INK)
         else:
             canvas.rect(x, y + 12, width, 2.5, hover, fill=palette.INK)
         canvas.text(
-            _label_at(plot, broken), y + (11 if broken.is_moment else 8), broken.what, LABEL,
+            _label_at(plot, fault), y + (11 if fault.is_moment else 8), fault.what, LABEL,
             font_weight="bold", fill=palette.INK, paint_order="stroke", stroke="#ffffff",
             stroke_width=4,
         )  # fmt: skip
+
+
+def draw_legend(canvas: Canvas, y: float, left: float, right: float) -> float:
+    """Draw the legend from `y` downwards, and return the y position below it."""
+    lanes = [
+        ("running", FILLS["running"]),
+        *((WORDS[state], FILLS[state]) for state in ("stopped", "frozen", "cut", "leaving")),
+        ("suspected by peers", CAUTION),
+        ("seen as down (half height: by some peers)", PROBLEM),
+        ("holds a data point (its colour)", colour(0)),
+    ]
+    rows = [
+        ("owner before the faults", pale(colour(0))),
+        ("different owner", colour(0)),
+        ("no live owner, still answering", "url(#answered)"),
+        ("no answer to clients", PROBLEM),
+        ("handover", INK),
+        ("two connected owners", "url(#double)"),
+        ("split brain", "url(#apart)"),
+        ("leftover on a killed node's host", "url(#leftover)"),
+    ]
+    y = _draw_entries(canvas, "Nodes:", lanes, y, left, right)
+    return _draw_entries(canvas, "Data points:", rows, y, left, right)
+
+
+def _draw_entries(
+    canvas: Canvas, title: str, entries: list[tuple[str, str]], y: float, left: float, right: float
+) -> float:
+    canvas.text(left - 8, y + 11, title, SIZE, text_anchor="end", fill=FAINT)
+    x = left
+    for text, fill in entries:
+        width = SWATCH + 5 + width_of(text, SIZE) + 16
+        if x + width > right:
+            x, y = left, y + LINE
+        canvas.rect(x, y + 2, SWATCH, 10, fill=fill, stroke="#aaaaaa", stroke_width=0.6)
+        canvas.text(x + SWATCH + 5, y + 11, text, SIZE, fill=INK)
+        x += width
+    return y + LINE

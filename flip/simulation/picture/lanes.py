@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from flip.simulation.picture.area import draw_area
-from flip.simulation.picture.palette import CALM, CAUTION, FAINT, INK, MANY, TROUBLE, colour, on
-from flip.simulation.picture.plot import Plot
+from flip.simulation.picture.palette import CALM, CAUTION, FAINT, INK, MANY, PROBLEM, colour, on
+from flip.simulation.picture.plot import Plot, draw_area
 from flip.simulation.picture.scene import Bar, Lane, Scene
 from flip.simulation.picture.svg import counted, fitted, width_of
 from flip.simulation.report.failures import Opinion
@@ -22,8 +21,8 @@ FILLS = {
 WORDS = {"stopped": "not running", "frozen": "frozen", "cut": "isolated", "leaving": "leaving"}
 OPINIONS = {
     Opinion.SUSPECTED: CAUTION,
-    Opinion.DOWN_AT_SOME: TROUBLE,
-    Opinion.DOWN_AT_ALL: TROUBLE,
+    Opinion.DOWN_AT_SOME: PROBLEM,
+    Opinion.DOWN_AT_ALL: PROBLEM,
 }
 _OPINION_LABELS = {
     Opinion.SUSPECTED: "suspected",
@@ -43,7 +42,7 @@ def draw_lanes(plot: Plot, scene: Scene, y: float) -> float:
     """Draw all lanes from `y` downwards, and return the y position below the last one."""
     lanes, others = scene.lanes, list[Lane]()
     if len(lanes) > MOST_LANES:
-        named = {name for broken in scene.breaks for name in broken.named}
+        named = {name for fault in scene.faults for name in fault.named}
         lanes = [lane for lane in lanes if lane.is_eventful or lane.id in named][:MOST_LANES]
         drawn = {lane.id for lane in lanes}
         others = [lane for lane in scene.lanes if lane.id not in drawn]

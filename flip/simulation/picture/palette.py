@@ -10,8 +10,8 @@ from flip.simulation.picture.svg import Canvas
 
 INK = "#222222"
 FAINT = "#777777"
-TROUBLE = "#d55e00"
-TROUBLE_TEXT = "#a84300"  # darker variant for text on a pale background
+PROBLEM = "#d55e00"
+PROBLEM_TEXT = "#a84300"  # darker variant for text on a pale background
 CAUTION = "#e69f00"
 CALM = "#f5f5f5"
 MANY = "#9fb3c8"  # data points that are drawn as a count
@@ -53,5 +53,5 @@ def textures(canvas: Canvas) -> None:
     canvas.pattern("leaving", 6, "#eee8f4", ("M0,3 H6", "#b9a8d0"))
     canvas.pattern("double", 12, "#f7d200", ("M-3,15 L15,-3 M-3,3 L3,-3 M9,15 L15,9", "#111111"))
     canvas.pattern("apart", 10, "#ffe9a8", ("M-2,12 L12,-2", "#111111"))
-    canvas.pattern("answered", 6, "#ffffff", ("M-2,8 L8,-2", TROUBLE))
+    canvas.pattern("answered", 6, "#ffffff", ("M-2,8 L8,-2", PROBLEM))
     canvas.pattern("leftover", 6, "#ffffff", ("M-2,8 L8,-2", "#9a9a9a"))

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from flip.config.declarations import ONE_OWNER
-from flip.simulation.picture.area import draw_area
-from flip.simulation.picture.palette import FAINT, INK, TROUBLE, TROUBLE_TEXT, colour, on, pale
-from flip.simulation.picture.plot import Plot
+from flip.simulation.picture.palette import FAINT, INK, PROBLEM, PROBLEM_TEXT, colour, on, pale
+from flip.simulation.picture.plot import Plot, draw_area
 from flip.simulation.picture.scene import NOTABLE, Scene
 from flip.simulation.picture.svg import counted, width_of
 from flip.simulation.report.answers import Ownership
@@ -62,7 +61,7 @@ def _draw_row(plot: Plot, scene: Scene, point: Ownership, y: float) -> None:
     doubles = [double for double in _doubles(point) if double[0].length >= BRIEF]
     against = [both for both, texture, _ in doubles if texture != "leftover"]
     spans = scene.live_spans(point)
-    original = scene.at_home(spans)
+    original = scene.original_owners(spans)
     is_shared = scene.recording.points[point.system, point.datum].type not in ONE_OWNER
     for interval, id in spans:
         x, width = plot.across(interval)
@@ -78,7 +77,7 @@ def _draw_row(plot: Plot, scene: Scene, point: Ownership, y: float) -> None:
     for gap in _gaps(point, plot.end):
         before = [owned for owned in spans if owned[0].end <= gap.begin + BRIEF]
         for text in (f"no owner {_seconds(gap)}", _seconds(gap)) if gap.length >= NOTABLE else ():
-            if _label(plot, gap, text, y, "#ffffff", TROUBLE) or (
+            if _label(plot, gap, text, y, "#ffffff", PROBLEM) or (
                 before and _label_before(plot, gap, text, y, *max(before))
             ):
                 break
@@ -100,7 +99,7 @@ def _draw_gaps(plot: Plot, name: str, point: Ownership, y: float) -> None:
     """Draw the intervals without a live owner, and highlight those without an answer."""
     for fill, text, intervals in (
         ("url(#answered)", "no live owner", _gaps(point, plot.end)),
-        (TROUBLE, "no answer", _silence(point, plot.end)),
+        (PROBLEM, "no answer", _unanswered(point, plot.end)),
     ):
         for interval in intervals:
             hover = f"{name}: {text}, {interval.begin:.2f} s to {interval.end:.2f} s"
@@ -142,7 +141,7 @@ def _label_before(
     end, begin = plot.x(gap.begin) - 5, plot.x(owned.begin) + width_of(owner, 10) + 12
     if end - width_of(text, 10, bold=True) <= begin:
         return False
-    _write(plot, end, text, y, "end", TROUBLE_TEXT, "#ffffff")
+    _write(plot, end, text, y, "end", PROBLEM_TEXT, "#ffffff")
     return True
 
 
@@ -165,7 +164,7 @@ def _label_first(plot: Plot, pieces: Sequence[Interval], text: str, y: float, fi
 def _draw_counts(plot: Plot, data: Sequence[Ownership], y: float) -> float:
     """Draw the numbers of data points with a gap or an overlap as area charts."""
     for text, fill, found in (
-        ("no answer", TROUBLE, [gap for point in data for gap in _silence(point, plot.end)]),
+        ("no answer", PROBLEM, [gap for point in data for gap in _unanswered(point, plot.end)]),
         ("no live owner", "url(#answered)", [gap for one in data for gap in _gaps(one, plot.end)]),
         ("two owners", "url(#double)", [both for point in data for both in point.together]),
         ("split brain", "url(#apart)", [both for point in data for both in point.apart]),
@@ -184,5 +183,5 @@ def _gaps(point: Ownership, end: float) -> list[Interval]:
     return [Interval(point.added, end)] if point.placed is None else point.gaps
 
 
-def _silence(point: Ownership, end: float) -> list[Interval]:
+def _unanswered(point: Ownership, end: float) -> list[Interval]:
     return [Interval(point.added, end)] if point.placed is None else point.unanswered

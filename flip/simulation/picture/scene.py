@@ -25,7 +25,7 @@ class Bar(NamedTuple):
     point: Point
 
 
-class Break(NamedTuple):
+class FaultSpan(NamedTuple):
     """A fault and the interval in which it was active.
 
     :ivar named: the nodes that the fault names.
@@ -90,9 +90,9 @@ class Scene:
                 list(opinions[id].spans(self.end)),
                 _rows(sorted(self._bars(id), key=lambda bar: (bar.interval.begin, bar.point))),
             )
-            for id in sorted(recording.life, key=_natural)
+            for id in sorted(recording.process_states, key=_natural)
         ]
-        self.breaks = list(self._breaks())
+        self.faults = list(self._faults())
 
     def name(self, point: Point) -> str:
         """Return a data point's label, prefixed with its system if there are several systems."""
@@ -109,21 +109,24 @@ class Scene:
             for interval in common(series.when(True, self.end), self._sound[id])
         ]
 
-    def at_home(self, spans: Sequence[tuple[Interval, str]]) -> set[str]:
+    def original_owners(self, spans: Sequence[tuple[Interval, str]]) -> set[str]:
         """Return the live owners at the time of the first fault, or else the first owner."""
-        fault = min((broken.interval.begin for broken in self.breaks), default=self.end)
-        before = {id for interval, id in spans if interval.begin < fault <= interval.end}
+        first = min((fault.interval.begin for fault in self.faults), default=self.end)
+        before = {id for interval, id in spans if interval.begin < first <= interval.end}
         return before or {id for _, id in sorted(spans)[:1]}
 
     def _states(self, id: str) -> Iterator[tuple[Interval, str]]:
         combined: Series[str] = Series("stopped")
-        life, sound = self.recording.life[id], self.recording.sound
+        process, sound = self.recording.process_states[id], self.recording.sound
         # No node counts as isolated until a quorum has first formed.
         began = next((at for at, ids in sound.changes if ids), self.end)
-        for at in sorted({at for at, _ in life.changes} | {at for at, _ in sound.changes}):
+        for at in sorted({at for at, _ in process.changes} | {at for at, _ in sound.changes}):
             is_cut = at >= began and id not in sound.at(at)
             combined.set(
-                at, "cut" if is_cut and life.at(at) is ProcessState.RUNNING else life.at(at).value
+                at,
+                "cut"
+                if is_cut and process.at(at) is ProcessState.RUNNING
+                else process.at(at).value,
             )
         return combined.spans(self.end)
 
@@ -132,13 +135,15 @@ class Scene:
             if other == id:
                 yield from (Bar(interval, point) for interval in series.when(True, self.end))
 
-    def _breaks(self) -> Iterator[Break]:
+    def _faults(self) -> Iterator[FaultSpan]:
         ends = {mark.text: mark.at for mark in self.recording.faults if not mark.began}
         for mark in self.recording.faults:
             if mark.began:
                 fault = read(mark.text)
                 end = ends.get(mark.text, self.end if fault.lasts else mark.at)
-                yield Break(Interval(mark.at, end), end == mark.at, fault.what, tuple(fault.named))
+                yield FaultSpan(
+                    Interval(mark.at, end), end == mark.at, fault.what, tuple(fault.named)
+                )
 
 
 def _natural(id: str) -> list[tuple[bool, int, str]]:

@@ -118,10 +118,10 @@ class Answers:
         return max((gap.length for point in self.data for gap in point.gaps), default=0.0)
 
     @property
-    def longest_silence(self) -> float:
+    def longest_unanswered(self) -> float:
         """The longest time that clients of any data point got no answer."""
-        silences = (silence for point in self.data for silence in point.unanswered)
-        return max((silence.length for silence in silences), default=0.0)
+        gaps = (gap for point in self.data for gap in point.unanswered)
+        return max((gap.length for gap in gaps), default=0.0)
 
     @property
     def ownerless(self) -> list[Ownership]:

@@ -56,7 +56,7 @@ class _Replay:
         self.failures: list[NodeFailure] = []
         self.false_downs = 0
         self.false_suspicions = 0
-        self.opinions = {id: Series(Opinion.ALIVE) for id in recording.life}
+        self.opinions = {id: Series(Opinion.ALIVE) for id in recording.process_states}
         self._recording = recording
         self._sound: frozenset[str] = frozenset()
         self._seen: defaultdict[str, dict[str, State]] = defaultdict(dict)  # by member, by node
@@ -68,9 +68,9 @@ class _Replay:
         recording = self._recording
         ends = (
             (at, 0, id, None)
-            for id, series in recording.life.items()
-            for at, life in series.changes
-            if life is ProcessState.STOPPED
+            for id, series in recording.process_states.items()
+            for at, state in series.changes
+            if state is ProcessState.STOPPED
         )
         sound_changes = ((at, 1, "", sound) for at, sound in recording.sound.changes)
         views = ((view.at, 2, "", view) for view in recording.views)
@@ -95,7 +95,7 @@ class _Replay:
             self._returning.pop(id, None)
             if sound:  # otherwise no sound node is left to detect the failure
                 restarted = (at, id) in self._recording.restarts
-                how = "restarted" if restarted else HOW[self._recording.life[id].at(at)]
+                how = "restarted" if restarted else HOW[self._recording.process_states[id].at(at)]
                 failure = NodeFailure(id, at, how)
                 self._open[id] = failure
                 self.failures.append(failure)

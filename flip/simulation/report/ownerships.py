@@ -58,7 +58,7 @@ class Ownerships:
         if live:
             answer.placed = live[0].begin
             since = Interval(answer.placed, end)
-            gaps, silences = without(since, live), without(since, self._answered(point))
+            gaps, unanswered = without(since, live), without(since, self._answered(point))
             nowhere = without(
                 since,
                 (
@@ -68,7 +68,7 @@ class Ownerships:
                 ),
             )
             answer.gaps = common(gaps, configured)
-            answer.unanswered = common(silences, configured)
+            answer.unanswered = common(unanswered, configured)
             answer.nowhere = common(nowhere, configured)
         sharing = self._recording.sharing.get(point)
         if sharing is not None:

@@ -143,7 +143,7 @@ class Recording(WorldObserver):
 
     :ivar configs: the newest configuration that is active on any machine.
     :ivar points: every data point that was ever configured, with the latest version of its system.
-    :ivar life: by machine, the state of its process.
+    :ivar process_states: by machine, the state of its process.
     :ivar restarts: the time and machine of each exit that is part of a graceful restart.
     :ivar has_quorum: by machine, whether its node believes that it has quorum.
     :ivar sound: the IDs of the machines whose process is running, is not leaving, and actually has
@@ -173,11 +173,11 @@ class Recording(WorldObserver):
         self.views: list[View] = []
         self.hooks: list[HookChange] = []
         self.links: list[LinkMark] = []
-        self.words: list[EligibilityChange] = []
+        self.eligibility_changes: list[EligibilityChange] = []
         self.penalties: list[PenaltyChange] = []
         self.restarts: set[tuple[float, str]] = set()
         self.lapses: list[Lapse] = []
-        self.life = {id: Series(ProcessState.STOPPED) for id in ids}
+        self.process_states = {id: Series(ProcessState.STOPPED) for id in ids}
         self.has_quorum = {id: Series(False) for id in ids}
         self.sound: Series[frozenset[str]] = Series(frozenset())
         self.able: dict[str, Series[frozenset[str]]] = {}
@@ -218,10 +218,10 @@ class Recording(WorldObserver):
     def reconfigured(self, machine: Machine) -> None:
         self._apply_config(self._world.base)
         self._network_changes = -1
-        if machine.id in self.life:
+        if machine.id in self.process_states:
             self.answers.append(Answer(self._world.now, machine.id, None))
         else:
-            self.life[machine.id] = Series(ProcessState.STOPPED)
+            self.process_states[machine.id] = Series(ProcessState.STOPPED)
             self.has_quorum[machine.id] = Series(False)
 
     def refused(self, machine: Machine, why: str) -> None:
@@ -251,14 +251,14 @@ class Recording(WorldObserver):
     def process_changed(self, machine: Machine) -> None:
         now = self._world.now
         self._network_changes = -1
-        if machine.node is not None and self.life[machine.id].now is ProcessState.STOPPED:
+        if machine.node is not None and self.process_states[machine.id].now is ProcessState.STOPPED:
             machine.node.parts.membership.on_quorum_change(partial(self._record_quorum, machine))
         if machine.node is None and machine.id in self._restarting:
             self._restarting.remove(machine.id)
             self.restarts.add((now, machine.id))
         elif machine.node is not None and machine.leaving and machine.node.restart.deadline:
             self._restarting.add(machine.id)
-        self.life[machine.id].set(now, _life(machine))
+        self.process_states[machine.id].set(now, _process_state(machine))
         if machine.node is None and (now, machine.id) not in self.restarts:
             for id, point in [*self._confirmed_live]:
                 if id == machine.id:  # the next process must confirm the resource again
@@ -319,8 +319,10 @@ class Recording(WorldObserver):
         for point in sorted(machine.served):
             self._update_live(machine, point)
 
-    def standing_changed(self, machine: Machine, system: str, standing: EligibilityState) -> None:
-        self.words.append(EligibilityChange(self._world.now, machine.id, system, standing))
+    def eligibility_changed(self, machine: Machine, system: str, state: EligibilityState) -> None:
+        self.eligibility_changes.append(
+            EligibilityChange(self._world.now, machine.id, system, state)
+        )
         self._network_changes = -1
 
     def lapsed(self, machine: Machine, point: Point) -> None:
@@ -380,9 +382,9 @@ class Recording(WorldObserver):
         if name not in self.config.systems:
             return frozenset()
         servers = [id for id in self.config.servers_of(name) if id in self.sound.now]
-        standings = {id: self._world.machines[id].standing(name) for id in servers}
+        states = {id: self._world.machines[id].eligibility_state(name) for id in servers}
         penalties = {id: advertised_penalty(self._world.machines[id], name) for id in servers}
-        return candidates(standings, self.config.systems[name].all_unfit, penalties).servers
+        return candidates(states, self.config.systems[name].all_unfit, penalties).servers
 
     def _mutual(self, one: Machine, two: Machine) -> bool:
         return self._world.network.mutual(one.address, two.address)
@@ -412,7 +414,7 @@ class Recording(WorldObserver):
         return Sharing.LEFTOVER
 
 
-def _life(machine: Machine) -> ProcessState:
+def _process_state(machine: Machine) -> ProcessState:
     if machine.node is None:
         return ProcessState.STOPPED
     if not machine.running:

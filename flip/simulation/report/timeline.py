@@ -59,8 +59,8 @@ STARTS = Verb("starts", "start")
 LEFT = Verb("has left", "have left")
 RESTARTS = Verb("exits for a graceful restart", "exit for a graceful restart")
 ENDS = Verb("exits unexpectedly", "exit unexpectedly", Tone.BAD)
-TOUCH = Verb("has quorum", "have quorum", Tone.GOOD)
-NO_TOUCH = Verb("loses quorum", "lose quorum", Tone.BAD)
+GAINS_QUORUM = Verb("has quorum", "have quorum", Tone.GOOD)
+LOSES_QUORUM = Verb("loses quorum", "lose quorum", Tone.BAD)
 SEES = {
     State.PROBABLY_DOWN: Verb("suspects {what}", "suspect {what}"),
     State.DOWN: Verb("sees {what} down", "see {what} down", Tone.BAD),
@@ -68,15 +68,15 @@ SEES = {
     State.ALIVE: Verb("sees {what} alive again", "see {what} alive again", Tone.GOOD),
 }
 HOLDS = Verb("holds {what}", "hold {what}", Tone.GOOD)
-LETS_GO = Verb("releases {what}", "release {what}")
+RELEASES = Verb("releases {what}", "release {what}")
 LINK_DOWN = Verb("loses the link on {what}", "lose the link on {what}", Tone.BAD)
 LINK_UP = Verb("regains the link on {what}", "regain the link on {what}", Tone.GOOD)
-TAKES = Verb("applies the new configuration", "apply the new configuration", Tone.GOOD)
+APPLIES = Verb("applies the new configuration", "apply the new configuration", Tone.GOOD)
 REFUSES = Verb(
     "rejects the new configuration: {what}", "reject the new configuration: {what}", Tone.BAD
 )
 LAPSES = Verb("loses {what}: kernel lease expired", "lose {what}: kernel lease expired")
-SAYS = {
+ELIGIBILITY = {
     EligibilityState.FIT: Verb("is eligible for {what}", "are eligible for {what}", Tone.GOOD),
     EligibilityState.RETURNED: Verb("awaits failback of {what}", "await failback of {what}"),
     EligibilityState.DRAINED: Verb("is drained for {what}", "are drained for {what}"),
@@ -182,14 +182,14 @@ def _events(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
     for (id, point), served in recording.served.items():
         for at, serves in served.changes[1:]:
             if not serves:
-                yield at, id, LETS_GO, (naming.point(point),)
+                yield at, id, RELEASES, (naming.point(point),)
     for mark in recording.links:
         yield mark.at, mark.id, LINK_UP if mark.up else LINK_DOWN, (mark.interface,)
     for lapse in recording.lapses:
         yield lapse.at, lapse.id, LAPSES, (naming.point(lapse.point),)
     for answer in recording.answers:
         if answer.refusal is None:
-            yield answer.at, answer.id, TAKES, ()
+            yield answer.at, answer.id, APPLIES, ()
         else:
             yield answer.at, answer.id, REFUSES, (answer.refusal,)
     yield from _of_eligibility(recording)
@@ -201,8 +201,8 @@ def _events(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
 
 
 def _of_eligibility(recording: Recording) -> Iterator[_RawEvent]:
-    for word in recording.words:
-        yield word.at, word.id, SAYS[word.standing], (word.system,)
+    for change in recording.eligibility_changes:
+        yield change.at, change.id, ELIGIBILITY[change.standing], (change.system,)
     for at, id, system, penalty in recording.penalties:
         if penalty:
             yield at, id, PENALTY, (f"{penalty} for {system}",)
@@ -225,24 +225,26 @@ def _lasting(views: Iterable[View]) -> Iterator[View]:
 
 def _of_processes(recording: Recording) -> Iterator[_RawEvent]:
     killed = {mark.at for mark in recording.faults if mark.began}
-    for id, series in recording.life.items():
+    for id, series in recording.process_states.items():
         before = ProcessState.STOPPED
-        for at, life in series.changes[1:]:
+        for at, state in series.changes[1:]:
             if before is ProcessState.STOPPED:
                 yield at, id, STARTS, ()
             elif (at, id) in recording.restarts:
                 yield at, id, RESTARTS, ()
             elif (
-                before is ProcessState.LEAVING and life is ProcessState.STOPPED and at not in killed
+                before is ProcessState.LEAVING
+                and state is ProcessState.STOPPED
+                and at not in killed
             ):
                 yield at, id, LEFT, ()
-            elif life is ProcessState.STOPPED and at not in killed:
+            elif state is ProcessState.STOPPED and at not in killed:
                 yield at, id, ENDS, ()
-            before = life
+            before = state
     for id, quorum_series in recording.has_quorum.items():
         for at, has_quorum in quorum_series.changes[1:]:
-            if recording.life[id].at(at) is not ProcessState.STOPPED:
-                yield at, id, TOUCH if has_quorum else NO_TOUCH, ()
+            if recording.process_states[id].at(at) is not ProcessState.STOPPED:
+                yield at, id, GAINS_QUORUM if has_quorum else LOSES_QUORUM, ()
 
 
 def _fold(events: Iterable[_Event], key: Callable[[_Event], Hashable]) -> list[_Event]:
@@ -279,7 +281,7 @@ class _Naming:
     """The formatting of node and data point names in one cluster's timeline."""
 
     def __init__(self, recording: Recording) -> None:
-        self._servers = set(recording.life)
+        self._servers = set(recording.process_states)
         self._is_single = len({name for name, _ in recording.points}) == 1
         self._points = set(map(self.point, recording.points))
 

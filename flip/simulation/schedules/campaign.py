@@ -104,7 +104,7 @@ class Progress:
         os.replace(temporary, path)
 
 
-def rehearse(seeds: range, generator: Generator = generate) -> Tally:
+def play_seeds(seeds: range, generator: Generator = generate) -> Tally:
     """Play the schedules of these seeds in sequence, and return their tally."""
     tally = Tally()
     for seed in seeds:
@@ -126,12 +126,12 @@ def campaign(
     progress: Progress,
     count: int,
     workers: int,
-    told: Callable[[Progress], None],
+    report_progress: Callable[[Progress], None],
     generator: Generator = generate,
 ) -> None:
     """Play the remaining schedules of the `count` that start at seed `progress.first`.
 
-    :param told: called with the progress after every chunk; it may raise to stop the campaign.
+    :param report_progress: called after every chunk; it may raise to stop the campaign.
         Chunks that were reported to it are never repeated.
     :param generator: must be picklable for the workers: a module-level function or its partial.
     """
@@ -142,13 +142,13 @@ def campaign(
         progress.next = chunk.stop
         progress.tally += tally
         progress.seconds = before + time.monotonic() - began
-        told(progress)
+        report_progress(progress)
 
 
 def _results(chunks: list[range], workers: int, generator: Generator) -> Iterator[Tally]:
     # Results arrive in order, so that a single seed number records the progress.
     with worker_processes(workers) as pool:
-        yield from pool.imap(partial(rehearse, generator=generator), chunks)
+        yield from pool.imap(partial(play_seeds, generator=generator), chunks)
 
 
 def keep(failure: BrokenSchedule, directory: Path, generator: Generator = generate) -> Path:

@@ -14,16 +14,18 @@ BEGIN = 7.0  # seconds until the first fault; the cluster has long been stable b
 MOMENTS = 1.0  # seconds within which the faults start
 REST = 2.0  # seconds after that for their effects to play out
 LATENCIES = (1, 5, 20, 50, 100)  # maximum latencies, in ms
-PATIENCE = 20  # minimum ratio of `ping_timeout` to latency, so that packets do not count as late
+TIMEOUT_RATIO = (
+    20  # minimum ratio of `ping_timeout` to latency, so that packets do not count as late
+)
 PAUSES = (0.005, 0.02, 0.05, 0.1, 0.3)  # seconds between a change and the next or opposite one
 
 
-def haste(rng: random.Random, config: dict[str, Any]) -> tuple[float, list[str]]:
+def claim_race(rng: random.Random, config: dict[str, Any]) -> tuple[float, list[str]]:
     """Return the duration in seconds and the unordered faults of a claim race."""
     system = config["cluster"]["system"]["s"]
     holders = [id for id, server in config["servers"].items() if "systems" in server]
     latency = rng.choice(LATENCIES)
-    config["ping_timeout"] = max(1000, PATIENCE * latency)
+    config["ping_timeout"] = max(1000, TIMEOUT_RATIO * latency)
     end = BEGIN + MOMENTS + REST
     faults = [f"latency {latency * rng.choice((0.1, 0.5, 0.9)):g}-{latency}ms@0.001-{end}"]
     kinds = ["drain"] * 6 + ["leave", "kill"]

@@ -22,6 +22,10 @@ WITNESS = "10.0.0.254"
 Settings = dict[str, Any]
 
 
+UPLINK = "eth9"  # carries neither VIPs nor gossip
+PROBED = ("main", "minor", "major")  # the names of the checks that run periodically
+
+
 def cluster(rng: random.Random, *, exclusive: bool, servers: int | None = None) -> Settings:
     """Return a random cluster configuration, often with non-default settings.
 
@@ -74,6 +78,17 @@ def share_lease(rng: random.Random, system: Settings) -> None:
         system["config"]["shared_lease"] = True
 
 
+def add_checks(rng: random.Random, system: dict[str, Any]) -> None:
+    """Replace a system's check by a mandatory one, two with penalties, and a link check."""
+    timing = {"interval": rng.choice([200, 500]), "timeout": 200, "fall": rng.choice([1, 2])}
+    main, minor, major = (
+        {"name": name, "tcp": f"127.0.0.1:{port}", **timing} for port, name in enumerate(PROBED, 80)
+    )
+    link = {"name": "uplink", "link": UPLINK, **rng.choice([{}, {"penalty": 10}])}
+    system["check"] = [main, minor | {"penalty": 10}, major | {"penalty": 20}, link]
+    system.setdefault("failback", rng.choice(["auto", "auto", "manual", {"after": 2000}]))
+
+
 def crowded(described: Mapping[str, Any]) -> Settings:
     """Return a copy of the configuration whose system has `CROWD` addresses."""
     config = copy.deepcopy(dict(described))
@@ -97,14 +112,14 @@ def _address(rng: random.Random, system: Settings, data: int, *, exclusive: bool
 
 
 def _exclusive(rng: random.Random, config: Settings, system: Settings, *, addresses: bool) -> None:
-    patience = rng.choice([500, 1000])
+    ping_timeout = rng.choice([500, 1000])
     system["exclusive"] = True
-    config["ping_timeout"] = patience
+    config["ping_timeout"] = ping_timeout
     if addresses:
         system["lease"] = rng.choice([4000, 4000, 5000])
         return
     timeout = rng.choice([300, 600])
-    shortest = patience + 2 * timeout
+    shortest = ping_timeout + 2 * timeout
     system["hook_timeout"] = timeout
     system["lease"] = rng.choice([shortest, shortest, shortest, 2 * shortest, 6000])
 

@@ -10,8 +10,16 @@ from typing import Any
 from flip.config.sections.points import id_of
 from flip.simulation.faults.notation import Span
 from flip.simulation.schedules.changing import changing
-from flip.simulation.schedules.claim_races import haste
-from flip.simulation.schedules.clusters import INTERFACE, cluster, crowded, share_lease
+from flip.simulation.schedules.claim_races import claim_race
+from flip.simulation.schedules.clusters import (
+    INTERFACE,
+    PROBED,
+    UPLINK,
+    add_checks,
+    cluster,
+    crowded,
+    share_lease,
+)
 from flip.simulation.schedules.lease_faults import (
     alone,
     blackout,
@@ -20,7 +28,6 @@ from flip.simulation.schedules.lease_faults import (
     slow_guards,
     stuck,
 )
-from flip.simulation.schedules.penalties import PROBED, UPLINK, add_checks
 from flip.simulation.schedules.schedule import Schedule
 
 SHORTEST, LONGEST = 3.0, 7.0  # seconds during which faults occur
@@ -28,9 +35,9 @@ FEWEST, MOST = 2, 9  # number of faults
 NEAR = 0.4  # seconds; faults that nearly coincide expose more bugs
 ORPHANS = 0.3  # share of kernel lease schedules: an owner fails and its lease expires
 STOPS = 0.04  # share of non-exclusive schedules: `down` fails during a graceful shutdown
-SOLITARY = 0.15  # share of `on_isolation` schedules: one node is isolated for a long time
+ISOLATIONS = 0.15  # share of `on_isolation` schedules: one node is isolated for a long time
 BLACKOUTS = 0.06  # share of non-siege schedules: a power failure, with one node slow to return
-HURRIES = 0.15  # share of non-exclusive schedules: a claim race
+CLAIM_RACES = 0.15  # share of non-exclusive schedules: a claim race
 SLOW_GUARDS = 0.3  # share of schedules with guards: some guards are starved of CPU
 CROWDS = 0.05  # share of address schedules: hundreds of addresses
 CHANGING = 1_000_000  # first seed with configuration changes; lower seeds are unaffected by them
@@ -120,7 +127,7 @@ def _generate(seed: int, servers: int | None) -> Schedule:
     if not exclusive and rng.random() < STOPS and _Draw.fail_hook in _kinds(config):
         end, stopping = stuck(rng, config)
         duration, faults = max(duration, end), [*faults[:2], *stopping]
-    if settings.get("on_isolation") == "release" and rng.random() < SOLITARY:
+    if settings.get("on_isolation") == "release" and rng.random() < ISOLATIONS:
         end, cut = alone(rng, config)
         duration, faults = max(duration, end), [*faults[:2], cut]
     if exclusive:
@@ -128,8 +135,8 @@ def _generate(seed: int, servers: int | None) -> Schedule:
     if rng.random() < BLACKOUTS:
         end, outage = blackout(rng, config)
         duration, faults = max(duration, end), [*faults[:2], *outage]
-    if not exclusive and rng.random() < HURRIES:
-        duration, faults = haste(rng, config)
+    if not exclusive and rng.random() < CLAIM_RACES:
+        duration, faults = claim_race(rng, config)
     return Schedule(config, seed, duration, tuple(sorted(faults, key=_begin)))
 
 

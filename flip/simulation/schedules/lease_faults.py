@@ -21,13 +21,13 @@ WAYS = ("cut", "freeze", "late", "stall", "heard")  # ways in which the owner fa
 WAYS_LONG = ("freeze", "freeze", "stall")  # the ways that use a long lease up to its end
 SLOW = (0.3, 8.0)  # seconds for which a guard is starved of CPU
 STOPPED = 13.0  # seconds by which a graceful shutdown with the default `hook_timeout` has given up
-SOLITUDE = (14.0, 18.0)  # seconds of isolation; enough to detect it with lengthened probes
+ISOLATION = (14.0, 18.0)  # seconds of isolation; enough to detect it with lengthened probes
 BOOTING = (0.2, 2.0)  # seconds without power for most nodes
 REPAIR = (8.0, 12.0)  # additional seconds for the last node, so that the others must take over
 LATENCIES = (300, 800, 1500)  # maximum latencies, in ms
 LATE = ("1000-1900", "1600-1900")  # latency ranges for delayed responses, in ms
 LAST_ANSWERS = 2.0  # seconds from the owner's last request until it has all responses
-PATIENCE = 4000  # `ping_timeout` in ms; with less, the owner would lose quorum and release
+LONG_TIMEOUT = 4000  # `ping_timeout` in ms; with less, the owner would lose quorum and release
 AGEING = 0.2  # share of the sieges with hooks in which responses are delayed
 LONG_LEASE = 6.0  # seconds; 5 % of a shorter lease is below the guard's resolution
 
@@ -37,8 +37,8 @@ def siege(rng: random.Random, config: dict[str, Any]) -> tuple[float, list[str]]
     settings = config["cluster"]["system"]["s"]
     ageing = "hook_timeout" in settings and rng.random() < AGEING
     if ageing:
-        config["ping_timeout"] = PATIENCE
-        settings["lease"] = PATIENCE + 2 * settings["hook_timeout"]
+        config["ping_timeout"] = LONG_TIMEOUT
+        settings["lease"] = LONG_TIMEOUT + 2 * settings["hook_timeout"]
     lease: float = settings["lease"] / 1000
     # New voters start in hold-down, and no data point has an owner until it ends.
     begin = kept(lease) + rng.uniform(*STARTING)
@@ -85,7 +85,7 @@ def stuck(rng: random.Random, config: dict[str, Any]) -> tuple[float, list[str]]
 def alone(rng: random.Random, config: dict[str, Any]) -> tuple[float, str]:
     """Return an end time and a partition long enough to trigger an `on_isolation` release."""
     begin = rng.uniform(2.0, 5.0)
-    end = round(begin + rng.uniform(*SOLITUDE), 2)
+    end = round(begin + rng.uniform(*ISOLATION), 2)
     return end, f"cut {rng.choice(list(config['servers']))}@{begin:.2f}-{end}"
 
 

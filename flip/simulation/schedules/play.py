@@ -82,7 +82,7 @@ def play(
     world = schedule.world()
     invariants, stops = Invariants(world), StopLimit(world)
     failures: list[Failure] = []
-    with overheard(failures):
+    with collecting_failures(failures):
         try:
             watch(world)
             world.state_hooks_flaky_until = schedule.duration
@@ -105,7 +105,7 @@ def play(
 
 
 @contextmanager
-def overheard(failures: list[Failure]) -> Iterator[None]:
+def collecting_failures(failures: list[Failure]) -> Iterator[None]:
     """Collect the exceptions that nodes log and survive; each one is a bug."""
 
     @provider(ILogObserver)

@@ -43,7 +43,7 @@ class Schedule:
         """Return the cluster, with no process started."""
         world = World(self.config, self.seed, self.files)
         if self.homes:
-            world.found(self.homes)
+            world.store_first_revision(self.homes)
         elif need_consensus(self.parsed):
             world.agree(self.config)
         return world
