@@ -337,7 +337,6 @@ MOVED = {
     "flip.membership.sweep": "flip.membership.triggered_probes",
     "flip.membership.touch": "flip.membership.quorum",
     "flip.membership.unplanned": "flip.membership.triggered_probes",
-    "flip.monitoring.check_status": "flip.monitoring.status_types",
     "flip.monitoring.startup": "flip.monitoring.systemd_reporter",
     "flip.notify": "flip.monitoring.notify",
     "flip.process.lines": "flip.process.output",

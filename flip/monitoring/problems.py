@@ -12,7 +12,8 @@ from typing import NamedTuple
 from flip.alarms import Alarm, AlarmCode, AlarmFields, Severity, with_remedy
 from flip.log import few
 from flip.membership.member import OPERATOR
-from flip.monitoring.status_types import NodeStatus, TroubleFields, checks_of, legacy_alarms, title
+from flip.monitoring.check_status import checks_of, title
+from flip.monitoring.status_types import NodeStatus, TroubleFields, legacy_alarms
 
 NAMED = 5  # data points or nodes that a message lists
 STARTING = 10.0  # seconds that a starting node is given to discover its peers

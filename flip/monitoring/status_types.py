@@ -277,19 +277,6 @@ class WhereAnswer(TypedDict):
     known: NotRequired[bool]  # the name is that of a server or system, which may have no matches
 
 
-def checks_of(system: SystemStatus) -> list[NamedCheck]:
-    """Return the health checks of a system; an older node reports at most one, without a name."""
-    if "checks" in system:
-        return system["checks"]
-    check = system["check"]
-    return [] if check is None else [{"name": "", "kind": "", "penalty": 0, **check}]
-
-
-def title(check: NamedCheck) -> str:
-    """Return the check as messages call it, without an article."""
-    return f'health check "{check["name"]}"' if check["name"] else "health check"
-
-
 def legacy_alarms(status: NodeStatus) -> Iterator[Alarm]:
     """Convert the alarms of a node that predates alarm codes."""
     for text in status["alarms"]:

@@ -1,6 +1,7 @@
 """Tests for `flip.config.changes.server_references`."""
 
 import json
+from importlib import import_module
 
 from hamcrest import assert_that, contains_string, empty, equal_to, is_not
 from twisted.trial.unittest import SynchronousTestCase
@@ -8,7 +9,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config.changes.server_references import restricted
 from flip.config.declarations import ID
 from flip.config.loading import assemble
-from flip.config.sections import per_server
 from flip.config.settings import schema
 
 IDS = ("alpha", "beta", "gamma")
@@ -84,5 +84,5 @@ class RestrictedTests(SynchronousTestCase):
 
     def test_released_restrict_order_still_drops_removed_servers(self):
         system = {"order": [*IDS]}
-        per_server.restrict_order(system, ("beta",))
+        import_module("flip.config.per_server").restrict_order(system, ("beta",))
         assert_that(system, equal_to({"order": ["beta"]}))

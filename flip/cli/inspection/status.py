@@ -16,7 +16,7 @@ from flip.cli.help_text import add_command
 from flip.cli.inspection import addresses, exclusive, ownership
 from flip.cli.page import Cell, Page, Row, lasted, listing, when
 from flip.errors import ControlUnavailable
-from flip.monitoring.status_types import checks_of, title
+from flip.monitoring.check_status import checks_of, title
 
 if TYPE_CHECKING:
     from flip.monitoring.status_types import NodeStatus

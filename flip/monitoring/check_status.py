@@ -1,0 +1,24 @@
+"""The health checks in a status document, whichever version of flip produced it.
+
+This is apart from `status_types`, so that ``flip --help`` need not import msgspec.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from flip.monitoring.status_types import NamedCheck, SystemStatus
+
+
+def checks_of(system: SystemStatus) -> list[NamedCheck]:
+    """Return the health checks of a system; an older node reports at most one, without a name."""
+    if "checks" in system:
+        return system["checks"]
+    check = system["check"]
+    return [] if check is None else [{"name": "", "kind": "", "penalty": 0, **check}]
+
+
+def title(check: NamedCheck) -> str:
+    """Return the check as messages call it, without an article."""
+    return f'health check "{check["name"]}"' if check["name"] else "health check"
