@@ -26,7 +26,7 @@ from flip.programs.runner import HookProcesses
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.file_watch import FileWatch
-from flip.reconfiguration.reload import Reload
+from flip.reconfiguration.reload import MissingPrograms, Reload
 from flip.wire.seal import Cipher, Ciphers
 
 if TYPE_CHECKING:
@@ -88,7 +88,8 @@ class ReconfigurableNode(Node):
         )
         former_keys = history.keys if history else lambda: succeed([])
         self.config_commands = ConfigCommands(self, reload, former_keys)
-        self.file_watch = FileWatch(self, reload, self.config_commands)
+        self.file_watch = FileWatch(self, reload, self.config_commands, env.reactor)
+        self._missing_programs = MissingPrograms(self, reload, env.reactor)
         super().__init__(
             loaded.config,
             env.reactor,
@@ -112,12 +113,14 @@ class ReconfigurableNode(Node):
     def startService(self) -> None:
         """Start the node, and then watch its file."""
         super().startService()
+        if self.parts.consensus is not None:
+            self._missing_programs.start()
         self.file_watch.start()
 
     def stopService(self) -> Deferred[None]:
         """Leave the cluster."""
         self.file_watch.stop()
-        return super().stopService().addCallback(lambda _: self._reload.stop())
+        return super().stopService().addCallback(lambda _: self._missing_programs.stop())
 
     def activate(self, loaded: ActiveConfig) -> None:
         """Switch to a configuration whose addresses are already bound."""

@@ -431,6 +431,7 @@ RENAMED = {
     "flip.checks.health.PATIENCE": "flip.checks.check.STUCK_AFTER",
     "flip.checks.health.UNKNOWN": "flip.adapters.eligibility.UNKNOWN",
     "flip.config.per_server.restrict_order": "flip.adapters.server_references.restrict_order",
+    "flip.consensus.applier.Configurable.unservable": "flip.adapters.reconfiguration.unservable",
     "flip.exclusive.timers.Timers": "NamedTimers",
     "flip.monitoring.address_status.kept": "address_states",
     "flip.monitoring.membership_log.MembershipLogger.switch": "flip.adapters.config_source.switch",
@@ -473,6 +474,14 @@ RENAMED = {
     "flip.reconciler.reconciler.Reconciler.difference": "config_mismatch",
     "flip.reconciler.reconciler.Reconciler.forsake": "force_release",
     "flip.reconciler.resource_table.PLACE": "flip.reconciler.acquisitions.PLACE",
+    "flip.reconfiguration.inspection.decisive_checks": (
+        "flip.adapters.reconfiguration.decisive_checks"
+    ),
+    "flip.reconfiguration.inspection.unusable_interfaces": (
+        "flip.adapters.reconfiguration.unusable_interfaces"
+    ),
+    "flip.reconfiguration.reload.Reload.elsewhere": "in_thread",
+    "flip.reconfiguration.reload.Reload.unservable": "flip.adapters.reconfiguration.unservable",
     "flip.reconfiguration.restart_command.RestartCommand": "flip.adapters.restart.RestartCommand",
     "flip.reconciler.situations.Situations.division": "placement",
     "flip.reconciler.system.SystemReconciler.division": "placement",
@@ -1296,6 +1305,12 @@ ARGUMENTS = {
     "flip.programs.call.failed": {"said": "last_line"},
     "flip.programs.output.HookOutput.__init__": {"say": "on_stdout", "complain": "on_stderr"},
     "flip.programs.output.Lines.__init__": {"say": "on_line"},
+    "flip.reconfiguration.config_commands.ConfigCommands.__init__": {"host": "reloader"},
+    "flip.reconfiguration.edits.FileEdits.__init__": {"node": "reloader"},
+    "flip.reconfiguration.edits.FileEdits.commit": {"overrule": "force"},
+    "flip.reconfiguration.edits.compare": {"page": "state"},
+    "flip.reconfiguration.edits.edited": {"overrule": "force"},
+    "flip.reconfiguration.reload.Reload.__init__": {"elsewhere": "in_thread"},
     "flip.simulation.daemon.SimulatedNode.__init__": {"life": "run"},
     "flip.simulation.observer.WorldObserver.standing_changed": {"standing": "state"},
     "flip.simulation.schedules.campaign.campaign": {"told": "report_progress"},
@@ -1321,6 +1336,9 @@ SIGNATURES: dict[str, str] = {
     "flip.holdings.child.Child.watch": "flip.adapters.programs.watch",
     "flip.membership.anti_entropy.AntiEntropy.__init__": "flip.adapters.anti_entropy.init",
     "flip.reconciler.system.SystemReconciler.__init__": "flip.adapters.reconciler.init_system",
+    "flip.reconfiguration.file_watch.FileWatch.__init__": (
+        "flip.adapters.reconfiguration.file_watch"
+    ),
 }
 # Released path, in a module that has moved, of a name that now means something else there: its
 # adapter. The released module is then a separate object, so that current code is not affected.

@@ -39,11 +39,8 @@ class Configurable(Protocol):
     async def examine(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why this host cannot run a revision."""
 
-    async def unservable(self, revision: Revision) -> tuple[Unservable, ...]:
-        """Return the systems and interfaces that this host could not serve under a revision."""
-
     async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
-        """Return the result of `unservable`, and the effect of a revision on this host."""
+        """Return what this host could not serve under a revision, and the effect on it."""
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters of exclusive systems must not change yet."""

@@ -13,7 +13,6 @@ from flip.config.resources import resources_by_system, sources
 from flip.reconciler.acquisitions import PLACE, outdated
 from flip.reconfiguration.effects import Proposal
 from flip.reconfiguration.inspection import interface_of
-from flip.reconfiguration.survey import can_answer
 from flip.wire.eligibility import (
     EligibilityState,
     eligibility_state,
@@ -119,3 +118,8 @@ def _with_reports(outlook: Outlook, system: System, reports: Sequence[Unservable
         elif system.provider is not None or not name:
             outlook = structs.replace(outlook, state=EligibilityState.UNFIT, reason=reason)
     return structs.replace(outlook, obstacles=tuple(obstacles))
+
+
+def can_answer(record: Record | None) -> bool:
+    """Return whether a member's version takes part in reviews; true if it is unknown."""
+    return record is None or record.revision > 0

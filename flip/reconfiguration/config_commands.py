@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
@@ -31,11 +31,14 @@ from flip.consensus.service import ConsensusService, complaints
 from flip.consensus.successors import with_file, with_revoked, without, without_old_key
 from flip.errors import BadRequest, CannotAgree, ConfigError
 from flip.log import few
-from flip.monitoring.parts import RunningNode
+from flip.membership.roster import Roster
+from flip.monitoring.parts import NodeParts, RunningNode
 from flip.reconfiguration import effects
+from flip.reconfiguration.assumptions import can_answer
 from flip.reconfiguration.prediction import predict
 from flip.reconfiguration.reload import Reload
-from flip.reconfiguration.survey import claims_of, records_of, survey
+from flip.wire.claims import Phase
+from flip.wire.messages import RESTART_GRACE, ConsensusResponse, Record, Status
 
 IN_FORCE, NOT_ASKED, OVERTAKEN = "in force", "not asked", "overtaken"
 ATTEMPTS = 10  # while concurrent changes keep invalidating the review
@@ -48,6 +51,10 @@ REVOKED = (
 
 Answer = dict[str, Any]
 Target = Callable[[Values], Values]  # from the committed file to the desired one; may block
+
+
+SURVEY_LIMIT = RESTART_GRACE + 2.0  # seconds within which a silent peer returns or is voted down
+SURVEY_PAUSE = 0.25  # seconds between requests to it
 
 
 class Review(NamedTuple):
@@ -70,11 +77,11 @@ class ConfigCommands:
     def __init__(
         self,
         running: RunningNode,
-        host: Reload,
+        reloader: Reload,
         former_keys: Callable[[], Deferred[list[str]]] = lambda: succeed([]),
     ) -> None:
         self._node = running
-        self._host = host
+        self._reloader = reloader
         self._former_keys = former_keys
 
     @property
@@ -100,7 +107,7 @@ class ConfigCommands:
         if not isinstance(file, dict):
             raise BadRequest("'file' must be an object that contains the configuration.")
         dry, force = (request.get(name) is True for name in ("dry", "force"))
-        own = self._host.loaded.file
+        own = self._reloader.loaded.file
         ignored = [
             name
             for name in OWN
@@ -121,7 +128,7 @@ class ConfigCommands:
         consensus = self.consensus
         for _ in range(ATTEMPTS):
             now = self._predecessor()
-            file, unchanged = await self._host.elsewhere(self._resolve, target, now)
+            file, unchanged = await self._reloader.in_thread(self._resolve, target, now)
             answer: Answer = {"changes": [], "doubts": [], "moves": [], "seen": now.files[-1]}
             answer |= {"releases": [], "uncertain": [], "revision": consensus.number}
             if unchanged:
@@ -160,7 +167,7 @@ class ConfigCommands:
             return file, True
         check_size(encode(file))
         try:
-            configure(self._host.host, file)
+            configure(self._reloader.host, file)
         except ConfigError as error:
             raise ConfigError(NEW_FILE, error.problems) from None
         check_whole(file)
@@ -174,32 +181,32 @@ class ConfigCommands:
         """
         consensus, parts = self.consensus, self._node.parts
         now = with_revoked(now or self._predecessor(), await self._former_keys())
-        wanted = await self._host.elsewhere(with_file, now, encode(now), file)
+        wanted = await self._reloader.in_thread(with_file, now, encode(now), file)
         if not {*wanted.keys}.isdisjoint(now.revoked):
             raise CannotAgree(REVOKED)
         before = parts.config
         try:
-            after = await self._host.view(wanted)
-            final = await self._host.view(_completed(wanted))
+            after = await self._reloader.view(wanted)
+            final = await self._reloader.view(_completed(wanted))
         except ConfigError as error:
             raise ConfigError(NEW_FILE, error.problems) from None
         # Nodes that are lost permanently neither vote nor grant leases any more.
         find_obstacles = own_obstacles if consensus.majority_lost else obstacles
         if problems := tuple(one.problem for one in find_obstacles(before, after)):
             raise ConfigError(NEW_FILE, problems)
-        answers = await survey(parts, consensus, wanted)
+        answers = await _survey(parts, consensus, wanted)
         roster, current = parts.membership.roster, [id for id in answers if answers[id].running]
         if unsupported := [*older_nodes.refusals(roster, now.file, file, current)]:
             raise ConfigError(NEW_FILE, tuple(one.problem for one in unsupported))
         present = [*filter(consensus.acceptor_set.present, wanted.members)]
         departed = None
         if wanted.leaving and 2 * len({*present} & {*wanted.wanted}) > len(wanted.wanted):
-            departed = await self._host.view(await self._host.elsewhere(_departed, wanted))
-        held, records = claims_of(roster, present), records_of(roster, present)
+            departed = await self._reloader.view(await self._reloader.in_thread(_departed, wanted))
+        held, records = _claims_of(roster, present), _records_of(roster, present)
         change = effects.Proposal(before, after, final, held, present, answers, records, departed)
-        prediction = await self._host.elsewhere(predict, change)
+        prediction = await self._reloader.in_thread(predict, change)
         vanished = roster.absent - roster.left - roster.confirmed
-        doubled = await self._host.elsewhere(_double_owners, change, vanished)
+        doubled = await self._reloader.in_thread(_double_owners, change, vanished)
         outages = [*prediction.outages, *doubled]
         # Before the first revision, an older node objects to any file but its own.
         considered = [id for id, one in answers.items() if one.running or consensus.number]
@@ -348,15 +355,56 @@ def _completed(revision: Revision) -> Revision:
 
 def _settings(before: Config, after: Config, wanted: Revision) -> list[str]:
     """List the changes, except for those of leaving servers, which `_servers` describes."""
-    theirs = tuple(f"servers.{id}." for id in wanted.leaving)
-    return [change for change in changes(before, after) if not change.startswith(theirs)]
+    leaving = tuple(f"servers.{id}." for id in wanted.leaving)
+    return [change for change in changes(before, after) if not change.startswith(leaving)]
 
 
 def _servers(now: Revision, wanted: Revision) -> list[str]:
     joining = [id for id in wanted.wanted if id not in now.members]
-    uninvited = [id for id in now.wanted if id not in now.members and id not in wanted.wanted]
+    no_longer_invited = [
+        id for id in now.wanted if id not in now.members and id not in wanted.wanted
+    ]
     return [
         *(f"servers: {id} joins when it starts" for id in joining),
-        *(f"servers: {id} is no longer invited" for id in uninvited),
+        *(f"servers: {id} is no longer invited" for id in no_longer_invited),
         *(f"servers: {id} releases its data points, then leaves" for id in wanted.leaving),
     ]
+
+
+async def _survey(
+    parts: NodeParts, consensus: ConsensusService, revision: Revision
+) -> dict[str, ConsensusResponse]:
+    """Have the present members examine a revision, waiting for any that is restarting or dying."""
+    clock, roster = parts.clock, parts.membership.roster
+    deadline = clock.seconds() + SURVEY_LIMIT
+    answers = await consensus.examine(revision)
+    while True:
+        awaited = [id for id in revision.members if id not in answers and _is_awaited(roster, id)]
+        if not awaited or clock.seconds() >= deadline:
+            return answers
+        await deferLater(clock, SURVEY_PAUSE)
+        # The earlier answers are outdated once a peer has returned, or its resources have moved.
+        if await consensus.poll(awaited) or not all(_is_awaited(roster, id) for id in awaited):
+            answers = await consensus.examine(revision)
+
+
+def _is_awaited(roster: Roster, id: str) -> bool:
+    if id not in roster or not roster.present(id):
+        return False
+    record = roster[id].record
+    return record is None or (can_answer(record) and record.status != Status.LEAVING)
+
+
+def _records_of(roster: Roster, ids: Iterable[str]) -> dict[str, Record]:
+    """Return the known records of some members."""
+    return {id: record for id in ids if (record := roster[id].record) is not None}
+
+
+def _claims_of(roster: Roster, ids: Iterable[str]) -> dict[tuple[str, str], dict[str, Phase]]:
+    """Return the claims of some members, by system and data point."""
+    found: dict[tuple[str, str], dict[str, Phase]] = {}
+    for id in ids:
+        for name, phases in (roster[id].claims or {}).items():
+            for datum, phase in phases.items():
+                found.setdefault((name, datum), {})[id] = phase
+    return found

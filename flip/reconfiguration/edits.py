@@ -53,8 +53,8 @@ _log = Logger()
 class FileEdits:
     """Commits the edits in a node's file."""
 
-    def __init__(self, node: Reload, config_commands: ConfigCommands) -> None:
-        self._node = node
+    def __init__(self, reloader: Reload, config_commands: ConfigCommands) -> None:
+        self._reloader = reloader
         self._config_commands = config_commands
 
     @property
@@ -67,17 +67,17 @@ class FileEdits:
         :returns: the lines of a report.
         :raises FlipError: it is not in effect. Nothing has changed, except with `PartlyReloaded`.
         """
-        node, consensus, wanted = self._node, self._consensus, shared(file)
-        await self._refuse_undone(shared(node.loaded.file), wanted)
-        with node.staging(file):
-            if problems := [*own_obstacles(node.loaded.config, await node.parse(file))]:
-                raise ConfigError(node.host.path, tuple(one.problem for one in problems))
+        reloader, consensus, wanted = self._reloader, self._consensus, shared(file)
+        await self._refuse_undone(shared(reloader.loaded.file), wanted)
+        with reloader.staging(file):
+            if problems := [*own_obstacles(reloader.loaded.config, await reloader.parse(file))]:
+                raise ConfigError(reloader.host.path, tuple(one.problem for one in problems))
             try:
                 report = await self.commit(wanted)
             except NoFirstRevision as error:
                 return await self._reload_locally(file, error)
             try:
-                local = await node.take(file)
+                local = await reloader.take(file)
             except FlipError as error:
                 if report:
                     raise PartlyReloaded(str(error)) from error
@@ -91,50 +91,50 @@ class FileEdits:
 
         The base follows a file whose edits a peer has committed, so it no longer shows them.
         """
-        consensus, elsewhere = self._consensus, self._node.elsewhere
-        if consensus.number and await elsewhere(_undone, loaded, wanted, consensus.state):
+        consensus, in_thread = self._consensus, self._reloader.in_thread
+        if consensus.number and await in_thread(_undone, loaded, wanted, consensus.state):
             await consensus.confirm()  # a later revision may have made the edit again
-            if conflicts := await elsewhere(_undone, loaded, wanted, consensus.state):
+            if conflicts := await in_thread(_undone, loaded, wanted, consensus.state):
                 raise _conflict(conflicts)
 
-    async def commit(self, wanted: Values, *, overrule: bool = False) -> list[str]:
+    async def commit(self, wanted: Values, *, force: bool = False) -> list[str]:
         """Commit the edits in a file's cluster-wide settings, and make these the base.
 
-        :param overrule: let the edits win conflicts, except those that the cluster has undone.
+        :param force: let the edits win conflicts, except those that the cluster has undone.
         :returns: the lines of a report; none if the file has no edits.
         :raises FlipError: they were not committed.
         """
         consensus = self._consensus
-        if "cluster" not in self._node.shared:
+        if "cluster" not in self._reloader.shared:
             return []  # a node that is still joining has nothing to change but its own file
-        if await self._node.elsewhere(_is_unedited, consensus.base, wanted):
+        if await self._reloader.in_thread(_is_unedited, consensus.base, wanted):
             return []
         if not consensus.number:
             await consensus.confirm()  # a node that has lost its state learns the revision here
         try:
-            answer = await self._submit(wanted, overrule)
+            answer = await self._submit(wanted, force)
         except EditConflict:
             number = consensus.number  # the conflict may be with an outdated revision
             await consensus.confirm()
             if consensus.number == number:
                 raise
-            answer = await self._submit(wanted, overrule)
+            answer = await self._submit(wanted, force)
         _check(answer)
         await consensus.accept(wanted)
         for change in answer["changes"]:
             _log.info("committed from this node's file: {change}", change=change)
         done = "already committed" if answer["outcome"] == IN_FORCE else "committed for all nodes"
-        warnings = [f"warning: {doubt}" for doubt in answer["doubts"]]
+        warnings = [f"warning: {warning}" for warning in answer["doubts"]]
         releases = release_lines(answer["releases"])
         return [*answer["changes"], *warnings, *releases, f"{done}: revision {answer['revision']}"]
 
-    async def _submit(self, wanted: Values, overrule: bool) -> Answer:
+    async def _submit(self, wanted: Values, force: bool) -> Answer:
         def target(committed: Values) -> Values:
             # The base is looked up late, because learning a revision can invalidate it.
-            page = self._consensus.state
-            result = edited(base_of(page), wanted, committed, overrule, withdrawn_since_base(page))
+            state = self._consensus.state
+            result = edited(base_of(state), wanted, committed, force, withdrawn_since_base(state))
             if result is not wanted and result is not committed:
-                _check_combination(self._node.host, result)
+                _check_combination(self._reloader.host, result)
             return result
 
         return await self._config_commands.submit(target)
@@ -153,15 +153,17 @@ class FileEdits:
 
     async def _reload_locally(self, file: Values, why: NoFirstRevision) -> list[str]:
         await self.review_local(shared(file))
-        precedence = self._node.precedence_for(file)
-        changes = await self._node.take(file, precedence=precedence)
+        precedence = self._reloader.precedence_for(file)
+        changes = await self._reloader.take(file, precedence=precedence)
         if self._consensus.number:
             raise CannotAgree("The first revision was committed in the meantime; reload again.")
         await self._consensus.accept(shared(file), precedence)
-        config = self._node.loaded.config
+        config = self._reloader.loaded.config
         servers = [id for id in config.servers if id != config.id]
         answers = await self._consensus.poll(filter(self._consensus.acceptor_set.present, servers))
-        if all(id in answers and answers[id].running == self._node.fingerprint for id in servers):
+        if all(
+            id in answers and answers[id].running == self._reloader.fingerprint for id in servers
+        ):
             return [*changes, "applied; all nodes run this file now"]
         _log.warn("the file was applied to this node only: {why}", why=why.details)
         return [*changes, f"applied to this node only; reload the other nodes as well. {why}"]
@@ -181,11 +183,11 @@ class Comparison(NamedTuple):
     is_earlier: bool
 
 
-def compare(file: Values, page: AcceptorState) -> Comparison:
+def compare(file: Values, state: AcceptorState) -> Comparison:
     """Compare the cluster-wide settings of a valid file with a node's state; may block."""
-    base, revision = base_of(page), decode(page.document)
+    base, revision = base_of(state), decode(state.document)
     try:
-        merged = edited(base, file, revision.file, withdrawn=withdrawn_since_base(page))
+        merged = edited(base, file, revision.file, withdrawn=withdrawn_since_base(state))
         outstanding = differences(revision.file, merged)
     except EditConflict as conflict:
         outstanding = [*conflict.places]
@@ -202,7 +204,7 @@ def edited(
     base: Values | None,
     wanted: Values,
     committed: Values,
-    overrule: bool = False,
+    force: bool = False,
     withdrawn: Mapping[str, int] = MappingProxyType({}),
 ) -> Values:
     """Return the committed settings with the edits between `base` and `wanted`.
@@ -218,7 +220,7 @@ def edited(
                 restricted(one, one["servers"].keys() - removed) for one in (base, theirs)
             )
         merged = merge(base, wanted, theirs)
-        conflicts = () if overrule else merged.conflicts
+        conflicts = () if force else merged.conflicts
         if withdrawn and not conflicts and merged.file is not theirs:
             conflicts = tuple(restored(merged.file, theirs, withdrawn))
         if conflicts:
@@ -232,16 +234,16 @@ def edited(
     raise EditConflict("\n".join((unknown, *lines, RESOLVE)), tuple(found))
 
 
-def _undone(loaded: Values, wanted: Values, page: AcceptorState) -> tuple[MergeConflict, ...]:
+def _undone(loaded: Values, wanted: Values, state: AcceptorState) -> tuple[MergeConflict, ...]:
     """Return the edits since `loaded` that the base has absorbed and the cluster has given up."""
-    base, withdrawn = base_of(page), withdrawn_since_base(page)
-    if page.reloaded:  # a restart has perhaps loaded the file since
-        loaded = msgspec.json.decode(page.reloaded, type=dict)
+    base, withdrawn = base_of(state), withdrawn_since_base(state)
+    if state.reloaded:  # a restart has perhaps loaded the file since
+        loaded = msgspec.json.decode(state.reloaded, type=dict)
     if base is None or not withdrawn or not all("cluster" in one for one in (loaded, base, wanted)):
         return ()
     if equivalent(loaded, base):
         return ()
-    committed = decode(page.document).file
+    committed = decode(state.document).file
     return tuple(restored(merge(loaded, wanted, committed).file, committed, withdrawn))
 
 

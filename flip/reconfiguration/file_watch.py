@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from twisted.internet.defer import Deferred, DeferredLock
-from twisted.internet.interfaces import IDelayedCall
+from twisted.internet.interfaces import IReactorTime
 
 from flip.alarms import AlarmCode
 from flip.consensus import older_nodes
@@ -17,6 +17,7 @@ from flip.monitoring.parts import RunningNode
 from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.edits import Comparison, FileEdits, compare
 from flip.reconfiguration.reload import Reload
+from flip.timers import Timers
 
 PAUSE = 1.0  # seconds between checks while a requested file is not in effect
 SLOW_PAUSE = 3.0  # while the file merely differs from the committed configuration
@@ -33,22 +34,27 @@ class FileWatch:
     own unless every node was restarted with it.
     """
 
-    def __init__(self, running: RunningNode, node: Reload, config_commands: ConfigCommands) -> None:
+    def __init__(
+        self,
+        running: RunningNode,
+        reloader: Reload,
+        config_commands: ConfigCommands,
+        clock: IReactorTime,
+    ) -> None:
         self._node = running
-        self._reloader = node
+        self._reloader = reloader
         self._config_commands = config_commands
-        self._edits = FileEdits(node, config_commands)
+        self._edits = FileEdits(reloader, config_commands)
         self._lock = DeferredLock()
-        self._timer: IDelayedCall | None = None
-        self._stopped = False
+        self._timers = Timers(clock)
         self._requested = False  # a start or reload has asked for a file that is not in effect
         self._reason = ""  # why the last attempt failed
         self._retry_at = 0.0
         self._compared: tuple[object, Comparison] | None = None
         self._replaced = ""  # the fingerprint of the file before a local reload
         self._unreloaded: list[str] = []  # the peers that may still run that file
-        self._laggard: str | None = None  # the last peer that had not restarted with the file
-        node.on_followed(lambda: self._schedule(0))
+        self._last_outdated: str | None = None  # the last peer that had not restarted with the file
+        reloader.on_followed(lambda: self._schedule(0))
 
     @property
     def _consensus(self) -> ConsensusService:
@@ -81,16 +87,14 @@ class FileWatch:
 
     def stop(self) -> None:
         """Stop watching the file."""
-        self._stopped = True
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        self._timers.stop()
 
     def reload(self) -> Deferred[list[str]]:
         """Reload the file; fires with the lines of a report.
 
         :raises FlipError: the file is not in effect.
         """
-        return self._lock.run(lambda: Deferred.fromCoroutine(self._reload()))
+        return self._lock.run(self._reload)
 
     async def _reload(self) -> list[str]:
         if self._node.parts.consensus is None:
@@ -114,19 +118,15 @@ class FileWatch:
         return [*report, behind] if behind else report
 
     def _schedule(self, delay: float) -> None:
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
-        if not self._stopped:
-            self._timer = self._node.parts.clock.callLater(delay, self._start_check)
+        self._timers.start(delay, self._start_check)
 
     def _start_check(self) -> None:
-        checking = self._lock.run(lambda: Deferred.fromCoroutine(self._check_file()))
-        checking.addErrback(
+        self._lock.run(self._check_file).addErrback(
             lambda failure: _log.failure("cannot check the configuration file", failure)
         )
 
     async def _check_file(self) -> None:
-        if self._stopped:
+        if self._timers.stopped:
             return
         try:
             if self._consensus.number:
@@ -137,8 +137,8 @@ class FileWatch:
             again = True
             if self._requested:
                 self._alarm(f"cannot be used: {few(error.problems, LISTED)}")
-        if again and not (self._timer is not None and self._timer.active()):
-            self._schedule(PAUSE if self._requested else SLOW_PAUSE)
+        if again:
+            self._timers.ensure(PAUSE if self._requested else SLOW_PAUSE, self._start_check)
 
     async def _compare_with_revision(self) -> bool:
         """Advance the base if the file's edits are committed; return whether to check again."""
@@ -171,18 +171,18 @@ class FileWatch:
 
     async def _compare(self, file: Values) -> Comparison:
         """Compare a file with the base and the revision, unless none of them has changed."""
-        page = self._consensus.state
-        inputs = file, page.base, page.document
+        state = self._consensus.state
+        inputs = file, state.base, state.document
         if self._compared is None or self._compared[0] != inputs:
-            self._compared = inputs, await self._reloader.elsewhere(compare, shared(file), page)
+            self._compared = inputs, await self._reloader.in_thread(compare, shared(file), state)
         return self._compared[1]
 
     async def _compare_with_peers(self) -> bool:
         """Before the first revision, compare with the peers; return whether to check again."""
-        node = self._reloader
-        if node.pending:
+        reloader = self._reloader
+        if reloader.pending:
             await self._resolve_restart()
-        elif self._requested and await node.read() != node.loaded.file:
+        elif self._requested and await reloader.read() != reloader.loaded.file:
             self._alarm("was not reloaded")
         else:
             self._settle()
@@ -196,14 +196,14 @@ class FileWatch:
 
     async def _resolve_restart(self) -> None:
         """Apply the startup file, unless a peer that lacks it still runs the previous one."""
-        node, roster = self._reloader, self._node.parts.membership.roster
+        reloader, roster = self._reloader, self._node.parts.membership.roster
         peers = roster.others
         answers = await self._consensus.poll(filter(self._consensus.acceptor_set.present, peers))
         if self._consensus.number:
             return
-        others = {id: one for id, one in answers.items() if one.pending != node.pending}
-        waiting = [id for id, one in others.items() if one.running == node.fingerprint]
-        unseen = older_nodes.unseen(roster, node.shared, node.loaded.file)
+        others = {id: one for id, one in answers.items() if one.pending != reloader.pending}
+        waiting = [id for id, one in others.items() if one.running == reloader.fingerprint]
+        unseen = older_nodes.unseen(roster, reloader.shared, reloader.loaded.file)
         unknown = [
             id
             for id in unseen
@@ -217,7 +217,7 @@ class FileWatch:
             self._alarm("has edits that are not committed")
         else:
             together = not others and len(answers) == len(peers)
-            await self._attempt(shared(node.loaded.file), locally=not together)
+            await self._attempt(shared(reloader.loaded.file), locally=not together)
 
     def _is_due(self) -> bool:
         now = self._node.parts.clock.seconds()
@@ -233,20 +233,20 @@ class FileWatch:
         if len(members) < majority(len(revision.members)):
             return False
         # Ask one at a time, starting with the last that disagreed: one request is usually enough.
-        for id in sorted(members, key=lambda id: id != self._laggard):
+        for id in sorted(members, key=lambda id: id != self._last_outdated):
             answers = await consensus.poll([id] if consensus.acceptor_set.present(id) else [])
             if id not in answers or answers[id].pending != self._reloader.pending:
-                self._laggard = id
+                self._last_outdated = id
                 return False
         return True
 
     async def _attempt(self, file: Values, *, locally: bool = False) -> None:
         """Commit the startup file, or apply it locally if no first revision is possible."""
-        node, consensus = self._reloader, self._consensus
+        reloader, consensus = self._reloader, self._consensus
         try:
             if not locally:
                 try:
-                    await self._edits.commit(file, overrule=True)
+                    await self._edits.commit(file, force=True)
                 except (NoFirstRevision, NoMajority, ConfigError):
                     if consensus.number:
                         raise
@@ -255,7 +255,7 @@ class FileWatch:
                 parts = self._node.parts
                 if parts.membership.has_quorum or parts.reconciler.ownership.held:
                     await self._edits.review_local(file)
-                await node.take(node.loaded.file, restarting=True)
+                await reloader.take(reloader.loaded.file, restarting=True)
                 if consensus.number:  # a revision arrived meanwhile, and takes precedence
                     return
                 await consensus.accept(file)

@@ -25,7 +25,6 @@ from flip.reconfiguration.inspection import (
     DOWN,
     MISSING,
     InterfaceFault,
-    decisive_checks,
     detected_systems,
     interface_faults,
     untried_checks,
@@ -61,20 +60,20 @@ class Findings(NamedTuple):
 async def foresee(
     parts: NodeParts,
     host: HostAccess,
-    elsewhere: Callable[..., Deferred[Any]],
+    in_thread: Callable[..., Deferred[Any]],
     loaded: ActiveConfig,
     prober: Prober | None,
 ) -> tuple[tuple[Unservable, ...], Forecast]:
     """Return what a host could not serve under a configuration, and its whole forecast.
 
-    :param elsewhere: runs a function in a thread.
+    :param in_thread: runs a function in a thread.
     :param prober: makes the health checks of the new configuration.
     """
     before, after = parts.config, loaded.config
-    found: Findings = await elsewhere(_inspect, host, before, after)
+    found: Findings = await in_thread(_inspect, host, before, after)
     failed = await _failing_checks(parts, after, found, prober)
     unservable = [Unservable(*one[:3]) for one in found.faults]
-    for name in decisive_checks(before, after):
+    for name in after.me.systems:
         decisive = [
             one for one in untried_checks(before, after.systems[name]) if (name, one) in failed
         ]
@@ -196,11 +195,11 @@ class _Forecaster:
         failback = self._reconciler.failback
         drained = failback.drains.foresee(self._systems)
         undrained = failback.drains.escapes(self._systems)
-        hindered = set(filter(self._stays_hindered, health))
+        excluded = set(filter(self._stays_excluded, health))
         incumbents = failback.foresee(
             self._systems,
             {
-                name: (state, penalty + SETTING_PENALTY * (name in hindered))
+                name: (state, penalty + SETTING_PENALTY * (name in excluded))
                 for name, (state, penalty, _) in health.items()
             },
         )
@@ -209,8 +208,8 @@ class _Forecaster:
             system = self._systems[name]
             own = max(state, EligibilityState.DRAINED) if name in drained else state
             outlooks[name] = Outlook(
-                max(own, ExclusionCause.SETTING.advertised) if name in hindered else own,
-                penalty + setting_penalty(own) * (name in hindered),
+                max(own, ExclusionCause.SETTING.advertised) if name in excluded else own,
+                penalty + setting_penalty(own) * (name in excluded),
                 reason,
                 tuple(sorted(incumbents[name])),
                 (*self._interface_obstacles(name), *self._hook_obstacles(system)),
@@ -224,7 +223,7 @@ class _Forecaster:
         stuck = tuple(filter(self._is_stuck, self._reconciler.systems))
         return Forecast(outlooks, self._found.outdated, dormant, stuck, self._found.subnets)
 
-    def _stays_hindered(self, name: str) -> bool:
+    def _stays_excluded(self, name: str) -> bool:
         """Return whether the host setting that excludes this node still matters afterwards."""
         now = self._reconciler.eligibility.exclusions.get(Exclusion(name, ExclusionCause.SETTING))
         return any((one.system, one.reason) == (name, now) for one in self._found.faults)

@@ -17,7 +17,6 @@ from flip.consensus.host import HostAccess
 from flip.errors import HookFailed
 from flip.kernel.interface import AddAddress
 from flip.reconciler.acquisitions import as_json
-from flip.wire.messages import Unservable
 
 ADDRESS_HOOK = "ip_up"
 UNDETECTED = "/"  # stands for an interface that is not known; no real one has this name
@@ -97,11 +96,6 @@ class InterfaceFault(NamedTuple):
     excludes: bool = False
 
 
-def unusable_interfaces(host: HostAccess, before: Config, after: Config) -> list[Unservable]:
-    """Return the data points that depend on an interface which is missing or unusable."""
-    return [Unservable(*one[:3]) for one in interface_faults(host, before, after)]
-
-
 def interface_faults(host: HostAccess, before: Config, after: Config) -> list[InterfaceFault]:
     """Return the problems that this node's systems in `after` have with the host's interfaces."""
     links = host.interfaces() if after.me.systems else None
@@ -130,28 +124,28 @@ def rejections(
     host: HostAccess, before: Config, after: Config, systems: Iterable[System]
 ) -> Iterator[InterfaceFault]:
     """Yield the data points with an address that the kernel would reject, or not answer for."""
-    puts = [(system.name, *one) for system in systems for one in _puts(system)]
-    if not puts:
+    additions = [(system.name, *one) for system in systems for one in _additions(system)]
+    if not additions:
         return
     former = (before.systems[name] for name in before.me.systems)
-    ours = {put.address.ip for system in former for _, put in _puts(system)}
-    reasons = host.obstacles([put for _, _, put in puts], ours)
-    alike: dict[tuple[str, str, str], dict[str, None]] = {}
-    for name, datum, put in puts:
-        if reason := reasons.get(put.address):
+    ours = {addition.address.ip for system in former for _, addition in _additions(system)}
+    reasons = host.obstacles([addition for _, _, addition in additions], ours)
+    grouped: dict[tuple[str, str, str], dict[str, None]] = {}
+    for name, datum, addition in additions:
+        if reason := reasons.get(addition.address):
             interface = interface_of(after.systems[name].points[datum].config)
-            alike.setdefault((name, interface, reason), {})[datum] = None
-    yield from (InterfaceFault(*key, tuple(data), fails=True) for key, data in alike.items())
+            grouped.setdefault((name, interface, reason), {})[datum] = None
+    yield from (InterfaceFault(*key, tuple(data), fails=True) for key, data in grouped.items())
 
 
-def _puts(system: System) -> Iterator[tuple[str, AddAddress]]:
+def _additions(system: System) -> Iterator[tuple[str, AddAddress]]:
     """Yield the addresses that a system adds, each with its data point."""
     for point in system.points.values() if sets_addresses(system) else ():
         config = {**point.config, "interface": interface_of(point.config) or UNDETECTED}
         config |= {} if system.provider else {"virtual_mac": False}
         with suppress(HookFailed):  # the data of the bundled hook are not validated
-            puts = assignment(point.members, as_json(config)).additions(None, None, None)
-            yield from ((point.id, put) for put in puts)
+            additions = assignment(point.members, as_json(config)).additions(None, None, None)
+            yield from ((point.id, addition) for addition in additions)
 
 
 def _link_faults(
@@ -204,11 +198,6 @@ def interfaces_of(system: System) -> list[str]:
     """Return the interfaces in the `config` of a system and of its data points."""
     configs = (system.config, *(point.config for point in system.special.values()))
     return sorted(filter(None, {*map(interface_of, configs)}))
-
-
-def decisive_checks(before: Config, after: Config) -> list[str]:
-    """Return the systems whose data points depend on a health check that has not passed yet."""
-    return [name for name in after.me.systems if untried_checks(before, after.systems[name])]
 
 
 def untried_checks(before: Config, system: System) -> list[Check]:

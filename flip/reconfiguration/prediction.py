@@ -1,7 +1,8 @@
 """Predicts the moves, releases and outages that a change causes in the cluster; pure.
 
-Each host forecasts its own situation (`forecast.py`). `fates.py` applies the reconciler's placement
-to these answers, and this module compares the result with the present owners.
+Each host forecasts its own situation (`forecast.py`). `predicted_placement.py` applies the
+reconciler's placement to these answers, and this module compares the result with the present
+owners.
 """
 
 from __future__ import annotations
@@ -18,8 +19,12 @@ from flip.log import few
 from flip.reconciler.acquisitions import outdated
 from flip.reconfiguration.assumptions import forecast_of
 from flip.reconfiguration.effects import LISTED, Proposal, missing_voters, untested
-from flip.reconfiguration.fates import Fate, fate_of, slow_hooks
 from flip.reconfiguration.inspection import sets_addresses
+from flip.reconfiguration.predicted_placement import (
+    PredictedPlacement,
+    predict_placement,
+    slow_hooks,
+)
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.forecast import Forecast
@@ -61,56 +66,58 @@ class Prediction(NamedTuple):
 def predict(change: Proposal) -> Prediction:
     """Return the effects of a change."""
     forecasts = {id: forecast_of(change, id) for id in change.present}
-    fates = {name: fate_of(change, forecasts, name) for name in change.final.systems}
+    placements = {name: predict_placement(change, forecasts, name) for name in change.final.systems}
     before: Plan = {name: {} for name in change.before.systems}
     for name, system in change.before.systems.items():
         for datum in system.data:
             for id in change.holders(name, datum):
                 before[name].setdefault(id, []).append(datum)
-    after = {name: fate.division for name, fate in fates.items()}
-    releases = [*_releases(change, forecasts, fates, before)]
+    after = {name: placement.by_owner for name, placement in placements.items()}
+    releases = [*_releases(change, forecasts, placements, before)]
     return Prediction(
         moves(before, after),
         releases,
-        [*_outages(change, forecasts, fates)],
+        [*_outages(change, forecasts, placements)],
         [*_warnings(change, forecasts), *_stuck_releases(forecasts, releases)],
-        [name for name, fate in fates.items() if not fate.certain],
+        [name for name, placement in placements.items() if not placement.certain],
     )
 
 
 def _releases(
-    change: Proposal, forecasts: Forecasts, fates: Mapping[str, Fate], held: Plan
+    change: Proposal, forecasts: Forecasts, placements: Mapping[str, PredictedPlacement], held: Plan
 ) -> Iterator[PredictedRelease]:
-    owners = cache(partial(_owners_by_resource, change, fates))
-    for name, division in held.items():
-        fate, points = fates.get(name), change.before.systems[name].points
-        for id, data in division.items():
+    owners = cache(partial(_owners_by_resource, change, placements))
+    for name, by_owner in held.items():
+        placement, points = placements.get(name), change.before.systems[name].points
+        for id, data in by_owner.items():
             replaced = {*forecasts[id].outdated.get(name, ())}
             for datum in data:
-                if datum in replaced or fate is None:
+                if datum in replaced or placement is None:
                     certain = True
-                elif id not in fate.owners.get(datum, ()):
-                    certain = fate.certain
-                elif (datum, id) in fate.detours:
+                elif id not in placement.owners.get(datum, ()):
+                    certain = placement.certain
+                elif (datum, id) in placement.transient_moves:
                     certain = False
                 else:
                     continue
                 members, config = points[datum].members, points[datum].config
                 resources = [linked_resource(member, config) for member in members]
                 yield PredictedRelease(
-                    name, datum, members, id, _sequel(id, resources, owners), certain
+                    name, datum, members, id, _outcome(id, resources, owners), certain
                 )
 
 
-def _owners_by_resource(change: Proposal, fates: Mapping[str, Fate]) -> dict[str, set[str]]:
+def _owners_by_resource(
+    change: Proposal, placements: Mapping[str, PredictedPlacement]
+) -> dict[str, set[str]]:
     found: dict[str, set[str]] = {}
     for name, system in change.final.systems.items():
         for one in linked_slots(system):
-            found.setdefault(one.resource, set()).update(fates[name].serving(one.datum))
+            found.setdefault(one.resource, set()).update(placements[name].serving(one.datum))
     return found
 
 
-def _sequel(id: str, resources: list[str], owners: Callable[[], Mapping[str, set[str]]]) -> str:
+def _outcome(id: str, resources: list[str], owners: Callable[[], Mapping[str, set[str]]]) -> str:
     remaining = [owners()[one] for one in resources if one in owners()]
     if not remaining:
         return "removed"
@@ -119,19 +126,21 @@ def _sequel(id: str, resources: list[str], owners: Callable[[], Mapping[str, set
     return "reacquired" if all(id in one for one in remaining) else "moved"
 
 
-def _outages(change: Proposal, forecasts: Forecasts, fates: Mapping[str, Fate]) -> Iterator[str]:
-    if not any(fate.unserved for fate in fates.values()):
+def _outages(
+    change: Proposal, forecasts: Forecasts, placements: Mapping[str, PredictedPlacement]
+) -> Iterator[str]:
+    if not any(placement.unserved for placement in placements.values()):
         return
     served = {*_served(change, forecasts)}
-    owners = _owners_by_resource(change, fates)
-    homeless = {resource for resource, _ in served if not owners.get(resource)}
-    alike: dict[tuple[str, str], dict[str, None]] = {}
+    owners = _owners_by_resource(change, placements)
+    ownerless = {resource for resource, _ in served if not owners.get(resource)}
+    grouped: dict[tuple[str, str], dict[str, None]] = {}
     for name, system in change.final.systems.items():
-        unserved = fates[name].unserved
+        unserved = placements[name].unserved
         for resource, _, datum in linked_slots(system) if unserved else ():
-            if datum in unserved and (resource in homeless or (resource, name) in served):
-                alike.setdefault((name, unserved[datum]), {})[datum] = None
-    for (name, why), data in alike.items():
+            if datum in unserved and (resource in ownerless or (resource, name) in served):
+                grouped.setdefault((name, unserved[datum]), {})[datum] = None
+    for (name, why), data in grouped.items():
         yield f"{name}: no node could serve {few([*data], LISTED)} ({why})"
 
 
@@ -153,11 +162,11 @@ def _served(change: Proposal, forecasts: Forecasts) -> Iterator[tuple[str, str]]
 
 def _stuck_releases(forecasts: Forecasts, releases: Iterable[PredictedRelease]) -> Iterator[str]:
     """Yield a warning for each node that must release data points while its `down` hook fails."""
-    alike: dict[tuple[str, str], list[str]] = {}
+    grouped: dict[tuple[str, str], list[str]] = {}
     for one in releases:
         if one.system in forecasts[one.node].stuck:
-            alike.setdefault((one.system, one.node), []).append(one.datum)
-    for (name, id), data in alike.items():
+            grouped.setdefault((one.system, one.node), []).append(one.datum)
+    for (name, id), data in grouped.items():
         yield (
             f"{name}: the down hook is failing on {id}, so {few(data, LISTED)} may be unserved"
             " until it succeeds; repair it first"

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from ipaddress import ip_address
 from typing import Any
 
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.interfaces import IReactorTime
 
+from flip.alarms import AlarmCode
 from flip.checks.prober import Prober
-from flip.config import Config
+from flip.config import Config, Problem
 from flip.config.build import ABOVE_FILES, layout
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.rules import (
@@ -36,19 +39,22 @@ from flip.consensus.active_config import (
 from flip.consensus.host import HostAccess, LocalHost
 from flip.consensus.revision import Revision, Values, decode, fingerprint, local
 from flip.consensus.voters import blockers, follows
-from flip.errors import ConfigError
+from flip.errors import ConfigError, FlipError
 from flip.exclusive.lease import kept
-from flip.log import Logger
-from flip.monitoring.parts import RunningNode
+from flip.log import Logger, few
+from flip.monitoring.parts import NodeParts, RunningNode
 from flip.observers import call_each
 from flip.reconfiguration.forecast import foresee
 from flip.reconfiguration.inspection import connectivity, unreachable_bind, unusable_routes
-from flip.reconfiguration.missing_programs import MissingPrograms
-from flip.reconfiguration.witness_change import witness_obstacle
+from flip.timers import Timers
+from flip.wire.eligibility import ExclusionCause
 from flip.wire.forecast import Forecast
 from flip.wire.messages import ConsensusResponse, Unservable
 
 _log = Logger()
+
+
+SEARCH_PAUSE = 1.0  # seconds between searches for missing programs
 
 
 class Reload:
@@ -56,7 +62,7 @@ class Reload:
 
     Only `read` looks at the file, so a revision never activates node-local settings on its own.
 
-    :ivar elsewhere: runs a function in a thread.
+    :ivar in_thread: runs a function in a thread.
     :param switch: activates a configuration, or raises and changes nothing.
     :param prober: makes the health checks of a configuration.
     :ivar pending: see `ConsensusResponse.pending`.
@@ -66,13 +72,13 @@ class Reload:
         self,
         loaded: ActiveConfig,
         running: RunningNode,
-        elsewhere: Callable[..., Deferred[Any]],
+        in_thread: Callable[..., Deferred[Any]],
         switch: Callable[[ActiveConfig], Awaitable[None]],
         host: HostAccess | None = None,
         prober: Callable[[ActiveConfig], Prober] | None = None,
     ) -> None:
         self.loaded = loaded
-        self.elsewhere = elsewhere
+        self.in_thread = in_thread
         self.host = host or LocalHost(str(loaded.config.path))
         self.pending = ""
         self._node = running
@@ -82,13 +88,11 @@ class Reload:
         self._staged: Values | None = None
         self._fingerprint: tuple[Values | None, str] = None, ""
         self._observers: list[Callable[[], object]] = []
+        self._program_observers: list[Callable[[], object]] = []
         self._lock = DeferredLock()
-        self._missing: MissingPrograms | None = None
 
     def start(self) -> None:
-        """Report the programs that the started node lacks, and look for them from now on."""
-        self._missing = MissingPrograms(self._node.parts, self._search)
-        self._missing.update(self.loaded.missing)
+        """Tell the reconciler under which configuration its outdated resources were acquired."""
         reconciler, consensus = self._node.parts.reconciler, self._node.parts.consensus
         if consensus is not None and reconciler.holds_outdated:
             # This run has not seen the configuration under which those resources were acquired.
@@ -97,18 +101,18 @@ class Reload:
             if file is not None and "cluster" in file:
                 reconciler.replacements.recall(layout(file).systems)
 
-    def stop(self) -> None:
-        """Stop looking for programs, after the node has stopped: its shutdown may need one."""
-        if self._missing is not None:
-            self._missing.stop()
-            self._missing = None
+    def search_programs(self, cancelled: Callable[[], bool]) -> Deferred[object]:
+        """Look for the programs again, and activate the result unless it is `cancelled` by then."""
 
-    def _search(self) -> Deferred[object]:
         async def search() -> object:
-            loaded = await self.elsewhere(with_programs, self.host, self.loaded)
-            return None if self._missing is None else await self._activate(loaded)
+            loaded = await self.in_thread(with_programs, self.host, self.loaded)
+            return None if cancelled() else await self._activate(loaded)
 
-        return self._lock.run(lambda: Deferred.fromCoroutine(search()))
+        return self._lock.run(search)
+
+    def on_programs(self, observer: Callable[[], object]) -> None:
+        """Call `observer` whenever the configuration or its missing programs have changed."""
+        self._program_observers.append(observer)
 
     @property
     def shared(self) -> Mapping[str, Any]:
@@ -151,25 +155,21 @@ class Reload:
         # The first revision changes nothing, and the next one may replace a program that is gone.
         load = self._build if founding else self._build_strictly
         try:
-            after = (await self.elsewhere(load, file, revision)).config
+            after = (await self.in_thread(load, file, revision)).config
         except ConfigError as error:
             return tuple(map(str, error.problems))
         found: list[str] = []
         for inspect in (connectivity, unusable_routes):
-            found += await self.elsewhere(inspect, self.host, self.loaded.config, after)
+            found += await self.in_thread(inspect, self.host, self.loaded.config, after)
         return tuple(found)
 
-    async def unservable(self, revision: Revision) -> tuple[Unservable, ...]:
-        """Return the systems that would lack an interface or fail a new health check here."""
-        return (await self.foresee(revision))[0]
-
     async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
-        """Return the result of `unservable`, and the effect of a revision on this host."""
+        """Return what this host could not serve under a revision, and the effect on it."""
         if revision.number == 1 or not revision.includes(self._id):
             return (), None
         loaded = await self.load(revision)
         prober = None if self._prober is None else self._prober(loaded)
-        return await foresee(self._node.parts, self.host, self.elsewhere, loaded, prober)
+        return await foresee(self._node.parts, self.host, self.in_thread, loaded, prober)
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters of exclusive systems must not change yet."""
@@ -177,7 +177,7 @@ class Reload:
 
     async def follow(self, revision: Revision) -> None:
         """Apply a revision, then notify the observers; see `Configurable.follow`."""
-        await self._lock.run(lambda: Deferred.fromCoroutine(self._follow(revision)))
+        await self._lock.run(self._follow, revision)
         call_each(self._observers)
 
     def retire(self, *, retired: bool) -> None:
@@ -206,19 +206,19 @@ class Reload:
             file: Values = document.value
             return file
 
-        return self.elsewhere(validated)
+        return self.in_thread(validated)
 
     def parse(self, file: Values) -> Deferred[Config]:
         """Return the configuration of a file alone, without looking for its programs."""
-        return self.elsewhere(configure, self.host, file, self._id)
+        return self.in_thread(configure, self.host, file, self._id)
 
     def view(self, revision: Revision) -> Deferred[Config]:
         """Return a revision's configuration, even if it omits this node or its programs."""
-        return self.elsewhere(committed, self.host, self._id, self._file, revision)
+        return self.in_thread(committed, self.host, self._id, self._file, revision)
 
     def load(self, revision: Revision | None) -> Deferred[ActiveConfig]:
         """Resolve a revision for this host; with None, the file alone."""
-        return self.elsewhere(self._build, self._file, revision)
+        return self.in_thread(self._build, self._file, revision)
 
     @contextmanager
     def staging(self, file: Values) -> Iterator[None]:
@@ -244,9 +244,7 @@ class Reload:
         :raises ConfigError: it cannot be used, or not without a restart.
         :raises CannotListen: an address that it names cannot be bound.
         """
-        return self._lock.run(
-            lambda: Deferred.fromCoroutine(self._take(file, restarting, precedence))
-        )
+        return self._lock.run(self._take, file, restarting, precedence)
 
     @property
     def _id(self) -> str:
@@ -293,7 +291,7 @@ class Reload:
         return loaded
 
     async def _take(self, file: Values, restarting: bool, precedence: int) -> list[str]:
-        loaded = await self.elsewhere(self._build_strictly, file, self._revision)
+        loaded = await self.in_thread(self._build_strictly, file, self._revision)
         if (consensus := self._node.parts.consensus) is not None and not loaded.config.revision:
             loaded = with_precedence(loaded, max(precedence, consensus.state.precedence))
         return await self.admit(loaded, restarting=restarting)
@@ -314,7 +312,7 @@ class Reload:
         ):
             problems.append(ValidationIssue(("witness",), reason))
         if after.bind != before.bind and (
-            reason := await self.elsewhere(unreachable_bind, after, self.host.has_address)
+            reason := await self.in_thread(unreachable_bind, after, self.host.has_address)
         ):
             problems.append(ValidationIssue(("bind",), reason))
         if problems:
@@ -331,8 +329,8 @@ class Reload:
         if differs:
             await self._switch(loaded)
         self.loaded = loaded
-        if self._missing is not None and (differs or loaded.missing != before.missing):
-            self._missing.update(loaded.missing)
+        if differs or loaded.missing != before.missing:
+            call_each(self._program_observers)
         if not differs:
             return []
         changed = changes(before.config, loaded.config)
@@ -343,8 +341,8 @@ class Reload:
             text = f"revision {loaded.config.revision} is active; no settings changed"
         _log.info("{text}", text=text)
         self._node.parts.journal.note_event("reloaded", text)
-        for doubt in set(loaded.config.warnings) - set(before.config.warnings):
-            _log.warn("configuration warning: {doubt}", doubt=doubt)
+        for warning in set(loaded.config.warnings) - set(before.config.warnings):
+            _log.warn("configuration warning: {doubt}", doubt=warning)
         return changed
 
     def _blockers(self, after: Config) -> Iterator[ValidationIssue]:
@@ -387,3 +385,69 @@ class Reload:
         if record is None or not roster.present(id):
             return None
         return record.config_digest in (self.loaded.config.digest, after.digest)
+
+
+class MissingPrograms:
+    """Keeps a node out of the systems whose programs its host lacks, until they appear."""
+
+    def __init__(self, running: RunningNode, reloader: Reload, clock: IReactorTime) -> None:
+        self._node = running
+        self._reloader = reloader
+        self._timers = Timers(clock)
+        self._missing: Mapping[str, tuple[Problem, ...]] = {}
+        self._searching = False
+
+    def start(self) -> None:
+        """Report the programs that the started node lacks, and look for them from now on."""
+        self._reloader.on_programs(self._update)
+        self._update()
+
+    def stop(self) -> None:
+        """Stop looking for programs, after the node has stopped: its shutdown may need one."""
+        self._timers.stop()
+
+    def _update(self) -> None:
+        if self._timers.stopped:
+            return
+        eligibility, alarms = self._node.parts.reconciler.eligibility, self._node.parts.alarms
+        before = self._missing
+        missing = self._missing = self._reloader.loaded.missing
+        for name in sorted(before.keys() - missing.keys()):
+            eligibility.remove(ExclusionCause.PROGRAM, name)
+            alarms.set(AlarmCode.PROGRAM_MISSING, None, name)
+        for name, problems in missing.items():
+            eligibility.add(ExclusionCause.PROGRAM, [name])
+            message = f"{name}: this node is not eligible: {few(problems, 1)}"
+            alarms.set(AlarmCode.PROGRAM_MISSING, message, name)
+        if missing:
+            self._timers.ensure(SEARCH_PAUSE, self._search)
+        else:
+            self._timers.cancel(self._search)
+
+    def _search(self) -> None:
+        def ended(result: object) -> object:
+            self._searching = False
+            return result
+
+        self._timers.start(SEARCH_PAUSE, self._search)
+        if not self._searching:
+            self._searching = True
+            search = self._reloader.search_programs(lambda: self._timers.stopped)
+            # The alarm stays if the search fails, and the next one may succeed.
+            search.addBoth(ended).addErrback(lambda failure: failure.trap(FlipError))
+
+
+def witness_obstacle(parts: NodeParts, addresses: Iterable[str], quorum: int) -> str | None:
+    """Return why a node cannot switch to these witness addresses and this quorum now, or None."""
+    membership = parts.membership
+    tracker, witness = membership.quorum_tracker, membership.witness
+    if witness is None or not tracker.relies_on_witness or not parts.reconciler.claims():
+        return None
+    reached = len(membership.roster) - len(tracker.unreachable())
+    answering = witness.answering()
+    if quorum <= reached or {*map(ip_address, addresses)} & {*map(ip_address, answering)}:
+        return None
+    return (
+        "this node has quorum only through its witness, and serves resources; keep an address that"
+        f" answers ({few(answering)}). To replace it, add the new one first"
+    )

@@ -26,7 +26,7 @@ from flip.process.output import print_error
 from flip.process.predecessor import DESCRIPTION, Predecessor
 from flip.reconciler.restart import StartupCheck
 from flip.reconciler.restart_ticket import RestartTicket
-from flip.reconfiguration.witness_change import witness_obstacle
+from flip.reconfiguration.reload import witness_obstacle
 from flip.subprocesses import run_command
 from flip.wire.claims import Phase
 from flip.wire.messages import RESTART_GRACE

@@ -58,10 +58,10 @@ def representatives(
         *subnets,
         *(ip_network(one.words["from"]) for one in entries if "from" in one.words),
     ]
-    alike: dict[tuple[bool, ...], list[IP]] = {}
+    grouped: dict[tuple[bool, ...], list[IP]] = {}
     for ip in sources:
-        alike.setdefault(tuple(ip in one for one in networks), []).append(ip)
-    return [ip for some in alike.values() for ip in some[:2]]
+        grouped.setdefault(tuple(ip in one for one in networks), []).append(ip)
+    return [ip for some in grouped.values() for ip in some[:2]]
 
 
 def _selects(rule: Words, source: IP, target: IP) -> bool:

@@ -149,11 +149,11 @@ class ReloadTests(ClusterTestCase):
         self.begin()
         waiting = []
 
-        def elsewhere(work, *args):
+        def in_thread(work, *args):
             waiting.append(Deferred())
             return waiting[-1].addCallback(lambda _: work(*args))
 
-        self.reload.elsewhere = elsewhere
+        self.reload.in_thread = in_thread
         file = self.description | {"ping_timeout": 700}
         one, other = self.reload.take(file), self.reload.take(file)
         assert_that(len(waiting), equal_to(1))

@@ -39,16 +39,16 @@ class NodeHealth(NamedTuple):
     penalty: int
 
 
-class Fate(NamedTuple):
+class PredictedPlacement(NamedTuple):
     """The placement of a system once the cluster is at rest after a change.
 
-    :ivar detours: the data points, with their holders, that an intermediate placement may move.
+    :ivar transient_moves: the data points, with their holders, that may move on the way there.
     :ivar certain: whether `owners` is independent of timing, silent nodes and failed hooks.
     :ivar unserved: the data points that no node would serve, each with the reason.
     """
 
     owners: Owners
-    detours: frozenset[tuple[str, str]]
+    transient_moves: frozenset[tuple[str, str]]
     certain: bool
     unserved: Mapping[str, str]
 
@@ -57,7 +57,7 @@ class Fate(NamedTuple):
         return () if datum in self.unserved else self.owners.get(datum, ())
 
     @property
-    def division(self) -> Placement:
+    def by_owner(self) -> Placement:
         """The data points of each owner."""
         found: Placement = {}
         for datum, ids in self.owners.items():
@@ -66,12 +66,16 @@ class Fate(NamedTuple):
         return found
 
 
-def fate_of(change: Proposal, forecasts: Mapping[str, Forecast], name: str) -> Fate:
+def predict_placement(
+    change: Proposal, forecasts: Mapping[str, Forecast], name: str
+) -> PredictedPlacement:
     """Return what becomes of a system of the final configuration."""
     if name in change.settled.systems:
-        return _Rehearsal(change, forecasts, name).fate()
+        return _Predictor(change, forecasts, name).predict()
     why = _listed(_absences(change, name))
-    return Fate({}, frozenset(), True, dict.fromkeys(change.final.systems[name].data, why))
+    return PredictedPlacement(
+        {}, frozenset(), True, dict.fromkeys(change.final.systems[name].data, why)
+    )
 
 
 def slow_hooks(change: Proposal, forecasts: Mapping[str, Forecast], name: str) -> SlowHooks:
@@ -97,7 +101,7 @@ def slow_hooks(change: Proposal, forecasts: Mapping[str, Forecast], name: str) -
     return found
 
 
-class _Rehearsal:
+class _Predictor:
     """The placement of one system under the new configuration, for any health of its nodes."""
 
     def __init__(self, change: Proposal, forecasts: Mapping[str, Forecast], name: str) -> None:
@@ -109,7 +113,7 @@ class _Rehearsal:
             found = system_origins(change.before.systems, change.settled.systems)
             self._origins = found[name] or (name,)
         self._topology = TOPOLOGIES[system.type]
-        self._wishes = preferences_of(change.settled, name)
+        self._preferences = preferences_of(change.settled, name)
         ids = change.staying(change.settled, name)
         self._outlooks = {id: forecasts[id].outlooks[name] for id in ids}
         self._slow = slow_hooks(change, forecasts, name)
@@ -126,17 +130,17 @@ class _Rehearsal:
             for id, outlook in self._outlooks.items()
         }
 
-    def fate(self) -> Fate:
+    def predict(self) -> PredictedPlacement:
         """Follow the placement until it is stable."""
-        if (paralysed := self._paralysed()) is not None:
-            return paralysed
-        health = self._settled_health()
+        if (blocked := self._blocked()) is not None:
+            return blocked
+        health = self._final_health()
         interim = [*self._interim(health)]
-        detours = {one for owners in interim for one in self._displaced(owners)}
-        certain = self._is_determined(health, moving=bool(detours))
+        transient_moves = {one for owners in interim for one in self._displaced(owners)}
+        certain = self._is_determined(health, moving=bool(transient_moves))
         owners = self._place(health)
         while (id := self._quarantined(owners, health)) is not None:
-            detours.update(self._displaced(owners))
+            transient_moves.update(self._displaced(owners))
             certain = certain and not any(one.presumed for one in self._outlooks[id].obstacles)
             health[id] = health[id]._replace(state=EligibilityState.FAILING)
             owners = self._place(health)
@@ -147,11 +151,11 @@ class _Rehearsal:
         reasons = ((one, self._outage(one, owners.get(one, ()), health)) for one in self._kept)
         unserved = {datum: why for datum, why in reasons if why}
         if self._candidates(health).way is PlacementMode.STAY:
-            vacated = self._place(health, vacant={datum for datum, _ in detours})
+            vacated = self._place(health, vacant={datum for datum, _ in transient_moves})
             unserved = dict(self._stranded([*interim, vacated])) | unserved
         # After a timeout, the node's quarantine races with the lease watchdog's longer attempts.
         certain = certain and not (self._system.exclusive and self._slow and unserved)
-        return Fate(acquired, frozenset(detours), certain, unserved)
+        return PredictedPlacement(acquired, frozenset(transient_moves), certain, unserved)
 
     def _is_determined(self, health: Mapping[str, NodeHealth], *, moving: bool) -> bool:
         """Return whether the final placement is independent of timing and of silent nodes.
@@ -174,8 +178,8 @@ class _Rehearsal:
         )
         return not (self._system.failback and recovers and (vacant or moving))
 
-    def _paralysed(self) -> Fate | None:
-        """Return the fate if no node could acquire anything, for lack of leases or of quorum."""
+    def _blocked(self) -> PredictedPlacement | None:
+        """Return the placement if nothing could be acquired, for lack of leases or of quorum."""
         system = self._system
         if absent := missing_voters(self._change, system):
             why = f"a majority of its voters must be running; {few(absent)} missing"
@@ -185,11 +189,11 @@ class _Rehearsal:
             return None
         holds = system.on_isolation == "hold" and not system.exclusive
         owners = self._kept if holds else {}
-        return Fate(
+        return PredictedPlacement(
             owners, frozenset(), True, {one: why for one in system.data if not owners.get(one)}
         )
 
-    def _settled_health(self) -> dict[str, NodeHealth]:
+    def _final_health(self) -> dict[str, NodeHealth]:
         """Return the forecast health; a node defers failback while an incumbent is as healthy."""
         fit, outlooks = EligibilityState.FIT, self._outlooks
         health = {id: NodeHealth(_state(one.state), one.penalty) for id, one in outlooks.items()}
@@ -243,7 +247,7 @@ class _Rehearsal:
 
     def _candidates(self, health: Mapping[str, NodeHealth]) -> Candidates:
         demotions = {id: one.penalty for id, one in health.items()}
-        return candidates(_standings(health), self._system.all_unfit, demotions)
+        return candidates(_states(health), self._system.all_unfit, demotions)
 
     def _place(self, health: Mapping[str, NodeHealth], vacant: Collection[str] = ()) -> Owners:
         """Return the nodes that hold or try to acquire each data point.
@@ -256,28 +260,28 @@ class _Rehearsal:
         if not self._topology.single_owner:
             return self._replicas(health, chosen)
 
-        def dealt(eligible: frozenset[str]) -> dict[str, str]:
-            return compute_owners(self._topology, data, self._servers, eligible, self._wishes)
+        def assign(eligible: frozenset[str]) -> dict[str, str]:
+            return compute_owners(self._topology, data, self._servers, eligible, self._preferences)
 
         def claims(datum: str) -> dict[str, Phase]:
             return {} if datum in vacant else dict.fromkeys(self._kept[datum], Phase.HELD)
 
         if chosen.way is PlacementMode.STAY:
-            owners = stay(data, self._servers, _standings(health), claims, dealt)
+            owners = stay(data, self._servers, _states(health), claims, assign)
         else:
-            owners = dealt(chosen.servers)
+            owners = assign(chosen.servers)
         return {datum: (id,) for datum, id in owners.items()}
 
     def _replicas(self, health: Mapping[str, NodeHealth], chosen: Candidates) -> Owners:
-        wanting = tuple(id for id, one in health.items() if replicates(id, *one, chosen))
+        replicating = tuple(id for id, one in health.items() if replicates(id, *one, chosen))
 
         def owners(datum: str, kept: tuple[str, ...]) -> Iterator[str]:
             # While no node is healthy, each acquires a vacant data point before it sees a claim.
-            acquiring = () if chosen.way is PlacementMode.STAY else wanting
+            acquiring = () if chosen.way is PlacementMode.STAY else replicating
             holders = (*kept, *(id for id in acquiring if not self._fails(id, datum)))
             for id, own in health.items():
                 peers = {one: Phase.HELD for one in holders if one != id}
-                if id in wanting or keeps_replica(own.state, chosen, peers, claimed=id in kept):
+                if id in replicating or keeps_replica(own.state, chosen, peers, claimed=id in kept):
                     yield id
 
         return {datum: tuple(owners(datum, kept)) for datum, kept in self._kept.items()}
@@ -322,8 +326,10 @@ class _Rehearsal:
             return ""
         reasons = _absences(self._change, self._name)
         for id, outlook in self._outlooks.items():
-            ailing = health[id].state >= EligibilityState.FAILING
-            reasons[id] = self._defect(id, datum) or (ailing and outlook.reason) or "not its owner"
+            unhealthy = health[id].state >= EligibilityState.FAILING
+            reasons[id] = (
+                self._defect(id, datum) or (unhealthy and outlook.reason) or "not its owner"
+            )
         released = 'all_unfit is "release"; ' if self._candidates(health).releases else ""
         return released + _listed(reasons)
 
@@ -334,7 +340,7 @@ def _state(value: int) -> EligibilityState:
     return EligibilityState(value) if known else EligibilityState.FAILING
 
 
-def _standings(health: Mapping[str, NodeHealth]) -> dict[str, EligibilityState]:
+def _states(health: Mapping[str, NodeHealth]) -> dict[str, EligibilityState]:
     return {id: one.state for id, one in health.items()}
 
 
@@ -348,7 +354,7 @@ def _absences(change: Proposal, name: str) -> dict[str, str]:
 
 def _listed(reasons: Mapping[str, str]) -> str:
     """Describe reasons by node, naming the nodes that share one together."""
-    alike: dict[str, list[str]] = {}
+    grouped: dict[str, list[str]] = {}
     for id, reason in reasons.items():
-        alike.setdefault(reason, []).append(id)
-    return "; ".join(f"{few(ids, LISTED)}: {why}" for why, ids in [*alike.items()][:LISTED])
+        grouped.setdefault(reason, []).append(id)
+    return "; ".join(f"{few(ids, LISTED)}: {why}" for why, ids in [*grouped.items()][:LISTED])
