@@ -16,7 +16,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-from flip.config.sections.realtime import USUAL
+from flip.config.settings import USUAL
 from flip.process import realtime
 
 PERIOD = 0.05  # seconds

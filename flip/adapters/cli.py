@@ -6,6 +6,7 @@ import argparse
 import sys
 
 from flip.cli.arguments import control_socket
+from flip.cli.local_nodes import files_here
 from flip.cli.maintenance.node_commands import FORGOTTEN, run
 from flip.control import client
 
@@ -38,3 +39,8 @@ def ask(args: argparse.Namespace, command: str, done: str) -> int:
     if not stored:
         print(FORGOTTEN, file=sys.stderr)
     return 0 if stored else 1
+
+
+def ids_here() -> set[str]:
+    """Return the IDs of the nodes that answer on this host."""
+    return {*files_here()}

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable, Collection, Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
 from flip.config import Config
+from flip.config.loading import from_document, read_document
 from flip.config.locations import ValidationIssue
 from flip.config.schema import _validator
 from flip.config.validation.data_warnings import faults
@@ -35,3 +38,14 @@ def host(self: Host, interfaces: Collection[str], mode: int) -> None:
 def data(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Yield the warnings about data points, which have never depended on the host."""
     return faults(config)
+
+
+def load_file(
+    path: Path | str, *, id: str | None = None, environ: Mapping[str, str] = os.environ
+) -> tuple[Config, Mapping[str, Any]]:
+    """Load a configuration file like `load`, and also return its JSON value.
+
+    :raises ConfigError: as with `load`.
+    """
+    document = read_document(path)
+    return from_document(path, document, id, environ), document.value

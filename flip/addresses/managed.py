@@ -14,8 +14,8 @@ from itertools import chain
 from typing import NamedTuple
 
 from flip.config import Config, System
-from flip.config.schema import fits
 from flip.config.sections.address_settings import DEFAULT_LABEL, VIRTUAL_MAC
+from flip.config.validation.conformance import conforms
 from flip.errors import HookFailed
 from flip.guard.interface import Point
 from flip.kernel.interface import (
@@ -311,7 +311,7 @@ def macvlan_of(parent: str, virtual_mac: object) -> Macvlan | None:
     """
     if not virtual_mac:
         return None
-    if not fits(virtual_mac, VIRTUAL_MAC):
+    if not conforms(virtual_mac, VIRTUAL_MAC):
         raise HookFailed(f"address: virtual_mac is not a MAC address: {virtual_mac!r:.200}")
     return Macvlan(parent, bytes.fromhex(str(virtual_mac).replace(":", "")))
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from flip import config
-from flip.cli.local_nodes import find, ids_here
+from flip.cli.local_nodes import files_here, find
 from flip.config import Config
 from flip.config.loading import locate, read_document
 from flip.config.paths import SYSTEM_FILE, default_file
@@ -89,7 +89,7 @@ def _name_server(args: argparse.Namespace) -> None:
     except ConfigError:
         return  # reported when the caller loads the file
     if "id" not in file:
-        ids = ids_here() & file["servers"].keys()
+        ids = files_here().keys() & file["servers"].keys()
         args.id = ids.pop() if len(ids) == 1 else None
 
 

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from flip.config import paths
+from flip.control import client
 from flip.errors import ControlUnavailable, FlipError
 
 PATIENCE = 2.0  # seconds to wait for each node's status
@@ -83,11 +84,6 @@ def _no_node_message(silent: Sequence[Path], user: int) -> str:
     return "No node on this host is visible to this user; try sudo."
 
 
-def ids_here() -> set[str]:
-    """Return the IDs of the nodes that answer on this host."""
-    return {*files_here()}
-
-
 def files_here() -> dict[str, str]:
     """Return the configuration file of each node that answers on this host."""
     from flip.control.socket_discovery import directories, discover
@@ -99,10 +95,8 @@ def files_here() -> dict[str, str]:
 
 def _identify(control: Path) -> tuple[str, str]:
     """Return the ID and configuration path of a running node."""
-    from flip.control.client import request
-
     try:
-        answer = request(control, "status", timeout=PATIENCE)
+        answer = client.request(control, "status", timeout=PATIENCE)
         return str(answer["id"]), str(answer["config"]["path"])
     except (FlipError, LookupError, TypeError):
         return "", "status unavailable"

@@ -11,7 +11,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
-from flip.config.declarations import TYPES, value_of
+from flip.config.declarations import TYPES, program, value_of
 from flip.config.paths import Paths
 from flip.config.sections import (
     address_provider,
@@ -22,12 +22,10 @@ from flip.config.sections import (
     key_file,
     per_server,
     points,
-    realtime,
     witness,
 )
 from flip.config.sections.addresses import normal
-from flip.config.sections.programs import program
-from flip.config.settings import SERVER, TOP
+from flip.config.settings import SERVER, TOP, realtime
 from flip.config.system_settings import SYSTEM
 from flip.config.validation.partial import PartialDocument, Section, listed
 from flip.config.values import Config, Server, System
@@ -62,7 +60,7 @@ def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
         warnings=(),
         digest=digest_of(quorum, servers.values(), systems.values()),
         witness=witness.witness(parts.top),
-        realtime=realtime.realtime(parts.top),
+        realtime=realtime(parts.top),
         http=http.http(parts.top, id, file.parent),
         notify=program(parts.top, "notify"),
         joining="cluster" not in parts.top,

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from flip.config.values import Program
+
 TYPES = {
     "shard": "shard",
     "sharded": "shard",
@@ -150,3 +152,14 @@ def structure(description: str, settings: Iterable[Setting]) -> dict[str, Any]:
         "properties": {setting.name: setting.schema for setting in settings},
         "description": description,
     }
+
+
+def program(section: Mapping[str, Any], name: str) -> Program | None:
+    """Return the program that a validated setting names, or None if it is not set."""
+    written: str | list[str] | None = section.get(name)
+    return tuple(written) if isinstance(written, list) else written
+
+
+def executable(program: Program) -> str:
+    """Return the name or path of a program without its arguments, which may be secret."""
+    return program if isinstance(program, str) else program[0]

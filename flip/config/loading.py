@@ -51,18 +51,7 @@ def load(
         server that matches this host.
     :raises ConfigError: with every error that was found.
     """
-    return load_file(path, id=id, environ=environ)[0]
-
-
-def load_file(
-    path: Path | str, *, id: str | None = None, environ: Mapping[str, str] = os.environ
-) -> tuple[Config, Mapping[str, Any]]:
-    """Load a configuration file like `load`, and also return its JSON value.
-
-    :raises ConfigError: as with `load`.
-    """
-    document = read_document(path)
-    return from_document(path, document, id, environ), document.value
+    return from_document(path, read_document(path), id, environ)
 
 
 def load_cluster(

@@ -16,8 +16,7 @@ from flip.config.sections.address_settings import CONFIG
 from flip.config.sections.checks import CHECK
 from flip.config.sections.http import HTTP
 from flip.config.sections.keepalived_notify import ENTRY
-from flip.config.sections.witness_settings import WITNESS
-from flip.config.settings import SERVER, TOP, schema
+from flip.config.settings import SERVER, TOP, WITNESS, schema
 from flip.config.system_settings import POINT, SYSTEM
 
 HEAD = """\

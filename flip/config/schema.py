@@ -32,11 +32,6 @@ def faults(value: Any) -> Iterator[ValidationIssue]:
             yield from _faults(error)
 
 
-def fits(value: Any, schema: dict[str, Any]) -> bool:
-    """Return whether a value conforms to the schema of a setting."""
-    return conforms(value, schema)
-
-
 @cache
 def _schema() -> dict[str, Any]:
     return schema()

@@ -28,11 +28,48 @@ from flip.config.declarations import (
     whole,
 )
 from flip.config.sections.http import HTTP
-from flip.config.sections.realtime import REALTIME
-from flip.config.sections.witness_settings import WITNESS
 from flip.config.system_settings import SYSTEM
 
 PORT = 2200
+USUAL = 10  # the priority for `true`: above ordinary processes, below real-time kernel threads
+REALTIME: dict[str, Any] = {
+    "anyOf": [{"type": "boolean"}, {"type": "integer", "minimum": 1, "maximum": 99}],
+    "description": "true, false, or a priority from 1 to 99",
+}
+MOST_WITNESSES = 8  # each address is pinged continuously
+
+WITNESS = (
+    Setting(
+        "ping",
+        {
+            "type": "array",
+            "items": ADDRESS,
+            "uniqueItems": True,
+            "minItems": 1,
+            "maxItems": MOST_WITNESSES,
+            "description": f"a list of 1 to {MOST_WITNESSES} unique IP addresses",
+        },
+        REQUIRED,
+        "Lists the addresses to ping (ICMP echo). A reply from any of them is sufficient. Requires"
+        " a group in `net.ipv4.ping_group_range`, or CAP_NET_RAW; `flip check` reports missing"
+        " privileges.",
+    ),
+    Setting(
+        "interval",
+        milliseconds(50),
+        None,
+        "Sets the interval between pings to each address.",
+        "a third of `ping_timeout`, at least 50",
+    ),
+    Setting(
+        "timeout",
+        milliseconds(100),
+        None,
+        "Sets how long the witness counts as reachable after a ping that was answered. Must be at"
+        " least twice `interval`, so that a single lost ping is tolerated.",
+        "twice `ping_timeout`, at least twice `interval`",
+    ),
+)
 
 TOP = (
     Setting(
@@ -277,7 +314,11 @@ def schema() -> dict[str, Any]:
         },
         "description": "an object with the systems",
     }
-    top["required"].remove(
-        "key"
-    )  # `key_file` can replace it: see `flip.config.validation.rules.key_given`
+    top["required"].remove("key")  # `key_file` can replace it: see `rules.key_given`
     return {"$schema": "https://json-schema.org/draft/2020-12/schema", **top}
+
+
+def realtime(top: Mapping[str, Any]) -> int:
+    """Return the configured real-time priority, or 0 if it is disabled."""
+    given = top.get("realtime", False)
+    return USUAL if given is True else int(given)

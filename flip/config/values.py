@@ -304,6 +304,7 @@ class System:
     fenced: frozenset[str] = frozenset()
     common_config: Mapping[str, Any] = field(default_factory=dict)
     order: tuple[str, ...] = ()
+    keepalived_notify: tuple[NotifyScripts, ...] = ()
 
     def placement_order(self, servers: Mapping[str, Server]) -> tuple[str, ...]:
         """Return the IDs of those `servers` that list the system: `order` first, then the rest."""
@@ -319,8 +320,6 @@ class System:
         """Return the path of one of `checks` in the configuration file."""
         path = ("cluster", "system", self.name, "check")
         return (*path, self.check.index(check)) if isinstance(self.check, tuple) else path
-
-    keepalived_notify: tuple[NotifyScripts, ...] = ()
 
     @cached_property
     def points(self) -> Points:

@@ -13,9 +13,8 @@ from twisted.internet.error import CannotListenError
 from twisted.python.failure import Failure
 
 from flip.demo.cluster import Cluster
-from flip.demo.reporting import DemoReporter, Result
 from flip.demo.scenario import IDS
-from flip.demo.steps import ScenarioRunner
+from flip.demo.steps import DemoReporter, Result, ScenarioRunner
 from flip.demo.workspace import Workspace
 from flip.errors import DemoFailed
 

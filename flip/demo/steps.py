@@ -1,6 +1,10 @@
-"""The demo's steps: each acts on the cluster and verifies the result."""
+"""The demo's steps: each acts on the cluster, verifies the result, and reports it."""
 
 from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Protocol
 
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
@@ -8,7 +12,6 @@ from twisted.internet.task import deferLater
 from flip.demo import scenario
 from flip.demo.cluster import Cluster
 from flip.demo.records import HookRun, handoffs, overlaps
-from flip.demo.reporting import DemoEvent, DemoReporter, Result
 from flip.demo.scenario import IDS, Observation, Row, words
 from flip.errors import DemoFailed
 
@@ -18,6 +21,60 @@ QUIET = 1.0  # seconds without a hook run after which no more are expected
 POLL = 0.1  # seconds between observations
 
 NANOSECOND = 1e-9
+
+
+@dataclass(frozen=True)
+class DemoEvent:
+    """An action or observation of a node, `after` seconds into a step."""
+
+    after: float
+    node: str
+    text: str
+
+
+class DemoReporter(Protocol):
+    """A receiver of the demo's progress reports."""
+
+    def step(self, title: str, text: str) -> None:
+        """Announce a step with its action and expected result."""
+
+    def waiting(self, text: str, seconds: float) -> None:
+        """Report that the step has been waiting for `seconds`; called repeatedly."""
+
+    def moments(self, moments: list[DemoEvent]) -> None:
+        """Report the events that occurred during the step."""
+
+    def row(self, row: Row, seen: Observation) -> None:
+        """Report that the cluster has reached the expected state."""
+
+    def remark(self, text: str) -> None:
+        """Report an additional observation."""
+
+
+@dataclass
+class Result:
+    """The demo's measurements for ``--json``, with times in seconds."""
+
+    rows: list[dict[str, Any]] = field(default_factory=list)
+    handoffs: list[dict[str, Any]] = field(default_factory=list)
+    stops: dict[str, float] = field(default_factory=dict)
+    datagrams_dropped: int = 0
+
+    def note(self, row: Row, seen: Observation, seconds: float | None) -> None:
+        """Record a verified state, and the `seconds` needed to reach it if measured."""
+        self.rows.append(
+            {
+                "row": row.name,
+                "seconds": None if seconds is None else round(seconds, 3),
+                "expected": _plain(row.holds),
+                "reported": _plain({id: seen.held(id) for id in row.holds}),
+                "files": _plain(seen.files),
+            }
+        )
+
+
+def _plain(holds: Mapping[str, frozenset[str] | None]) -> dict[str, list[str] | None]:
+    return {id: None if data is None else sorted(data) for id, data in holds.items()}
 
 
 class ScenarioRunner:

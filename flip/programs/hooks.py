@@ -14,9 +14,9 @@ from itertools import chain
 from pathlib import Path
 
 from flip.config import Config, Problem, System
+from flip.config.declarations import executable
 from flip.config.locations import JsonPath, ValidationIssue, printable
 from flip.config.sections.keepalived_notify import programs_of
-from flip.config.sections.programs import executable
 from flip.config.values import Program
 from flip.errors import ConfigError, HookNotFound
 from flip.programs.call import Hook

@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.inspection.addresses`, and for the address warnings of ``flip check``."""
+"""Tests for the addresses in ``flip status``, and for the address warnings of ``flip check``."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cli.inspection.addresses import MOST_LINES, show
+from flip.cli.inspection.status import MOST_LINES, show_addresses
 from flip.cli.page import Page
 from flip.kernel import capabilities
 from tests.cli.case import CommandCase
@@ -25,7 +25,7 @@ class ShowTests(SynchronousTestCase):
     def shown(self, **addresses: dict[str, Any] | None) -> list[str]:
         file = io.StringIO()
         systems = {name: {"addresses": found} for name, found in addresses.items()}
-        show({"systems": systems}, Page(file))
+        show_addresses({"systems": systems}, Page(file))
         return file.getvalue().splitlines()
 
     def test_systems_without_local_addresses_print_nothing(self) -> None:
@@ -33,7 +33,7 @@ class ShowTests(SynchronousTestCase):
 
     def test_muted_vips_are_listed_even_without_the_provider(self) -> None:
         file = io.StringIO()
-        show({"systems": {}, "muted": ["192.0.2.10"]}, Page(file))
+        show_addresses({"systems": {}, "muted": ["192.0.2.10"]}, Page(file))
         assert_that(file.getvalue(), contains_string("muted: 192.0.2.10; another host"))
 
     def test_summary_has_the_count_interfaces_and_earliest_expiry(self) -> None:

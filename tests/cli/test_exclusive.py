@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.inspection.exclusive`."""
+"""Tests for the leases and grants in ``flip status``."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 from hamcrest import assert_that, contains_string, empty, equal_to, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cli.inspection.exclusive import MOST_POINTS, show
+from flip.cli.inspection.status import MOST_POINTS, show_exclusive
 from flip.cli.page import Page
 from tests.matchers import has_item, is_not
 
@@ -47,7 +47,7 @@ class ShowTests(SynchronousTestCase):
             "guard": guard,
         }
         file = io.StringIO()
-        show(status, Page(file))
+        show_exclusive(status, Page(file))
         lines = file.getvalue().splitlines()
         assert_that([line for line in lines if len(line) > 100], empty())
         return [" ".join(line.split()) for line in lines]
@@ -59,7 +59,7 @@ class ShowTests(SynchronousTestCase):
             "voting": {"silent": 0.0, "granted": {}},
             "guard": None,
         }
-        show(status, Page(file))
+        show_exclusive(status, Page(file))
         assert_that(file.getvalue(), equal_to(""))
 
     def test_lease_shows_its_voters_and_remaining_time(self) -> None:

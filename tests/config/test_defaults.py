@@ -8,7 +8,7 @@ from pathlib import Path
 
 from hamcrest import assert_that, calling, contains_string, equal_to, none, raises
 
-from flip.config.loading import assemble, load_file, locate, read_document
+from flip.config.loading import assemble, load_cluster, locate, read_document
 from flip.config.paths import default_file
 from flip.consensus.revision import encode, fingerprint, first, shared
 from flip.errors import ConfigError
@@ -32,7 +32,7 @@ class PortTests(ConfigurationCase):
 
     def committed(self):
         digest = self.load().digest
-        file = shared(load_file(self.path, environ=ENVIRON)[1])
+        file = shared(load_cluster(self.path, environ=ENVIRON)[1])
         return digest, fingerprint(file), encode(first(file, {}))
 
     def test_omitted_port_changes_neither_digest_fingerprint_nor_revision(self):

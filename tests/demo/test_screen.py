@@ -15,8 +15,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.cli.evaluation import demo
 from flip.cli.evaluation.demo import Screen
 from flip.demo import scenario, session
-from flip.demo.reporting import DemoEvent
 from flip.demo.session import DemoOutcome
+from flip.demo.steps import DemoEvent
 from tests.demo.test_scenario import perfect
 from tests.matchers import is_not
 

@@ -12,9 +12,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo import scenario
 from flip.demo.records import HookRun
-from flip.demo.reporting import DemoEvent
 from flip.demo.scenario import IDS, Observation, Row
-from flip.demo.steps import QUIET, ROW_LIMIT, ScenarioRunner
+from flip.demo.steps import QUIET, ROW_LIMIT, DemoEvent, ScenarioRunner
 from flip.errors import DemoFailed
 from tests.demo.test_scenario import perfect
 from tests.matchers import has_item, not_

@@ -11,7 +11,7 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, equal_to, has_entries
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.sections.realtime import USUAL
+from flip.config.settings import USUAL
 from flip.monitoring.systemd_reporter import INTERVAL, STARTUP_LIMIT
 from flip.tap import BAD_CONFIGURATION, Options
 from flip.wire.messages import RESTART_GRACE

@@ -10,6 +10,7 @@ from typing import Any
 from flip.cli.arguments import add_node, control_socket, load_json
 from flip.cli.help_text import add_command
 from flip.cli.page import when
+from flip.control import client
 from flip.errors import BAD_CONFIGURATION, ControlUnavailable
 from flip.escaping import escape_line
 
@@ -123,11 +124,9 @@ def propose(
         concurrent changes are not overwritten.
     :param last: whether this is the final attempt; if not, the caller retries after a conflict.
     """
-    from flip.control.client import request
-
     path = control_socket(args)
     ask = {"file": file, "force": args.force, "timeout": PATIENCE}
-    answer = request(path, "apply", dry=True, seen=seen, **ask)
+    answer = client.request(path, "apply", dry=True, seen=seen, **ask)
     if not args.json and answer["outcome"] in ("in force", "not asked"):
         _describe(answer)
         for reason in answer.get("refusals", ()) if args.force else ():
@@ -141,7 +140,7 @@ def propose(
             print("Nothing was changed.", file=sys.stderr)
             return REFUSED
         try:
-            answer = request(path, "apply", seen=answer.get("seen"), **ask)
+            answer = client.request(path, "apply", seen=answer.get("seen"), **ask)
         except ControlUnavailable as error:
             print(f"flip {args.command}: {error}", file=sys.stderr)
             answer["outcome"] = "unheard"
@@ -198,14 +197,13 @@ def _explain(answer: dict[str, Any]) -> None:
 
 def show(args: argparse.Namespace) -> int:
     from flip.config.locations import printable
-    from flip.control.client import request
 
     if args.history:
-        return _list(request(control_socket(args), "revisions", timeout=PATIENCE))
+        return _list(client.request(control_socket(args), "revisions", timeout=PATIENCE))
     if args.revision is not None:
         file = earlier(args, args.revision)
     else:
-        answer = request(control_socket(args), "config")
+        answer = client.request(control_socket(args), "config")
         file, number = answer["file"], answer["revision"]
         if answer.get("key_file"):  # omit the key, so that the output can go into version control
             file = {"key_file": answer["key_file"]} | {k: v for k, v in file.items() if k != "key"}
@@ -218,9 +216,7 @@ def show(args: argparse.Namespace) -> int:
 
 def earlier(args: argparse.Namespace, number: int) -> dict[str, Any]:
     """Return the configuration of revision `number` from the node's history."""
-    from flip.control.client import request
-
-    answer = request(control_socket(args), "revisions", number=number, timeout=PATIENCE)
+    answer = client.request(control_socket(args), "revisions", number=number, timeout=PATIENCE)
     file: dict[str, Any] = answer["file"]
     return file
 

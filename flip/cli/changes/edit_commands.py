@@ -14,6 +14,7 @@ from flip.cli.help_text import add_command
 from flip.config.locations import meant, shown
 from flip.config.settings import PORT
 from flip.config.validation.partial import listed
+from flip.control import client
 from flip.errors import BAD_CONFIGURATION
 
 TRIES = 10  # attempts when concurrent changes conflict
@@ -108,9 +109,7 @@ def _repeat(args: argparse.Namespace, amend: Amend | None) -> int:
 
 
 def _run(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> int:
-    from flip.control.client import request
-
-    answer = request(control_socket(args), "config")
+    answer = client.request(control_socket(args), "config")
     file: File = copy.deepcopy(answer["file"])
     problem = _revert(args, file, answer["former"]) if amend is None else amend(args, file)
     if problem:

@@ -10,6 +10,7 @@ from flip.cli.arguments import add_node, control_socket
 from flip.cli.changes.apply import PATIENCE, add_answers, propose, told
 from flip.cli.help_text import add_command
 from flip.cli.installation.keygen import new_key
+from flip.control import client
 
 
 def add(subparsers: Any) -> None:
@@ -39,17 +40,13 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _show(args: argparse.Namespace) -> int:
-    from flip.control.client import request
-
-    key = request(control_socket(args), "config")["file"]["key"]
+    key = client.request(control_socket(args), "config")["file"]["key"]
     print(key if isinstance(key, str) else "\n".join(key))
     return 0
 
 
 def _rotate(args: argparse.Namespace) -> int:
-    from flip.control.client import request
-
-    answer = request(control_socket(args), "config")
+    answer = client.request(control_socket(args), "config")
     status = propose(args, answer["file"] | {"key": new_key()}, answer.get("seen"))
     if status == 0 and not (args.dry_run or args.json):
         print("Write the new key ('flip key --show') into each node's file or key file: a node")
@@ -58,10 +55,8 @@ def _rotate(args: argparse.Namespace) -> int:
 
 
 def _drop(args: argparse.Namespace) -> int:
-    from flip.control.client import request
-
     path = control_socket(args)
-    answer = request(path, "drop-key", dry=True, timeout=PATIENCE)
+    answer = client.request(path, "drop-key", dry=True, timeout=PATIENCE)
     away = ", ".join(answer["away"])
     if away and not args.force:
         print(
@@ -71,5 +66,5 @@ def _drop(args: argparse.Namespace) -> int:
         )
         return 1
     if not args.dry_run and answer["outcome"] == "not asked":
-        answer = request(path, "drop-key", force=args.force, timeout=PATIENCE)
+        answer = client.request(path, "drop-key", force=args.force, timeout=PATIENCE)
     return told(args, answer)

@@ -13,9 +13,9 @@ from flip.cli.page import Cell, Page
 from flip.cli.streams import unescaped
 
 if TYPE_CHECKING:
-    from flip.demo.reporting import DemoEvent
     from flip.demo.scenario import Observation, Row
     from flip.demo.session import DemoOutcome
+    from flip.demo.steps import DemoEvent
 
 
 def add(subparsers: Any) -> None:
@@ -88,10 +88,7 @@ class Screen:
 
     def moments(self, moments: list[DemoEvent]) -> None:
         for moment in moments:
-            lead = f"   {moment.after:6.2f} s  {moment.node:<6}"
-            self._clear()
-            self._page.paragraph(Cell(lead, "dim"), moment.text)
-        self._file.flush()
+            self._paragraph(moment.text, Cell(f"   {moment.after:6.2f} s  {moment.node:<6}", "dim"))
 
     def row(self, row: Row, seen: Observation) -> None:
         self._clear()

@@ -148,9 +148,7 @@ def _print_preferences(page: Page, config: Config, system: System) -> None:
         if group or prefers:
             members = listing(point.members) if group else Cell("")
             rows.append([f"  {point.id}:" if group else f"  {point.id}", members, prefers])
-    page.table(rows[:MOST_LINES], header=False)
-    if len(rows) > MOST_LINES:
-        page.line(f"  and {len(rows) - MOST_LINES} more lines; --json shows all")
+    _print_list(page, rows)
     if system.order:
         page.line("  order: ", ", ".join(config.servers_of(system.name)))
     weights = {id: config.servers[id].weight for id in config.servers_of(system.name)}
@@ -180,10 +178,13 @@ def _print_moves(page: Page, config: Config, before: PlanScenario, after: PlanSc
                 ways.setdefault(way, []).append(move.datum)
         count = len({datum for data in ways.values() for datum in data})
         page.line(f"{name} moves {count or 'none'} of {len(system.data)} data points")
-        rows: list[Row] = [[f"  {way}", listing(data)] for way, data in ways.items()]
-        page.table(rows[:MOST_LINES], header=False)
-        if len(rows) > MOST_LINES:
-            page.line(f"  and {len(rows) - MOST_LINES} more lines; --json shows all")
+        _print_list(page, [[f"  {way}", listing(data)] for way, data in ways.items()])
+
+
+def _print_list(page: Page, rows: Sequence[Row]) -> None:
+    page.table(rows[:MOST_LINES], header=False)
+    if len(rows) > MOST_LINES:
+        page.line(f"  and {len(rows) - MOST_LINES} more lines; --json shows all")
 
 
 def _print_note(page: Page, config: Config, case: PlanScenario) -> None:

@@ -11,10 +11,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from flip.cli.arguments import add_placement
+from flip.cli.arguments import add_placement, or_exit
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page
-from flip.errors import BAD_CONFIGURATION, BadFault, BadSchedule, ConfigError, UnusableOption
+from flip.errors import BAD_CONFIGURATION, BadFault, BadSchedule, UnusableOption
 
 if TYPE_CHECKING:
     from flip.cli.evaluation.simulation_input import SimulationInput
@@ -110,21 +110,11 @@ def add(subparsers: Any) -> None:
             f"--{kind}",
             dest="faults",
             action="append",
-            type=_Kind(kind),
+            type=f"{kind} {{}}".format,  # all kinds share one list
             metavar=cls.form,
             help=f"{cls.meaning} Example: {cls.example}".replace("%", "%%"),
         )
     parser.set_defaults(run=run)
-
-
-class _Kind:
-    """An argparse type that prefixes an option's value with the fault kind."""
-
-    def __init__(self, kind: str) -> None:
-        self._kind = kind
-
-    def __call__(self, text: str) -> str:
-        return f"{self._kind} {text}"
 
 
 def run(args: argparse.Namespace) -> int:
@@ -133,10 +123,7 @@ def run(args: argparse.Namespace) -> int:
 
     ignore_logs()
     try:
-        asked = read_input(args)
-    except ConfigError as error:
-        print(error, file=sys.stderr)
-        return BAD_CONFIGURATION
+        asked = or_exit(lambda: read_input(args))
     except (BadFault, BadSchedule, UnusableOption) as error:
         print(f"flip simulate: {error}", file=sys.stderr)
         return BAD_CONFIGURATION
@@ -146,7 +133,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _run_once(args: argparse.Namespace, asked: SimulationInput) -> int:
-    from flip.cli.evaluation.simulation_progress import following
+    from flip.cli.evaluation.simulation_page import following, show
 
     with following(asked.schedule.duration, silent=args.json) as watch:
         rehearsal = asked.play(asked.schedule, watch=watch)
@@ -154,15 +141,9 @@ def _run_once(args: argparse.Namespace, asked: SimulationInput) -> int:
         from flip.simulation.report.timeline import timeline
 
         lines = [line.as_json() for line in timeline(rehearsal.recording)]
-        print(
-            json.dumps(
-                rehearsal.answers.as_json() | {"timeline": lines, "placement": asked.source},
-                indent=2,
-            )
-        )
+        extra = {"timeline": lines, "placement": asked.source}
+        print(json.dumps(rehearsal.answers.as_json() | extra, indent=2))
     else:
-        from flip.cli.evaluation.simulation_page import show
-
         show(Page(), rehearsal)
     if args.picture is not None:
         _draw(args.picture, rehearsal)
@@ -170,8 +151,7 @@ def _run_once(args: argparse.Namespace, asked: SimulationInput) -> int:
 
 
 def _run_often(args: argparse.Namespace, asked: SimulationInput) -> int:
-    from flip.cli.evaluation.simulation_page import show_spreads
-    from flip.cli.evaluation.simulation_progress import counting
+    from flip.cli.evaluation.simulation_page import counting, show_spreads
     from flip.simulation.repetition import repeated, spreads
 
     answers: list[Answers] = []
@@ -191,15 +171,8 @@ def _run_often(args: argparse.Namespace, asked: SimulationInput) -> int:
         return INTERRUPTED
     spread = spreads(answers)
     if args.json:
-        each = [found.as_json() for found in answers]
-        print(
-            json.dumps(
-                {"runs": len(answers)}
-                | spread.as_json()
-                | {"each": each, "placement": asked.source},
-                indent=2,
-            )
-        )
+        extra = {"each": [found.as_json() for found in answers], "placement": asked.source}
+        print(json.dumps({"runs": len(answers)} | spread.as_json() | extra, indent=2))
     else:
         show_spreads(Page(), spread, answers)
     if args.picture is not None and not stopped:

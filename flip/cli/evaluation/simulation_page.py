@@ -1,15 +1,26 @@
-"""Human-readable output of ``flip simulate``: a single run, or statistics over many runs."""
+"""Human-readable output of ``flip simulate``: progress, one run, or statistics of many."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
 from flip.cli.page import Cell, Page, Row
+from flip.cli.streams import unescaped
+from flip.simulation.observer import WorldObserver
 from flip.simulation.playback import RecordedRun
 from flip.simulation.repetition import AnswerDistribution, RepeatedRuns
 from flip.simulation.report.answers import Answers, Ownership, Traffic
 from flip.simulation.report.series import Interval, total
 from flip.simulation.report.timeline import Tone, timeline
+
+if TYPE_CHECKING:
+    from rich.progress import Progress
+
+    from flip.simulation.world import World
 
 STYLES = {Tone.FAULT: "bold yellow", Tone.BAD: "red", Tone.GOOD: "green", Tone.PLAIN: ""}
 MOST_POINTS = 12  # data points per table; the worst are shown
@@ -27,6 +38,11 @@ TIMES: dict[str, Callable[[Ownership], Sequence[Interval]]] = {
     "SPLIT BRAIN": lambda point: point.apart,
     "LEFTOVER": lambda point: point.leftover,
 }
+
+
+PATIENCE = 1.0  # seconds before the bar appears
+PACE = 0.1  # seconds between updates of the bar
+STEPS = 64  # simulation steps between checks of the real clock
 
 
 def show(page: Page, rehearsal: RecordedRun) -> None:
@@ -160,17 +176,13 @@ def _show_verdict(page: Page, answers: Answers) -> None:
         f" falsely suspected {_times(answers.false_suspicions, 'time')}, falsely declared down"
         f" {_times(answers.false_downs, 'time')}.",
     )
-    if answers.ownerless:
-        _show_ownerless(page, len(answers.ownerless))
+    if count := len(answers.ownerless):
+        some = "1 data point ends" if count == 1 else f"{count} data points end"
+        page.line(Cell(f"{some} without a live owner.", "bold red"))
     if answers.violation is not None:
         page.line(Cell("The run was aborted because a safety rule was violated:", "bold red"))
         for line in answers.violation.splitlines():
             page.line(f"  {line}")
-
-
-def _show_ownerless(page: Page, count: int) -> None:
-    some = "1 data point ends" if count == 1 else f"{count} data points end"
-    page.line(Cell(f"{some} without a live owner.", "bold red"))
 
 
 def show_spreads(page: Page, spreads: RepeatedRuns, runs: Sequence[Answers]) -> None:
@@ -276,3 +288,60 @@ def _seconds(value: float | None) -> str:
 
 def _count(value: float | None) -> str:
     return "-" if value is None else f"{value:.4g}"
+
+
+@contextmanager
+def following(duration: float, *, silent: bool) -> Iterator[Callable[[World], None]]:
+    """Show the progress of one long run; yield a callback that attaches to its world.
+
+    :param duration: length of the run in simulated seconds.
+    """
+    with _bar("simulated seconds", silent) as bar:
+        yield lambda world: world.observe(_Follower(bar, duration)) if not bar.disable else None
+
+
+@contextmanager
+def counting(total: int, *, silent: bool) -> Iterator[Callable[[], None]]:
+    """Show the number of completed runs; yield a callback to call after each run."""
+    with _bar("runs", silent) as bar:
+        bar.start()
+        task = bar.add_task("", total=total)
+        yield lambda: bar.advance(task)
+
+
+@contextmanager
+def _bar(unit: str, silent: bool) -> Iterator[Progress]:
+    """Yield a transient progress bar on stderr, which the caller must start."""
+    from rich.console import Console
+    from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
+
+    console = Console(file=unescaped(sys.stderr), stderr=True)
+    columns = BarColumn(), MofNCompleteColumn(), unit, TimeRemainingColumn()
+    silent = silent or not console.is_terminal
+    bar = Progress(*columns, console=console, transient=True, disable=silent)
+    try:
+        yield bar
+    finally:
+        if not silent:  # older versions of rich print an empty line even for a disabled bar
+            bar.stop()
+
+
+class _Follower(WorldObserver):
+    """An observer that advances a progress bar with the simulated clock."""
+
+    def __init__(self, bar: Progress, duration: float) -> None:
+        self._bar = bar
+        self._duration = duration
+        self._steps = 0
+        self._next = time.monotonic() + PATIENCE
+
+    def stepped(self, now: float) -> None:
+        """Update the bar, at most once per `PACE` seconds."""
+        self._steps += 1
+        if self._steps % STEPS or time.monotonic() < self._next:
+            return
+        self._next = time.monotonic() + PACE
+        if not self._bar.tasks:
+            self._bar.add_task("", total=round(self._duration))
+            self._bar.start()
+        self._bar.update(self._bar.task_ids[0], completed=min(int(now), int(self._duration)))

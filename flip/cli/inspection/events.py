@@ -14,6 +14,7 @@ from typing import Any
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, when
+from flip.control import client
 from flip.errors import ControlUnavailable
 
 UNITS = {"": 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 604800}
@@ -68,15 +69,13 @@ def run(args: argparse.Namespace) -> int:
 
 def _read(socket: Path, age: float | None, *, follow: bool) -> Iterator[list[Event]]:
     """Yield events from the node, one page at a time."""
-    from flip.control.client import request
-
     which = {"last": SHOWN} if age is None else {"since": max(time.time() - age, 0)}
-    answer = request(socket, "events", **which)
+    answer = client.request(socket, "events", **which)
     yield answer["events"]
     while follow or answer["events"]:
         wait = WAIT if follow else 0.0
         try:
-            answer = request(
+            answer = client.request(
                 socket, "events", timeout=wait + PATIENCE, after=answer["after"], wait=wait
             )
         except ControlUnavailable:
@@ -89,13 +88,11 @@ def _read(socket: Path, age: float | None, *, follow: bool) -> Iterator[list[Eve
 
 def _await(socket: Path, after: int) -> None:
     """Block until the node responds again, for example after a restart."""
-    from flip.control.client import request
-
     print("flip events: the node is not responding; retrying", file=sys.stderr)
     while True:
         time.sleep(RETRY)
         try:
-            request(socket, "events", after=after)
+            client.request(socket, "events", after=after)
         except ControlUnavailable:
             continue
         return

@@ -11,6 +11,7 @@ from flip.cli import UNKNOWN
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
 from flip.cli.local_nodes import explained
+from flip.control import client
 from flip.errors import ControlUnavailable, FlipError
 
 CRITICAL = 2  # exit status, by the monitoring plugin convention
@@ -45,7 +46,6 @@ def run(args: argparse.Namespace) -> int:
 
 def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
     """Return the exit status, the summary and the performance data."""
-    from flip.control.client import request
     from flip.monitoring.problems import find_problems, headline, severity
     from flip.monitoring.status_types import read
 
@@ -53,7 +53,7 @@ def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
     try:
         with redirect_stderr(errors):
             path = control_socket(args)
-        status = read(request(path, "status"))
+        status = read(client.request(path, "status"))
     except SystemExit:
         return UNKNOWN, errors.getvalue(), ""
     except ControlUnavailable as error:

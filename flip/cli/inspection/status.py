@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import math
 import sys
 import time
 from collections.abc import Container, Mapping
@@ -13,8 +14,8 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import flip
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
-from flip.cli.inspection import addresses, exclusive, ownership
 from flip.cli.page import Cell, Page, Row, lasted, listing, when
+from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.monitoring.check_status import checks_of, title
 
@@ -22,13 +23,21 @@ if TYPE_CHECKING:
     from flip.monitoring.status_types import NodeStatus
 
 STYLES = {"alive": "green", "probably_down": "yellow", "down": "red", "left": "dim"}
-MOST_LINES = 10  # failed data points listed per system; likewise for waiting ones
+MOST_LINES = 10  # per system and kind: failed and waiting data points, and address problems
 MOST_EVENTS = 5
 INTERVAL = 2.0  # seconds between refreshes with --watch
 OUTSIDERS = {"/witness": "the witness", "/operator": "an operator"}  # voters that are not nodes
 # Display names for the JSON values that are not shown as they are.
 LABELS = {"probably_down": "probably down", "fit": "healthy", "unfit": "unhealthy"}
 Status: TypeAlias = "NodeStatus"
+
+
+MOST_POINTS = 20  # data points listed per system
+
+
+NOTHING_FOUND = 1  # exit status
+
+Point = Mapping[str, Any]
 
 
 def add(subparsers: Any) -> None:
@@ -79,9 +88,9 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _ask(path: Path, what: str | None) -> Any:
-    from flip.control.client import request
-
-    return request(path, "status") if what is None else request(path, "where", what=what)
+    return (
+        client.request(path, "status") if what is None else client.request(path, "where", what=what)
+    )
 
 
 def _print_response(answer: Any, args: argparse.Namespace, page: Page) -> int:
@@ -92,8 +101,8 @@ def _print_response(answer: Any, args: argparse.Namespace, page: Page) -> int:
     elif args.what is None:
         show(read(answer), page, verbose=args.verbose)
     else:
-        ownership.show(answer, page)
-    return ownership.found(answer, args.what) if args.what is not None else 0
+        show_owners(answer, page)
+    return lookup_status(answer, args.what) if args.what is not None else 0
 
 
 def show(status: Status, page: Page, *, verbose: bool = False) -> None:
@@ -107,9 +116,9 @@ def show(status: Status, page: Page, *, verbose: bool = False) -> None:
     _show_node(status, page, verbose=verbose)
     _show_members(status, unreached(status), page)
     _show_systems(status, page)
-    addresses.show(status, page)
+    show_addresses(status, page)
     page.line()
-    exclusive.show(status, page)
+    show_exclusive(status, page)
     for event in sorted(status["events"], key=lambda event: event["time"])[-MOST_EVENTS:]:
         page.paragraph(Cell(when(event["time"]), "dim"), event["text"])
 
@@ -277,3 +286,186 @@ def _show_systems(status: Status, page: Page) -> None:
                 page.paragraph(Cell(f"{name} {datum} {word}:", style), reason)
             if len(reasons) > MOST_LINES:
                 page.line(f"{name}: {len(reasons) - MOST_LINES} more {word}; --json shows all")
+
+
+def show_addresses(status: Mapping[str, Any], page: Page) -> None:
+    """Print a summary line per system with addresses, and a line per address problem."""
+    for name, system in status["systems"].items():
+        managed = system["addresses"]
+        if not managed:
+            continue
+        here = [one for one in managed.values() if one["interface"] is not None]
+        if here:
+            interfaces = ", ".join(sorted({one["interface"] for one in here}))
+            left = [one["left"] for one in here if one["left"] is not None]
+            lease = f"; if flip dies, the kernel removes them in {min(left):.1f} s" if left else ""
+            points = "1 data point" if len(here) == 1 else f"{len(here)} data points"
+            text = f"addresses of {points} are on {interfaces}{lease}"
+            page.paragraph(Cell(f"{name}:"), text)
+        _show_verified(name, managed, page)
+        _show_address_problems(name, managed, page)
+    if muted := status.get("muted"):
+        from flip.log import few
+
+        text = f"{few(muted, MOST_LINES)}; another host answers, and this node has no quorum"
+        page.paragraph(Cell("muted:", "red"), text)
+
+
+def _show_verified(name: str, managed: Mapping[str, Any], page: Page) -> None:
+    ages = {ip: age for one in managed.values() for ip, age in one.get("verified", {}).items()}
+    if ages:
+        from flip.log import few
+
+        text = f"a peer has verified {few(list(ages), MOST_LINES)} in the last"
+        page.paragraph(Cell(f"{name}:"), f"{text} {math.ceil(max(ages.values()))} s")
+
+
+def _show_address_problems(name: str, managed: Mapping[str, Any], page: Page) -> None:
+    problems = [
+        (datum, f"address conflict with {one['conflict']}")
+        for datum, one in managed.items()
+        if one["conflict"] is not None
+    ]
+    problems += [
+        (datum, f"missing: {', '.join(one['missing'])}")
+        for datum, one in managed.items()
+        if one["missing"]
+    ]
+    problems += [
+        (datum, f"peers get no answer for {', '.join(one['unanswered'])}")
+        for datum, one in managed.items()
+        if one.get("unanswered")
+    ]
+    for datum, problem in problems[:MOST_LINES]:
+        page.paragraph(Cell(f"{name} {datum}:", "red"), problem)
+    if len(problems) > MOST_LINES:
+        page.line(f"{name}: {len(problems) - MOST_LINES} more; --json shows all")
+
+
+def show_exclusive(status: Mapping[str, Any], page: Page) -> None:
+    """Print the leases that this node holds, then the grants that it has issued."""
+    guard = status["guard"]
+    if guard is not None:
+        state = f"process {guard['pid']}" if guard["ready"] else "NOT READY"
+        points = "1 data point" if guard["armed"] == 1 else f"{guard['armed']} data points"
+        page.line(f"The lease watchdog ({state}) protects {points}.")
+    for name, system in status["systems"].items():
+        if system["grants"] is not None:
+            _show_leases(name, system["grants"], page)
+    voting = status["voting"]
+    for name, points in voting["granted"].items():
+        _show_granted(name, points, page)
+    if voting["granted"]:
+        page.line()
+
+
+def _show_leases(name: str, grants: Mapping[str, Any], page: Page) -> None:
+    voters = ", ".join(grants["voters"])
+    page.line(
+        Cell(f"{name} is exclusive", "bold"),
+        f": each lease needs grants from {grants['quorum']} of {voters}"
+        f" (lease {lasted(grants['lease'])})",
+    )
+    points = list(grants["points"].items())
+    if not points:
+        return
+    rows: list[Row] = [["DATA POINT", "GRANTED BY", "LEASE LEFT", "RELEASE"]]
+    for datum, point in points[:MOST_POINTS]:
+        granted = ", ".join(point["granted"]) or "none"
+        rows.append([datum, granted, _left(point["left"]), _release_time(point)])
+    page.table(rows)
+    _more(len(points), page)
+    page.line()
+
+
+def _left(seconds: float | None) -> str:
+    if seconds is None:
+        return "-"
+    return lasted(seconds) if seconds > 0 else "EXPIRED"
+
+
+def _release_time(point: Mapping[str, Any]) -> Cell | str:
+    if point["lets_go"] is None:
+        return Cell("no lease", "yellow")
+    if not point["permitted"]:
+        return Cell("NOW", "bold red")
+    return f"in {lasted(point['lets_go'])}, unless renewed"
+
+
+def _show_granted(name: str, points: Mapping[str, Any], page: Page) -> None:
+    if not points:
+        page.line(f"{name}: this node is a lease voter and has no active grants")
+        return
+    rows: list[Row] = [[f"GRANTED HERE ({name})", "TO", "RESERVED FOR"]]
+    for datum, grant in list(points.items())[:MOST_POINTS]:
+        rows.append([datum, grant["to"], lasted(grant["kept"])])
+    page.table(rows)
+    _more(len(points), page)
+
+
+def _more(count: int, page: Page) -> None:
+    if count > MOST_POINTS:
+        page.line(f"{count - MOST_POINTS} more; --json shows all")
+
+
+def lookup_status(answer: Mapping[str, Any], what: str) -> int:
+    """Return the exit status, and print an error if the name is unknown."""
+    if answer["points"] or answer.get("known"):
+        return 0
+    text = f"no data point matches {what}; expected a data point, a system, or a node"
+    print(f"flip status: {text}", file=sys.stderr)
+    return NOTHING_FOUND
+
+
+def show_owners(answer: Mapping[str, Any], page: Page) -> None:
+    """Print a `where` response: details for a single data point, or a table for several."""
+    points = answer["points"]
+    if len(points) == 1:
+        _show_one(points[0], page, in_touch=answer["in_touch"])
+    elif points:
+        _show_all(points, answer["more"], page)
+    elif answer.get("known"):
+        page.line("no data points")
+
+
+def _show_one(point: Point, page: Page, *, in_touch: bool) -> None:
+    name = Cell(f"{point['datum']} ({point['system']})", "bold")
+    arrival, next_owner = point["since"], point["next"]
+    since = ""
+    if arrival is not None:
+        since = f", since {when(arrival['time'])} ({lasted(max(time.time() - arrival['time'], 0))})"
+    if point["servers"]:
+        page.line(name, " is on ", _servers(point), since)
+    else:
+        page.line(name, " has ", Cell("NO OWNER", "bold red"))
+    if arrival is not None:
+        page.paragraph(Cell("reason:"), arrival["text"])
+    if point["why"]:
+        page.paragraph(Cell("on this node:"), point["why"])
+    if not in_touch:
+        page.paragraph(Cell("next owner:"), "none, because there is no quorum; see 'flip status'")
+    elif next_owner is not None:
+        page.line("next owner: ", next_owner)
+    elif point["servers"]:
+        page.line("next owner: none, because no other node can take over")
+
+
+def _servers(point: Point) -> Cell:
+    """Return a cell that lists the claiming nodes, noting transitions and unreachable nodes."""
+    owners = []
+    for id, phase in point["servers"].items():
+        notes = [] if phase == "held" else [phase]
+        if id in point["unreached"]:
+            notes.append("UNREACHABLE")
+        owners.append(f"{id} ({', '.join(notes)})" if notes else id)
+    return Cell(", ".join(owners), "red" if point["unreached"] else "green")
+
+
+def _show_all(points: list[Point], more: int, page: Page) -> None:
+    rows: list[Row] = [["DATA POINT", "SYSTEM", "OWNER"]]
+    for point in points:
+        servers = _servers(point) if point["servers"] else Cell("NONE", "bold red")
+        rows.append([point["datum"], point["system"], servers])
+    page.table(rows)
+    if more:
+        page.line(f"and {more} more")

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 OTHERS = ("keepalived", "vippy")
 TIMEOUT = 100  # seconds; more than the TimeoutStartSec of flip's unit
 NOT_ROLLED_BACK, NOT_ENABLED = 3, 4  # exit statuses
+INTERRUPTING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGTSTP)
 
 
 def add(subparsers: Any) -> None:
@@ -126,13 +127,7 @@ def run(args: argparse.Namespace) -> int:
         cutover = Cutover(
             scope, peers, old, new, addresses, first=first, timeout=args.timeout, say=_say
         )
-        for number in (
-            signal.SIGINT,
-            signal.SIGTERM,
-            signal.SIGHUP,
-            signal.SIGQUIT,
-            signal.SIGTSTP,
-        ):
+        for number in INTERRUPTING:
             signal.signal(number, lambda *_: setattr(cutover, "interrupted", True))
         try:
             cutover.run()

@@ -14,6 +14,7 @@ from flip.cli.changes.edit_commands import add_server, with_server
 from flip.cli.help_text import add_command
 from flip.cli.installation import invitation
 from flip.config.locations import shown
+from flip.control import client
 from flip.errors import BAD_CONFIGURATION, FlipError
 
 MOST_SERVERS = 20  # peers listed in an invitation; terminals limit a line to 4,095 characters
@@ -39,10 +40,8 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.control.client import request
-
     path = control_socket(args)
-    answer = request(path, "config")
+    answer = client.request(path, "config")
     file = copy.deepcopy(answer["file"])
     problem = None
     if args.ip is not None:
@@ -58,10 +57,10 @@ def run(args: argparse.Namespace) -> int:
             status = propose(args, file, answer.get("seen"))
         if status:
             return status
-    answer = request(path, "config")  # the key may have changed in the meantime
+    answer = client.request(path, "config")  # the key may have changed in the meantime
     if not answer["revision"]:
         with suppress(FlipError):  # a node that joins can fetch only a revision
-            answer["revision"] = request(path, "first-revision", timeout=PATIENCE)
+            answer["revision"] = client.request(path, "first-revision", timeout=PATIENCE)
     if not answer["revision"]:
         print(
             f"flip invite: the cluster has no revision yet, and {args.server} is already in this"
@@ -70,15 +69,8 @@ def run(args: argparse.Namespace) -> int:
         )
         return BAD_CONFIGURATION
     print(f"Invitation for 'flip join' on {args.server} (contains the key):", file=sys.stderr)
-    print(
-        invitation.write(
-            _needed(
-                args.server,
-                file | {"key": answer["file"]["key"]},
-                request(path, "status")["witness"],
-            )
-        )
-    )
+    file["key"] = answer["file"]["key"]
+    print(invitation.write(_needed(args.server, file, client.request(path, "status")["witness"])))
     return 0
 
 

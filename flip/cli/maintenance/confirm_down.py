@@ -10,6 +10,7 @@ from typing import Any
 
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
+from flip.control import client
 
 REFUSED = 1
 
@@ -35,15 +36,13 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.control.client import request
-
     path = control_socket(args)
     ids = list(dict.fromkeys(args.ids))
     force = args.force or (sys.stdin is not None and sys.stdin.isatty())
     if force and not args.force and not _confirmed(ids):
         print("The IDs do not match; nothing was changed.", file=sys.stderr)
         return REFUSED
-    request(path, "confirm-down", ids=ids, force=force, by=_operator_name())
+    client.request(path, "confirm-down", ids=ids, force=force, by=_operator_name())
     print(f"{', '.join(ids)}: confirmed down until they return. See 'flip status' for new owners.")
     return 0
 

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
+from flip.control import client
 
 REQUEST = ("system", "datum", "force")  # the arguments that are sent to the node
 FORGOTTEN = (
@@ -131,11 +132,9 @@ def add(subparsers: Any) -> None:
 
 
 def run(name: str, args: argparse.Namespace) -> int:
-    from flip.control.client import request
-
     order, given = ORDERS[name], vars(args)
     arguments = {key: given[key] for key in REQUEST if given.get(key) is not None}
-    answer = request(control_socket(args), name, timeout=order.patience, **arguments)
+    answer = client.request(control_socket(args), name, timeout=order.patience, **arguments)
     print(order.told(answer) if order.told else order.done.format_map(given))
     if order.lasts and not answer:
         print(FORGOTTEN, file=sys.stderr)

@@ -11,6 +11,7 @@ from typing import Any
 
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
+from flip.control import client
 from flip.errors import ControlUnavailable, RequestRefused
 
 FAILED, UNSUPPORTED = 1, 5  # exit statuses
@@ -39,12 +40,10 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.control.client import request
-
     socket = control_socket(args)
-    was_ready = request(socket, "status")["settled"]
+    was_ready = client.request(socket, "status")["settled"]
     try:
-        answer = request(socket, "restart", timeout=PREPARING)
+        answer = client.request(socket, "restart", timeout=PREPARING)
     except RequestRefused as error:
         # Every version quotes an unknown command. Further lines are the output of a failed check.
         if "'restart'" not in error.details.partition("\n")[0]:
@@ -85,14 +84,12 @@ def _await_next_run(sockets: list[Path], boot: str, *, ready: bool) -> Any:
     :param sockets: the control sockets of both runs.
     :param ready: wait until that run is also ready and acting.
     """
-    from flip.control.client import request
-
     deadline, shown = time.monotonic() + RETURNING, None
     while True:
         status = None
         for socket in sockets:
             with suppress(ControlUnavailable, RequestRefused):
-                status = request(socket, "status")
+                status = client.request(socket, "status")
         if status is not None and status["boot"] == boot:
             if awaited := status.get("awaited"):
                 deadline = time.monotonic() + RETURNING

@@ -77,11 +77,8 @@ def counts_otherwise(before: Config, after: Config) -> bool:
 
     Such a change is safe only once the previous change is active on every node.
     """
-    return (before.quorum, before.servers.keys(), _voters(before)) != (
-        after.quorum,
-        after.servers.keys(),
-        _voters(after),
-    )
+    old, new = ((one.quorum, one.servers.keys(), _voters(one)) for one in (before, after))
+    return old != new
 
 
 def changes(before: Config, after: Config) -> list[str]:

@@ -10,11 +10,10 @@ from ipaddress import IPv4Address
 from itertools import accumulate
 from typing import Any
 
-from flip.config.declarations import HOOK, Setting, value_of
+from flip.config.declarations import HOOK, ONE_OWNER, TYPES, Setting, value_of
 from flip.config.hosts import host, never_of_one
 from flip.config.locations import JsonPath, ValidationIssue, closest, meant, place, shown
-from flip.config.schema import fits
-from flip.config.sections import per_server, routes, virtual_mac
+from flip.config.sections import per_server, routes
 from flip.config.sections.address_settings import (
     ANNOUNCE,
     CONFIG,
@@ -25,13 +24,20 @@ from flip.config.sections.address_settings import (
     PAUSES,
     SHARED,
     UNIFORM,
+    VIRTUAL_MAC,
     WHOLE_SECOND,
 )
-from flip.config.sections.points import members_at, written_points
+from flip.config.sections.points import id_of, members_at, written_points
+from flip.config.validation.conformance import conforms
 from flip.config.validation.partial import PartialDocument, Section, listed
 from flip.config.values import Addressing
 
 ZONE = 'has a zone index; remove the "%" suffix and set config.interface instead'
+
+
+MAC_SETTING = "virtual_mac"
+MULTICAST = 0x01  # the group bit in the first byte of a MAC address
+ONE_NODE = "a MAC address can be on only one node"
 
 
 def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
@@ -59,7 +65,7 @@ def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield the errors in each system's provider settings, and missing hooks."""
     yield from _server_settings(parts)
-    yield from virtual_mac.faults(parts)
+    yield from virtual_mac_faults(parts)
     for name, system in parts.systems.items():
         path: JsonPath = ("cluster", "system", name)
         if path in parts.lost or (*path, "provider") in parts.lost:
@@ -132,7 +138,7 @@ def _invalid_values(
     config: Section, places: Mapping[str, JsonPath], settings: Iterable[Setting] = CONFIG
 ) -> Iterator[ValidationIssue]:
     for setting in settings:
-        if setting.name not in config or fits(config[setting.name], setting.schema):
+        if setting.name not in config or conforms(config[setting.name], setting.schema):
             continue
         value, path = config[setting.name], places[setting.name]
         if setting.name == "announce" and isinstance(value, Mapping):
@@ -182,11 +188,8 @@ def _data(
                 message = "a data point can override only interface, prefix, label and virtual_mac"
                 yield ValidationIssue((*here, key), f"{message}; set this in the system's config")
         yield from _unknown_settings(special, here, CONFIG)
-        wrong = [
-            *_invalid_values(
-                {key: special[key] for key in special if key in own}, _under(here, own)
-            )
-        ]
+        overrides = {key: special[key] for key in special if key in own}
+        wrong = [*_invalid_values(overrides, _under(here, own))]
         yield from wrong
         complete = {**config, **special}
         if not wrong and (at == 0 or special.keys() & {"label", "interface", "virtual_mac"}):
@@ -251,3 +254,71 @@ def _member(
 def label_fits(interface: str, label: str) -> bool:
     """Return whether "INTERFACE:LABEL" is within Linux's length limit for address labels."""
     return len(f"{interface}:{label}".encode()) <= LONGEST_LABEL
+
+
+def virtual_mac_faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
+    """Yield an error for each virtual MAC that is unusable, or that two nodes could hold."""
+    users: dict[str, str] = {}  # the first system that uses each MAC address
+    for name, system in parts.systems.items():
+        if "provider" not in system:
+            continue
+        for mac, uses in _mac_uses(parts, name).items():
+            first = users.setdefault(mac, name)
+            message = _unusable_mac(mac) or _mac_on_several_nodes(
+                system, [datum for datum, _ in uses]
+            )
+            if message is None and first != name:
+                message = (
+                    f"is used by {place(('cluster', 'system', first))} and"
+                    f" {place(('cluster', 'system', name))}, but {ONE_NODE}; give each system its"
+                    " own, or merge the systems"
+                )
+            if message is not None:
+                yield ValidationIssue(uses[-1][1], f"{shown(mac)} {message}")
+
+
+def _mac_uses(parts: PartialDocument, name: str) -> dict[str, list[tuple[str, JsonPath]]]:
+    """Return a system's data points by virtual MAC, each with the path of the setting."""
+    system, path = parts.systems[name], ("cluster", "system", name)
+    inherited = _own_mac(system, path) or _own_mac(parts.cluster, ("cluster",))
+    uses: dict[str, list[tuple[str, JsonPath]]] = {}
+    for at, written in written_points(system):
+        own = _own_mac(written, (*path, "data", at)) if isinstance(written, Mapping) else None
+        mac, where = own or inherited or (None, ())
+        if mac:
+            uses.setdefault(mac, []).append((id_of(written), where))
+    return uses
+
+
+def _own_mac(section: Section, path: JsonPath) -> tuple[str | None, JsonPath] | None:
+    """Return the setting in a section's `config` and its path; false and invalid values as None."""
+    config = section.get("config", {})
+    if MAC_SETTING not in config:
+        return None
+    value = config[MAC_SETTING]
+    return value.lower() if value and conforms(value, VIRTUAL_MAC) else None, (
+        *path,
+        "config",
+        MAC_SETTING,
+    )
+
+
+def _unusable_mac(mac: str) -> str | None:
+    packed = bytes.fromhex(mac.replace(":", ""))
+    if packed[0] & MULTICAST or not any(packed):
+        return 'is not a unicast address; use one such as "02:00:00:00:00:01"'
+    return None
+
+
+def _mac_on_several_nodes(system: Section, data: list[str]) -> str | None:
+    """Return why these data points of one system could be on different nodes, or None."""
+    type = TYPES.get(system.get("type", ""), "failover")  # an invalid type is reported elsewhere
+    if type not in ONE_OWNER:
+        return f"would be on every node of a {type} system, but {ONE_NODE}; use type failover"
+    if type == "shard" and len(data) > 1:
+        return (
+            f"is shared by {shown(data[0])} and {shown(data[1])}, which a shard system can place on"
+            f" different nodes, but {ONE_NODE}; give each data point its own, group the addresses"
+            " in one data point, or use type failover"
+        )
+    return None

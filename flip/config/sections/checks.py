@@ -15,6 +15,7 @@ from flip.config.declarations import (
     NAME,
     PATH,
     Setting,
+    executable,
     milliseconds,
     structure,
     value_of,
@@ -22,7 +23,6 @@ from flip.config.declarations import (
 )
 from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.sections.address_settings import INTERFACE
-from flip.config.sections.programs import executable
 from flip.config.validation.partial import PartialDocument, Section
 from flip.config.values import Check
 

@@ -4,9 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.config.declarations import HOOK, ID, REQUIRED, SCOPE, Setting, one_of, structure, whole
+from flip.config.declarations import (
+    HOOK,
+    ID,
+    REQUIRED,
+    SCOPE,
+    Setting,
+    one_of,
+    program,
+    structure,
+    whole,
+)
 from flip.config.locations import JsonPath, Suggestions, ValidationIssue, shown
-from flip.config.sections.programs import program
 from flip.config.validation.partial import PartialDocument, Section
 from flip.config.values import NotifyScripts, Program, System
 

@@ -16,7 +16,7 @@ from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.sections.address_settings import UNDETECTED
 from flip.config.sections.per_server import local_path
 from flip.config.sections.points import members_at, written_points
-from flip.config.sections.route_syntax import MAIN, READERS, Words, newer_syntax, normal
+from flip.config.sections.route_syntax import MAIN, READERS, newer_syntax, normal
 from flip.config.validation.partial import Section
 from flip.config.values import Config, RouteOrRule
 
@@ -164,7 +164,8 @@ def _companion(
     setting: str, text: str, config: Mapping[str, Any], spots: Mapping[str, str]
 ) -> RouteOrRule:
     words = READERS[setting](text)
-    named = (words.get("src"),) if setting == "routes" else map(_single, _ends(words))
+    ends = (words[word] for word in ("from", "to") if word in words)
+    named = (words.get("src"),) if setting == "routes" else map(_single, ends)
     owner = next((ip for ip in named if ip in spots), None)
     belongs = [(owner, spots[owner])] if owner is not None else spots.items()
     if setting == "routes" and "dev" not in words:
@@ -174,11 +175,6 @@ def _companion(
             raise ValueError("the interface is missing; add dev NAME")
         words["dev"] = interface
     return RouteOrRule(setting, words, frozenset((interface, ip) for ip, interface in belongs))
-
-
-def _ends(rule: Words) -> Iterator[str]:
-    """Return the `from` and `to` networks of a rule, as far as it has them."""
-    return (rule[word] for word in ("from", "to") if word in rule)
 
 
 def _single(network: str) -> str | None:

@@ -14,14 +14,13 @@ from itertools import islice
 from pathlib import Path
 
 from flip.advice import sysctl_command
-from flip.config.declarations import ONE_OWNER
+from flip.config.declarations import ONE_OWNER, executable
 from flip.config.locations import JsonPath, ValidationIssue, shown
 from flip.config.redaction import redact_urls
 from flip.config.sections.address_settings import sweep
 from flip.config.sections.checks import penalty_size
 from flip.config.sections.keepalived_notify import programs_of
 from flip.config.sections.per_server import local_path
-from flip.config.sections.programs import executable
 from flip.config.sections.routes import local_entries, outliving
 from flip.config.validation import data_warnings
 from flip.config.validation.insecure_keys import everybody_knows
