@@ -490,6 +490,7 @@ RENAMED = {
     "flip.reconfiguration.reload.Reload.elsewhere": "in_thread",
     "flip.reconfiguration.reload.Reload.unservable": "flip.adapters.reconfiguration.unservable",
     "flip.reconfiguration.restart_command.RestartCommand": "flip.adapters.restart.RestartCommand",
+    "flip.simulation.agreed.Configure": "flip.adapters.simulated_parts.Configure",
     "flip.reconciler.situations.Situations.division": "placement",
     "flip.reconciler.system.SystemReconciler.division": "placement",
     "flip.reconciler.system.SystemReconciler.doubt": "claim_unsure",
@@ -503,7 +504,7 @@ RENAMED = {
     "flip.reconciler.resource_table.ResourceTable.doubt": "claim_unsure",
     "flip.reconciler.resource_table.ResourceTable.look": "verify",
     "flip.reconciler.restart.RESTARTING": "flip.adapters.eligibility.RESTARTING",
-    "flip.simulation.guard.guard_of": "flip.adapters.assembly.guard_of",
+    "flip.simulation.guard.guard_of": "flip.adapters.simulated_parts.guard_of",
     "flip.simulation.hooks.HOOK_TIME": "flip.simulation.machine.HOOK_TIME",
     "flip.simulation.host.acceptor_store": "flip.adapters.assembly.acceptor_store",
     "flip.web.service.MANY": "MOST_OPEN",
@@ -686,16 +687,21 @@ RENAMED = {
     "flip.holdings.guard.interface.Condition": "GuardHealth",
     "flip.holdings.guard.interface.LetGo": "ForcedRelease",
     "flip.holdings.guard.interface.Stage": "ReleaseStage",
+    "flip.holdings.guard.launch.launch": "flip.adapters.lease_guard.launch",
     "flip.holdings.guard.messages.Ping": "GuardPing",
     "flip.holdings.guard.messages.Pong": "GuardPong",
     "flip.holdings.guard.post.Post": "GuardedPoint",
     "flip.holdings.guard.running.DESPAIR": "flip.programs.escalation.GRACE",
     "flip.holdings.guard.running.Hooks": "HookStarter",
+    "flip.holdings.guard.running.Hooks.survives": "flip.adapters.lease_guard.may_survive",
+    "flip.holdings.guard.running.Press": "flip.adapters.lease_guard.Press",
     "flip.holdings.guard.running.Running": "RunningCall",
+    "flip.holdings.guard.running.Running.due": "flip.adapters.lease_guard.due",
+    "flip.holdings.guard.running.Running.pressed": "flip.adapters.lease_guard.pressed",
+    "flip.holdings.guard.running.Running.verdict": "flip.adapters.lease_guard.verdict",
     "flip.holdings.guard.sentry.Sentry": "GuardCore",
-    "flip.holdings.guard.turn.FileTurn": "GuardLock",
     "flip.holdings.guard.watch.Turn": "TakeoverLock",
-    "flip.holdings.guard.watch.Watch": "LockWaiter",
+    "flip.holdings.guard.watch.Watch": "flip.adapters.lease_guard.Watch",
     "flip.holdings.holding.trouble": "flip.adapters.programs.trouble",
     "flip.holdings.keeper.CANNOT_SETTLE": "flip.adapters.eligibility.CANNOT_SETTLE",
     "flip.holdings.keeper.FAILING": "flip.adapters.eligibility.FAILING",
@@ -863,17 +869,22 @@ RENAMED = {
     "flip.process.signals.LAST_WORDS": "FLUSH_TIMEOUT",
     "flip.process.signals.SAME_WISH": "REPEAT_WINDOW",
     "flip.proposing.Proposing": "ConfigCommands",
-    "flip.simulation.agreed.SimulatedFile": "SimulatedHost",
+    "flip.simulation.agreed.SimulatedFile": "flip.adapters.simulated_parts.SimulatedFile",
     "flip.simulation.agreed.ledger": "acceptor_store",
     "flip.simulation.checks.Ailing": "flip.simulation.machine.FailingSystems",
-    "flip.simulation.daemon.Daemon": "SimulatedNode",
+    "flip.simulation.daemon.Daemon": "flip.adapters.simulated_parts.DaemonRun",
     "flip.simulation.environment.Environment.strangers": "foreign_hosts",
+    "flip.simulation.environment.Observers.add": "flip.adapters.simulated_parts.add_observer",
     "flip.simulation.environment.Observers.standing_changed": "eligibility_changed",
     "flip.simulation.faults.beliefs.Mistrust": "BlindDetector",
     "flip.simulation.faults.clocks.Step": "ClockStep",
+    "flip.simulation.faults.detector.BlindDetector.can_happen": (
+        "flip.adapters.simulated_parts.CANNOT_HAPPEN"
+    ),
     "flip.simulation.faults.fault.Fault.__init_subclass__": (
         "flip.adapters.simulation.alias_overrides"
     ),
+    "flip.simulation.faults.fault.Fault.can_happen": "flip.adapters.simulated_parts.CAN_HAPPEN",
     "flip.simulation.faults.fault.NodeFault.befall": "inject",
     "flip.simulation.faults.fault.NodeFault.relieve": "clear",
     "flip.simulation.faults.fault.Scoped.befall": "inject",
@@ -883,7 +894,13 @@ RENAMED = {
     "flip.simulation.faults.operators.PATIENCE": "RETRY_INTERVAL",
     "flip.simulation.faults.processes.Kill": "Sigkill",
     "flip.simulation.faults.schedule.schedule": "schedule_faults",
-    "flip.simulation.guard.MachineTurn": "SimulatedGuardLock",
+    "flip.simulation.guard.GuardProcess.alive": "flip.adapters.simulated_parts.guard_alive",
+    "flip.simulation.guard.GuardProcess.daemon_ended": "flip.adapters.simulated_parts.daemon_ended",
+    "flip.simulation.guard.GuardProcess.end": "flip.adapters.simulated_parts.end_guard",
+    "flip.simulation.guard.GuardProcess.frozen": "flip.adapters.simulated_parts.guard_frozen",
+    "flip.simulation.guard.GuardedHooks.power_lost": "flip.adapters.simulated_parts.power_lost",
+    "flip.simulation.guard.GuardedHooks.survives": "flip.adapters.simulated_parts.survives",
+    "flip.simulation.guard.MachineTurn": "flip.adapters.simulated_parts.MachineTurn",
     "flip.simulation.hooks.Hooks": "SimulatedHooks",
     "flip.simulation.kernel.SimulatedRoutes.there": "installed",
     "flip.simulation.hooks.afflicted": "is_affected",
@@ -931,7 +948,9 @@ RENAMED = {
     "flip.simulation.machine.Machine.standing": "eligibility_state",
     "flip.simulation.machine.Machine.told": "drain_acknowledged",
     "flip.simulation.machine.Machine.turn": "guard_lock_holder",
+    "flip.simulation.network.Network.connect_tcp": "flip.adapters.simulated_parts.connect_tcp",
     "flip.simulation.observer.Observer": "WorldObserver",
+    "flip.simulation.observer.Observers": "flip.simulation.environment.Observers",
     "flip.simulation.observer.WorldObserver.__init_subclass__": (
         "flip.adapters.simulation.alias_overrides"
     ),
@@ -941,6 +960,11 @@ RENAMED = {
     "flip.simulation.picture.scene.Break": "FaultSpan",
     "flip.simulation.picture.scene.Scene.at_home": "original_owners",
     "flip.simulation.picture.scene.Scene.breaks": "faults",
+    "flip.simulation.placement.Placement.assigned": "flip.adapters.simulated_parts.assigned",
+    "flip.simulation.placement.Placement.link_changed": (
+        "flip.adapters.simulated_parts.link_changed"
+    ),
+    "flip.simulation.placement.Placement.vanished": "flip.adapters.simulated_parts.vanished",
     "flip.simulation.playback.rehearse": "record_run",
     "flip.simulation.rehearsal.Rehearsal": "RecordedRun",
     "flip.simulation.repetition.Spread": "AnswerDistribution",
@@ -972,7 +996,7 @@ RENAMED = {
     "flip.simulation.schedules.play.Outcome": "ScheduleResult",
     "flip.simulation.schedules.play.mend": "clear_faults",
     "flip.simulation.schedules.play.overheard": "collecting_failures",
-    "flip.simulation.segment.Segment": "Environment",
+    "flip.simulation.segment.Segment": "flip.adapters.simulated_parts.Segment",
     "flip.simulation.solitude.Alone": "BlindView",
     "flip.simulation.streams.Listener": "flip.simulation.network.Listener",
     "flip.simulation.streams.PATIENCE": "LONGEST_BACKOFF",
@@ -981,6 +1005,9 @@ RENAMED = {
     "flip.simulation.workers.workers": "worker_processes",
     "flip.simulation.world.World.await_touch": "await_quorum",
     "flip.simulation.world.World.found": "store_first_revision",
+    "flip.simulation.world.World.hook_ended": "flip.adapters.simulated_parts.hook_ended",
+    "flip.simulation.world.World.hook_started": "flip.adapters.simulated_parts.hook_started",
+    "flip.simulation.world.World.segment": "flip.adapters.simulated_parts.segment",
     "flip.simulation.world.World.start_acquainted": "warm_start",
     "flip.web.connection.Connection.stay": "become_stream",
     "flip.web.connection.Delivery": "ResponseProducer",
@@ -1046,6 +1073,7 @@ RENAMED = {
     "flip.guard.takeover.LockWaiter.over": "ended",
     "flip.holdings.child.BREATH": "THROTTLE_INTERVAL",
     "flip.holdings.guard.forked.BREATH": "THROTTLE_INTERVAL",
+    "flip.holdings.guard.forked.ForkedHooks.survives": "flip.adapters.lease_guard.forked_survives",
     "flip.journal.grant_store.GrantStore.tend": "write_pending",
     "flip.journal.grant_store.GrantStore.trouble": "alarm",
     "flip.journal.journal.Journal.tend": "write_pending",
@@ -1339,13 +1367,24 @@ SIGNATURES: dict[str, str] = {
     "flip.consensus.acceptor.Acceptor.__init__": "flip.adapters.paxos.acceptor",
     "flip.consensus.paxos.Paxos.__init__": "flip.adapters.paxos.paxos",
     "flip.consensus.proposer.Proposer.__init__": "flip.adapters.paxos.proposer",
+    "flip.guard.running.RunningCall.press": "flip.adapters.lease_guard.press",
     "flip.holdings.address.lifetimes.Lifetimes.__init__": "flip.adapters.addresses.lifetimes",
     "flip.holdings.child.Child.watch": "flip.adapters.programs.watch",
+    "flip.holdings.guard.daemon.RemoteGuard.__init__": "flip.adapters.lease_guard.remote_guard",
     "flip.membership.anti_entropy.AntiEntropy.__init__": "flip.adapters.anti_entropy.init",
     "flip.reconciler.system.SystemReconciler.__init__": "flip.adapters.reconciler.init_system",
     "flip.reconfiguration.file_watch.FileWatch.__init__": (
         "flip.adapters.reconfiguration.file_watch"
     ),
+    "flip.simulation.invariants.owners.Neighbours.__init__": (
+        "flip.adapters.simulated_parts.init_neighbours"
+    ),
+    "flip.simulation.invariants.rest.Patience.__init__": (
+        "flip.adapters.simulated_parts.init_patience"
+    ),
+    "flip.simulation.invariants.rest.Rest.__init__": "flip.adapters.simulated_parts.init_rest",
+    "flip.simulation.playback.rehearse": "flip.adapters.simulated_parts.rehearse",
+    "flip.simulation.world.World.__init__": "flip.adapters.simulated_parts.init_world",
 }
 # Released path, in a module that has moved, of a name that now means something else there: its
 # adapter. The released module is then a separate object, so that current code is not affected.
@@ -1358,6 +1397,14 @@ REPLACED: dict[str, str] = {
     "flip.cli.retry.run": "flip.adapters.cli.retry",
     "flip.cli.undrain.run": "flip.adapters.cli.undrain",
     "flip.config.virtual_mac.faults": "flip.config.sections.address_provider.virtual_mac_faults",
+    "flip.holdings.guard.turn.FileTurn": "flip.adapters.lease_guard.FileTurn",
+}
+# Current path of a method whose released calls differ only in the types of their arguments: a
+# decorator that makes it accept both. It is imported with the module, so it must import little.
+DECORATED = {
+    "flip.simulation.observer.WorldObserver.stepped": "flip.adapters.simulation.stepped",
+    "flip.simulation.placement.Placement.__init__": "flip.adapters.simulation.init_placement",
+    "flip.simulation.world.World.observe": "flip.adapters.simulation.observe",
 }
 # Functions whose argument `running`, now a `RunningNode`, was a function that returns its parts.
 TAKE_NODE = {
@@ -1378,7 +1425,7 @@ class Moved:
 
     def __init__(self) -> None:
         self._paths: dict[str, list[str]] = {}
-        for path in sorted({*RENAMED, *WRAPPED}):
+        for path in sorted({*RENAMED, *DECORATED, *WRAPPED}):
             self._paths.setdefault(_module_of(path), []).append(path)
 
     def find_spec(
@@ -1452,6 +1499,10 @@ def _add_aliases(module: ModuleType, paths: Sequence[str]) -> None:
             lazy[old] = new
         elif "." in new:
             setattr(owner, old, _resolve(new) if owner is module else _Adapter(new))
+        elif path in DECORATED:
+            decorate = _resolve(DECORATED[path])
+            assert callable(decorate)
+            setattr(owner, old, decorate(vars(owner)[old]))
         elif path in WRAPPED:
             member = vars(owner).get(new) or getattr(owner, new)
             if isinstance(member, classmethod | staticmethod):

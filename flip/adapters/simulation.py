@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from inspect import isfunction, signature
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:  # parsing a fault must not load Twisted
+    from flip.config import Config
     from flip.simulation.machine import Machine
+    from flip.simulation.observer import WorldObserver
+    from flip.simulation.world import World
 
 # Methods that subclasses override. Released name: current name.
 OVERRIDES = {
@@ -29,6 +33,8 @@ def _alias_overrides(cls: type) -> None:
     released name, and a call by that name would skip the overrides with the current one.
     """
     own = vars(cls)
+    if isfunction(step := own.get("stepped")) and not _takes_world(step):
+        cls.stepped = stepped(step)  # type: ignore[attr-defined]
     for released, current in OVERRIDES.items():
         if released in own and current not in own:
             setattr(cls, current, own[released])
@@ -42,6 +48,59 @@ def _with_standing(method: Callable[..., None]) -> Callable[..., None]:
         method(self, machine, system, standing)
 
     return standing_changed
+
+
+def _takes_world(method: Callable[..., None]) -> bool:
+    """Return whether a `stepped` method expects the world, as in d5be8e7, instead of the time."""
+    parameters = signature(method).parameters.values()
+    return any("world" in f"{one.name} {one.annotation}".lower() for one in parameters)
+
+
+def stepped(current: Callable[..., None]) -> Callable[..., None]:
+    """Let a `stepped` method accept the world in place of the time."""
+
+    def stepped(*args: Any, **kwargs: Any) -> None:
+        if "world" in kwargs:
+            kwargs["now"] = kwargs.pop("world").now
+        current(args[0], *(getattr(one, "now", one) for one in args[1:]), **kwargs)
+
+    stepped.__doc__ = current.__doc__
+    vars(stepped)["current"] = current
+    return stepped
+
+
+def step_callback(method: Any, world: World | None) -> Any:
+    """Return what the world calls after each step, bypassing the wrapper of `stepped`."""
+    if current := getattr(method, "current", None):
+        return current.__get__(method.__self__)
+    return (lambda now: method(world)) if _takes_world(method) else method
+
+
+def observe(current: Callable[[World, WorldObserver], None]) -> Callable[..., None]:
+    """Let `World.observe` accept observers whose `stepped` expects the world."""
+
+    def observe(self: World, observer: WorldObserver) -> None:
+        callbacks = self.observers.stepped
+        known = len(callbacks)
+        current(self, observer)
+        callbacks[known:] = [step_callback(one, self) for one in callbacks[known:]]
+
+    observe.__doc__ = current.__doc__
+    return observe
+
+
+def init_placement(current: Callable[..., None]) -> Callable[..., None]:
+    """Let `Placement` accept a machine and a configuration, and become that machine's index."""
+
+    def released(self: Any, machine: Machine, config: Config) -> None:
+        current(self, config, machine.stack)
+        machine.placement = self
+
+    def init(*args: Any, **kwargs: Any) -> None:
+        has_machine = "machine" in kwargs or any(hasattr(one, "stack") for one in args[1:2])
+        (released if has_machine else current)(*args, **kwargs)
+
+    return init
 
 
 alias_overrides: classmethod[object, [], None] = classmethod(_alias_overrides)
