@@ -1376,15 +1376,11 @@ SIGNATURES: dict[str, str] = {
     "flip.reconfiguration.file_watch.FileWatch.__init__": (
         "flip.adapters.reconfiguration.file_watch"
     ),
-    "flip.simulation.invariants.owners.Neighbours.__init__": (
-        "flip.adapters.simulated_parts.init_neighbours"
-    ),
     "flip.simulation.invariants.rest.Patience.__init__": (
         "flip.adapters.simulated_parts.init_patience"
     ),
     "flip.simulation.invariants.rest.Rest.__init__": "flip.adapters.simulated_parts.init_rest",
     "flip.simulation.playback.rehearse": "flip.adapters.simulated_parts.rehearse",
-    "flip.simulation.world.World.__init__": "flip.adapters.simulated_parts.init_world",
 }
 # Released path, in a module that has moved, of a name that now means something else there: its
 # adapter. The released module is then a separate object, so that current code is not affected.
@@ -1399,11 +1395,15 @@ REPLACED: dict[str, str] = {
     "flip.config.virtual_mac.faults": "flip.config.sections.address_provider.virtual_mac_faults",
     "flip.holdings.guard.turn.FileTurn": "flip.adapters.lease_guard.FileTurn",
 }
-# Current path of a method whose released calls differ only in the types of their arguments: a
+# Current path of a method whose released calls differ in an argument's type or by an option: a
 # decorator that makes it accept both. It is imported with the module, so it must import little.
 DECORATED = {
+    "flip.simulation.invariants.owners.Neighbours.__init__": (
+        "flip.adapters.simulation.init_neighbours"
+    ),
     "flip.simulation.observer.WorldObserver.stepped": "flip.adapters.simulation.stepped",
     "flip.simulation.placement.Placement.__init__": "flip.adapters.simulation.init_placement",
+    "flip.simulation.world.World.__init__": "flip.adapters.simulation.init_world",
     "flip.simulation.world.World.observe": "flip.adapters.simulation.observe",
 }
 # Functions whose argument `running`, now a `RunningNode`, was a function that returns its parts.

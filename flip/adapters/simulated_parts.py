@@ -52,17 +52,6 @@ Configure = Callable[[Mapping[str, Any]], Config]
 CAN_HAPPEN, CANNOT_HAPPEN = True, False  # whether a fault exists outside tests of the invariants
 
 
-def init_world(
-    self: World, description: Mapping[str, Any], seed: int = 0, *, checked: bool = True
-) -> None:
-    """Initialize a world with `invariants`, which observe it only if `checked` is true."""
-    World.__init__(self, description, seed)
-    own = {event: list(callbacks) for event, callbacks in vars(self.observers).items()}
-    vars(self)["invariants"] = Invariants(self)
-    if not checked:
-        vars(self.observers).update(own)
-
-
 def hook_started(self: World, machine: Machine, call: HookCall) -> None:
     """Record the start of a hook and notify observers."""
     machine.hook_started(call)
@@ -107,11 +96,6 @@ def init_rest(self: Convergence, world: World) -> None:
 def init_patience(self: ConvergenceLimit, world: World) -> None:
     """Initialize the time limit of convergence with the world's own `GroundTruth`."""
     ConvergenceLimit.__init__(self, world, _invariant(GroundTruth, world, world.observers.fault))
-
-
-def init_neighbours(self: Neighbours, world: World) -> None:
-    """Initialize without `world`: each call now tells whether a hook or flip handles it."""
-    Neighbours.__init__(self)
 
 
 def rehearse(schedule: Schedule, hook_time: Distribution | None = None) -> RecordedRun:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from inspect import isfunction, signature
+from inspect import Parameter, isfunction, signature
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:  # parsing a fault must not load Twisted
@@ -87,6 +87,33 @@ def observe(current: Callable[[World, WorldObserver], None]) -> Callable[..., No
 
     observe.__doc__ = current.__doc__
     return observe
+
+
+def init_world(current: Callable[..., None]) -> Callable[..., None]:
+    """Let `World` accept `checked`: it then has `invariants`, which observe it only if true."""
+
+    def init(self: World, *args: Any, checked: bool | None = None, **kwargs: Any) -> None:
+        current(self, *args, **kwargs)
+        if checked is not None:
+            from flip.simulation.invariants import Invariants
+
+            own = {event: list(callbacks) for event, callbacks in vars(self.observers).items()}
+            vars(self)["invariants"] = Invariants(self)
+            if not checked:
+                vars(self.observers).update(own)
+
+    known, option = signature(current), Parameter("checked", Parameter.KEYWORD_ONLY, default=None)
+    vars(init)["__signature__"] = known.replace(parameters=[*known.parameters.values(), option])
+    return init
+
+
+def init_neighbours(current: Callable[..., None]) -> Callable[..., None]:
+    """Let `Neighbours` accept the world, from which it learned what each hook call now tells."""
+
+    def init(self: object, world: World | None = None) -> None:
+        current(self)
+
+    return init
 
 
 def init_placement(current: Callable[..., None]) -> Callable[..., None]:
