@@ -1451,7 +1451,8 @@ class Moved:
         current = importlib.import_module(MOVED[name])
         names = [one for one in MOVED if MOVED[one] == MOVED[name]]
         _add_aliases(current, [path for one in names for path in self._paths.get(one, ())])
-        if any(_module_of(path) == name for path in REPLACED):
+        # Its package is separate too, because an import makes the module an attribute of that.
+        if any(path.startswith(f"{name}.") for path in REPLACED):
             _replace_names(module, current)
         else:
             sys.modules[name] = current
@@ -1535,8 +1536,13 @@ def _replace_names(released: ModuleType, current: ModuleType) -> None:
 
     def attribute(name: str) -> object:
         if name == "__all__":
-            return [one for one in vars(current) if not one.startswith("_")]
-        adapter = REPLACED.get(f"{released.__name__}.{name}")
+            paths = (path.rpartition(".") for path in REPLACED)
+            replaced = {old for home, _, old in paths if home == released.__name__}
+            return sorted(replaced.union(one for one in vars(current) if not one.startswith("_")))
+        path = f"{released.__name__}.{name}"
+        if path in MOVED:
+            return importlib.import_module(path)
+        adapter = REPLACED.get(path)
         return getattr(current, name) if adapter is None else _resolve(adapter)
 
     vars(released)["__getattr__"] = attribute

@@ -25,7 +25,7 @@ class MovedTests(SynchronousTestCase):
         """A module that moved is the same object under both names."""
         for name in RELEASED:
             module = importlib.import_module(name)
-            if name in MOVED and not any(path.rpartition(".")[0] == name for path in REPLACED):
+            if name in MOVED and not any(path.startswith(f"{name}.") for path in REPLACED):
                 assert_that(module, same_instance(importlib.import_module(MOVED[name])))
 
     def test_renamed_objects_keep_their_released_names(self) -> None:
@@ -64,6 +64,20 @@ fields = {field.name: None for field in dataclasses.fields(NodeParts)}
 del fields["reconciler"]
 parts = NodeParts(keeper="given", **fields)
 assert parts.keeper == parts.reconciler == "given"
+"""
+        result = subprocess.run(
+            [sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=False
+        )
+        assert_that((result.returncode, result.stderr), equal_to((0, "")))
+
+    def test_a_replaced_name_does_not_affect_the_current_package(self) -> None:
+        program = """
+import flip.exclusive.claimant
+from flip.holdings.grants import claimant
+from flip.holdings.fitness import *
+
+assert claimant.Claimant.__base__ is flip.exclusive.claimant.Claimant
+assert Fitness.__base__ is Eligibility
 """
         result = subprocess.run(
             [sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=False
