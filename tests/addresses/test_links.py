@@ -16,6 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.links import LinkMonitor, interfaces
 from flip.config.values import Point
+from flip.kernel.interface import link_problem
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
 from tests.addresses.case import addresses
@@ -57,7 +58,7 @@ class LinkMonitorTests(SynchronousTestCase):
 
     def test_missing_interface_makes_the_node_ineligible_at_start(self) -> None:
         assert_that(self.eligibility.ineligible, equal_to(("other",)))
-        assert_that(self.eligibility.reasons("other"), equal_to("there is no interface eth1"))
+        assert_that(self.eligibility.reasons("other"), equal_to(link_problem("eth1", None)))
 
     def test_node_is_ineligible_while_the_link_is_down(self) -> None:
         self.kernel.link("eth0", ETH0._replace(up=False))
@@ -79,7 +80,7 @@ class LinkMonitorTests(SynchronousTestCase):
     def test_reason_follows_a_link_from_down_to_missing_to_up(self) -> None:
         self.kernel.link("eth0", ETH0._replace(up=False))
         self.kernel.link("eth0", None)
-        assert_that(self.eligibility.reasons("ip"), equal_to("there is no interface eth0"))
+        assert_that(self.eligibility.reasons("ip"), equal_to(link_problem("eth0", None)))
         self.kernel.link("eth0", ETH0)
         assert_that(self.eligibility.reasons("ip"), none())
 

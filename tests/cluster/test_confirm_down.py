@@ -21,6 +21,7 @@ from flip.membership.member import OPERATOR, OUTSIDERS
 from flip.membership.roster import State
 from flip.monitoring.status import status
 from flip.simulation.world import World
+from tests import phrases
 from tests.cluster.case import (
     ALL_ACTIVE,
     DETECTION,
@@ -127,18 +128,19 @@ class RefusalTests(ClusterTestCase):
 
     def test_node_cannot_confirm_itself_down(self) -> None:
         assert_that(
-            self.refused(self.example_cluster(), "flip"), contains_string("flip is this node")
+            self.refused(self.example_cluster(), "flip"),
+            contains_string(f"flip {phrases.CONFIRMS_ITSELF}"),
         )
 
     def test_unknown_id_is_refused_with_a_list_of_peers(self) -> None:
-        text = "Unknown node 'flip3'; the peers are: flip1, flip2."
-        assert_that(self.refused(self.example_cluster(), "flip3"), contains_string(text))
+        error = self.refused(self.example_cluster(), "flip3")
+        assert_that(error, string_contains_in_order("flip3", "flip1, flip2"))
 
     def test_member_that_was_not_probed_yet_is_refused(self) -> None:
         world = self.cluster()
         world.start("flip")
         world.run(0.2)
-        assert_that(self.refused(world, "flip1"), contains_string("Try again in a moment"))
+        assert_that(self.refused(world, "flip1"), contains_string("not probed flip1"))
 
     def test_confirmation_requires_force_to_be_true(self) -> None:
         world = self.example_cluster()

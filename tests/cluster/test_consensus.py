@@ -21,6 +21,7 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from flip.config.values import ERA
 from flip.consensus import successors
 from flip.consensus.acceptor_store import AGREEMENT, read
+from flip.consensus.applier import REMOVED
 from flip.consensus.founders import Founders
 from flip.consensus.proposer import Decision, Outcome
 from flip.consensus.revision import Revision, first, shared
@@ -292,7 +293,7 @@ class MemberTests(ConsensusCase):
             assert_that(before[id] - after[id], equal_to(set()))
         assert_that(outages.longest, less_than(0.1))
         assert_that([*world["n0"].running_node.config.servers], equal_to(["n0", "n1", "n2"]))
-        assert_that(self.consensus(world, "n3").trouble, contains_string("Stop this node"))
+        assert_that(self.consensus(world, "n3").alarm, equal_to(REMOVED))
         world["n3"].leave()
         world.await_end(world["n3"], 10)
         self.expect_committed_everywhere(world, self.apply(world, "n1", larger(3, 9)))
@@ -302,7 +303,7 @@ class MemberTests(ConsensusCase):
         without = larger(2, 4)
         del without["servers"]["n0"]
         self.apply(world, "n0", without)
-        world.run_until(lambda: "Stop this node" in self.consensus(world, "n0").trouble, 20)
+        world.run_until(lambda: self.consensus(world, "n0").alarm == REMOVED, 20)
         world["n0"].reboot()
         without["ping_timeout"] = 1400
         self.expect_committed(world, self.apply(world, "n1", without))

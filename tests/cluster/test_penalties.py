@@ -3,6 +3,7 @@
 import copy
 
 from hamcrest import (
+    all_of,
     assert_that,
     contains_exactly,
     contains_string,
@@ -11,6 +12,8 @@ from hamcrest import (
     has_entries,
     has_item,
     less_than,
+    not_,
+    string_contains_in_order,
 )
 
 from flip.monitoring.status import status
@@ -89,7 +92,9 @@ class RankingTests(PenaltyCase):
         world = self.begin()
         world["n0"].check_faults.fails.add("ip/db")
         missing = [*Convergence(world, self.invariants.neighbours).missing()]
-        assert_that(missing, has_item("n0 deserves a penalty of 20 for ip but reports 0"))
+        assert_that(
+            missing, has_item(string_contains_in_order("n0", "penalty", " 20 ", "ip", " 0"))
+        )
 
     def test_demoted_node_ranks_above_unhealthy_and_drained_ones(self):
         self.begin()
@@ -230,7 +235,7 @@ class ReportingTests(PenaltyCase):
             checks, equal_to([("web", False), ("cache", True), ("db", False), ("uplink", True)])
         )
         reason = found["systems"]["ip"]["ineligible"]
-        assert_that(reason, equal_to('the health check "web" is failing'))
+        assert_that(reason, all_of(contains_string('"web"'), not_(contains_string("db"))))
         assert_that([one["subject"] for one in found["troubles"]], equal_to(["ip/web", "ip/db"]))
         assert_that(self.status("n1")["members"]["n0"]["systems"]["ip"], has_entries(penalty=20))
         events = {(one.kind, one.about.subject) for one in self.events("n0", "unfit", "demoted")}

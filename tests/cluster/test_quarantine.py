@@ -48,8 +48,9 @@ class HookTests(QuarantineCase):
     def test_permanently_broken_node_does_not_disturb_the_owner(self) -> None:
         world = self.broken()
         assert_that(self.moves(world, 20 * RETRY), equal_to(0))
-        (alarm,) = map(str, world["flip1"].running_node.parts.alarms.active())
-        assert_that(alarm, contains_string("flip retry ip"))
+        (alarm,) = world["flip1"].running_node.parts.alarms.active()
+        assert_that((alarm.code, alarm.subject), equal_to(("quarantined", "ip")))
+        assert_that(str(alarm), contains_string("flip retry ip"))
 
     def test_node_broken_for_one_data_point_stays_quarantined(self) -> None:
         assert_that(self.moves(self.broken(TWO), 20 * RETRY), equal_to(0))

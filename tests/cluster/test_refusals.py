@@ -17,7 +17,9 @@ from hamcrest import (
 from twisted.internet.protocol import Factory, Protocol
 
 from flip.errors import UnknownProtocolVersion
+from flip.membership.inquiry import Reaction
 from flip.membership.member import WITNESS
+from flip.membership.refusals import TEXTS
 from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
 from flip.simulation.faults import read
@@ -60,10 +62,10 @@ class RefusalCase(ReconfigurationCase):
 
     def refused_by(self, file):
         world = self.serving(file)
-        self.stays_passive("")
+        self.stays_passive()
         return world
 
-    def stays_passive(self, cause):
+    def stays_passive(self, reaction=None, named=""):
         """Start n1, and assert that it acquires nothing, casts no vote and reports only the
         refusal.
         """
@@ -74,7 +76,10 @@ class RefusalCase(ReconfigurationCase):
         assert_that(holdings(world), equal_to({"n0": ALL, "n1": set()}))
         assert_that(self.node("n1").parts.membership.roster["n0"].votes, empty())
         first, *_ = found = find_problems(status(self.node("n1").parts))
-        assert_that(first.line, contains_string(cause))
+        if reaction is not None:
+            message, _ = TEXTS[reaction]
+            assert_that(first.text, contains_string(message.format(peer="n0", me="n1")))
+        assert_that(first.line, contains_string(named))
         assert_that([one.code for one in found], equal_to(["node-rejected"]))
 
 
@@ -83,19 +88,19 @@ class CauseTests(RefusalCase):
 
     def test_node_with_an_unknown_id_stays_passive(self):
         self.serving(without_n1())
-        self.stays_passive("n0 is running but rejects this node")
+        self.stays_passive(Reaction.REJECTS)
 
     def test_node_with_a_wrong_key_stays_passive(self):
         self.serving(PAIR | {"key": "another"})
-        self.stays_passive("n0 is running but rejects this node")
+        self.stays_passive(Reaction.REJECTS)
 
     def test_node_that_lacks_the_peers_encryption_key_stays_passive(self):
         self.serving(PAIR | {"key": ["another", "secret"]})
-        self.stays_passive("n0 is running but does not answer")
+        self.stays_passive(Reaction.ANSWERS)
 
     def test_node_with_a_changed_address_stays_passive(self):
         self.serving(with_n1_elsewhere())
-        self.stays_passive("it has a different address for n1")
+        self.stays_passive(Reaction.ANSWERS, "servers.n1")
 
     def test_node_with_an_unknown_protocol_version_stays_passive(self):
         def unseal(packet, channel):
@@ -103,7 +108,7 @@ class CauseTests(RefusalCase):
 
         self.serving()
         self.node("n0")._seal.unseal = unseal
-        self.stays_passive("protocol version")
+        self.stays_passive(Reaction.REJECTS, "protocol version")
 
     def test_different_node_at_the_peers_address_blocks_until_removed(self):
         self.world = world = self.unchecked(PAIR)
@@ -262,7 +267,7 @@ class LimitTests(RefusalCase):
         self.world["n1"].runs.clear()
         self.world.await_served("n0", ALL, LONG)
         self.node("n0")._seal.switch([bytes(32)], ["n0", "n1"])
-        self.stays_passive("rejects this node")
+        self.stays_passive(Reaction.REJECTS)
 
     def test_peer_whose_removal_is_committed_is_outvoted(self):
         """Such a peer is still a member until a later revision."""

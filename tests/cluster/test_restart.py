@@ -14,6 +14,7 @@ from hamcrest import (
     is_,
     is_not,
     less_than,
+    string_contains_in_order,
 )
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
@@ -218,7 +219,8 @@ class HandoverTests(RestartTestCase):
         own.amend(revision=7)
         world.run(2)
         assert_that(
-            self.successResultOf(self.prepare("flip1")), contains_string("flip2 is too old")
+            self.successResultOf(self.prepare("flip1")),
+            string_contains_in_order("flip2", "too old"),
         )
 
     def test_missing_acknowledgement_prevents_a_graceful_restart(self):
@@ -227,7 +229,9 @@ class HandoverTests(RestartTestCase):
         world.cut(["flip1"], ["flip2"])
         prepared = self.prepare("flip1")
         world.await_fired(prepared, 5)
-        assert_that(self.successResultOf(prepared), contains_string("flip2 did not acknowledge"))
+        assert_that(
+            self.successResultOf(prepared), string_contains_in_order("flip2", "acknowledge")
+        )
 
     def test_stop_signal_overrides_a_restart_and_releases_everything(self):
         world = self.begin()
@@ -249,7 +253,7 @@ class WaitingTests(RestartTestCase):
         world["flip1"].running_node.journal.note_event("test", "this write fails")
         prepared = self.prepare("flip1")
         world.await_fired(prepared, 1)
-        assert_that(self.successResultOf(prepared), contains_string("cannot be written"))
+        assert_that(self.successResultOf(prepared), contains_string("state database"))
 
     def test_restart_waits_for_a_running_hook(self):
         world = self.begin(hook_timeout=3000)
@@ -354,7 +358,7 @@ class RefusalTests(RestartTestCase):
         world["flip"].leave()
         world.await_served("flip1", {ONE, TWO}, 3)
         world.await_end(world["flip"], 3)
-        self.refused(self.prepare("flip1"), "no other node can take over")
+        self.refused(self.prepare("flip1"), "take over")
         assert_that(world["flip1"].held(), equal_to({ONE, TWO}))
 
     def test_handover_is_refused_without_quorum(self):
@@ -377,7 +381,7 @@ class RefusalTests(RestartTestCase):
     def test_restart_is_refused_if_a_release_fails(self):
         world = self.begin(exclusive=True)
         world["flip1"].failing.add(("down", TWO))
-        self.refused(self.prepare("flip1"), "Fix the down hook", 12)
+        self.refused(self.prepare("flip1"), "down hook", 12)
         world.run_until(lambda: world["flip1"].running_node.parts.reconciler.ownership.held, 5)
         world["flip1"].failing.clear()
         self.await_holdings(world, ALL_ACTIVE)

@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 from signal import SIGTERM
 
-from hamcrest import assert_that, contains_string, empty, equal_to
+from hamcrest import assert_that, contains_string, empty, equal_to, string_contains_in_order
 
+from flip.cli.changes.apply import OUTCOMES
 from flip.demo.scenario import ALL_ACTIVE, IDS
+from tests import phrases
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.cluster import Cluster
 
@@ -47,7 +49,7 @@ class ApplyTests(DaemonTestCase):
         released = {run.datum for run in cluster.runs()[before:] if run.event == "down"}
         assert_that(released - {THREE}, empty())
         again = cluster.flip("apply", "-c", path, "--id", "flip1", "--yes")
-        assert_that(again.stdout, contains_string("is already committed"))
+        assert_that(again.stdout, contains_string(OUTCOMES["in force"]))
         cluster.kill("flip1")
         cluster.start("flip1")  # with the original file
         cluster.wait(lambda: self.revisions(cluster) == [2, 2, 2], 20, "flip1 runs revision 2")
@@ -61,11 +63,11 @@ class ApplyTests(DaemonTestCase):
         cluster.wait(lambda: self.revisions(cluster) == [3, 3, 3], 5, "all run revision 3")
         cluster.system["data"].append(THREE)
         late = cluster.flip("reload", "-c", str(cluster.write()), "--id", "flip1")
-        assert_that(late.stderr, contains_string("revision 3 has undone this edit"))
+        assert_that(late.stderr, string_contains_in_order("revision 3", "undone"))
         cluster.system["data"].remove(THREE)
         edited = str(cluster.write(max_packet=1000))
         reloaded = cluster.flip("reload", "-c", edited, "--id", "flip1")
-        assert_that(reloaded.stdout, contains_string("committed for all nodes: revision 4"))
+        assert_that(reloaded.stdout, contains_string(f"{phrases.COMMITTED}: revision 4"))
         cluster.wait(lambda: self.revisions(cluster) == [4, 4, 4], 5, "all run revision 4")
 
     def test_key_file_keeps_the_key_out_of_printed_configurations(self):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from hamcrest import assert_that, contains_string, equal_to, has_entries
 
 from flip.demo.scenario import ALL_ACTIVE
+from tests import phrases
 from tests.end_to_end.case import DaemonTestCase
 from tests.matchers import has_item
 
@@ -25,7 +26,7 @@ class ConfirmDownTests(DaemonTestCase):
         )
         refused = cluster.flip(*args, "flip1", "flip2")
         assert_that(refused.returncode, equal_to(1))
-        assert_that(refused.stderr, contains_string("repeat with --force"))
+        assert_that(refused.stderr, contains_string("--force"))
         done = cluster.flip(*args, "--force", "flip1", "flip2")
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
         cluster.wait(
@@ -38,7 +39,7 @@ class ConfirmDownTests(DaemonTestCase):
         alarm = has_entries(code="node-confirmed-down", subject="flip1")
         assert_that(cluster.status("flip")["active_alarms"], has_item(alarm))
         again = cluster.flip(*args, "--force", "flip")
-        assert_that(again.stderr, contains_string("flip is this node"))
+        assert_that(again.stderr, contains_string(f"flip {phrases.CONFIRMS_ITSELF}"))
         cluster.start("flip1", "flip2")
         cluster.await_row(ALL_ACTIVE)
         status = cluster.status("flip")

@@ -429,7 +429,7 @@ class JournalTests(DaemonTestCase):
         cluster.start("flip1")
         cluster.await_row(ALL_ACTIVE)
         assert_that(list(state.glob("journal.sqlite.unreadable-*")), not_(empty()))
-        cluster.await_log("flip1", "The file was moved to")
+        cluster.await_log("flip1", "journal.sqlite.unreadable-")
         self.assert_one_owner(cluster)
 
     def test_full_disk_raises_an_alarm_but_does_not_block_a_failover(self) -> None:

@@ -24,7 +24,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
 from flip.demo.workspace import TRACEBACK
+from flip.guard.core import LOST
 from flip.guard.interface import RESOLUTION
+from flip.guard.running import PASSED
 from tests.end_to_end.exclusive import (
     DATA,
     HOOK_TIMEOUT,
@@ -120,7 +122,7 @@ class DaemonTests(ExclusiveTestCase):
         self.report(released=released, taken=taken, gap=taken - released, lease=cluster.lease)
         assert_that(released, less_than(taken))
         cluster.wait(lambda: not cluster.guards("flip1"), 2, "the guard ends")
-        assert_that(cluster.logged("flip1"), contains_string("because the daemon exited"))
+        assert_that(cluster.logged("flip1"), contains_string(f"because {LOST}"))
         self.assert_one_owner()
 
     def test_hooks_of_a_new_daemon_wait_for_the_old_guard(self) -> None:
@@ -157,7 +159,7 @@ class DaemonTests(ExclusiveTestCase):
         assert_that(released, less_than(taken))
         cluster.nodes["flip1"].send(signal.SIGCONT)
         cluster.await_default_placement()
-        why = f"the lease watchdog is releasing {datum}: the lease deadline passed"
+        why = f"the lease watchdog is releasing {datum}: {PASSED}"
         assert_that(cluster.logged("flip1"), contains_string(why))
         self.assert_one_owner()
 
@@ -187,7 +189,7 @@ class DaemonTests(ExclusiveTestCase):
         ]
         self.report(released=released)
         assert_that(ended, empty())
-        assert_that(cluster.logged("flip1"), contains_string("because the daemon exited"))
+        assert_that(cluster.logged("flip1"), contains_string(f"because {LOST}"))
         self.assert_one_owner()
 
 

@@ -7,7 +7,13 @@ import os
 import sys
 from pathlib import Path
 
-from hamcrest import assert_that, contains_string, empty, equal_to, greater_than
+from hamcrest import (
+    assert_that,
+    empty,
+    equal_to,
+    greater_than,
+    string_contains_in_order,
+)
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import ALL_ACTIVE, IDS
@@ -15,7 +21,7 @@ from flip.process import realtime
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.cluster import Cluster
 from tests.end_to_end.exclusive import ExclusiveCluster
-from tests.matchers import has_item
+from tests.matchers import has_entries, has_item
 
 PRIORITY = 7
 ROUND_ROBIN = os.SCHED_RR | os.SCHED_RESET_ON_FORK
@@ -105,8 +111,9 @@ class NotPermittedTests(DaemonTestCase):
         cluster.await_row(ALL_ACTIVE)
         status = cluster.status("flip1")
         assert status is not None
-        text = "requires CAP_SYS_NICE or an RLIMIT_RTPRIO of at least 7, but the limit is 0"
-        assert_that(status["alarms"], has_item(contains_string(text)))
+        named = string_contains_in_order("CAP_SYS_NICE", "RLIMIT_RTPRIO", " 7", " 0")
+        alarm = has_entries(code="realtime-denied", message=named)
+        assert_that(status["active_alarms"], has_item(alarm))
         assert_that(os.sched_getscheduler(cluster.nodes["flip1"].pid), equal_to(os.SCHED_OTHER))
 
 

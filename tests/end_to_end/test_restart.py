@@ -11,6 +11,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_entries,
 from flip.control.client import request
 from flip.demo.scenario import ALL_ACTIVE, IDS
 from flip.errors import RequestRefused
+from tests import phrases
 from tests.end_to_end.case import DaemonTestCase
 
 # Simulates a different installed version: runs in every new Python process once the trigger exists.
@@ -88,7 +89,7 @@ class RestartTests(DaemonTestCase):
         edits = {
             "assign requested address": {"bind": "203.0.113.254"},
             "already in use": {"bind": "127.0.0.77"},
-            "could not reach this node": {"bind": "127.0.0.78"},
+            phrases.BIND_UNREACHABLE: {"bind": "127.0.0.78"},
             "is not a socket": {"control": str(nodes.root / "file")},
             'Set "control"': {"control": str(nodes.root / "file" / "control")},
             "is in use": {"control": str(nodes.workspace.control("flip"))},

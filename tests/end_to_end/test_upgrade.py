@@ -5,13 +5,22 @@ import subprocess
 from pathlib import Path
 from signal import SIGTERM
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, not_
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_entries,
+    not_,
+    string_contains_in_order,
+)
 from twisted.trial.unittest import SkipTest
 
 import flip
 from flip.demo import records
 from flip.demo.scenario import ALL_ACTIVE, DATA, IDS
 from flip.demo.workspace import TRACEBACK
+from tests import phrases
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.exclusive import ExclusiveCluster, overlaps
 from tests.launcher import BIN
@@ -194,7 +203,10 @@ class UpgradeTests(ReleaseTestCase):
         changed.write_text(json.dumps(file))
         refused = apply()
         assert_that(refused.returncode, equal_to(1))
-        assert_that(refused.stderr, contains_string("ip.order: the flip version on flip2 does not"))
+        assert_that(
+            refused.stderr,
+            string_contains_in_order("ip.order", "version on flip2", phrases.UNSUPPORTED),
+        )
         restart("flip2", old=False)
         self.await_agreement(*DATA)
         assert_that(apply().returncode, equal_to(0))

@@ -24,8 +24,9 @@ from flip.guard.messages import (
     decode_order,
     encode,
 )
-from flip.guard.running import LONGEST, SLACK, extended
+from flip.guard.running import LONGEST, PASSED, SLACK, extended
 from flip.guard.takeover import EVICTION, OrphanedHook
+from tests import phrases
 from tests.guard.harness import TIMEOUT, A, B, GuardHarness, call
 from tests.samples import examples
 
@@ -85,7 +86,7 @@ class OrderTests(GuardCoreTestCase):
     def test_alive_is_refused_without_a_deadline(self) -> None:
         """Nothing would release the resource in time."""
         number = self.guard.order("alive")
-        assert_that(self.guard.ended(number), equal_to(["alive: no lease deadline is set"]))
+        assert_that(self.guard.ended(number), equal_to([f"alive: {phrases.NO_DEADLINE}"]))
         assert_that(self.guard.take_started(), empty())
 
     def test_queued_alive_is_refused_after_its_deadline(self) -> None:
@@ -94,7 +95,7 @@ class OrderTests(GuardCoreTestCase):
         number = self.guard.order("alive")
         self.guard.lock.free = True
         self.guard.wait(0.02)
-        assert_that(self.guard.ended(number), equal_to(["alive: the lease deadline passed"]))
+        assert_that(self.guard.ended(number), equal_to([f"alive: {PASSED}"]))
         assert_that(self.guard.take_started(), equal_to(["down a"]))
 
     def test_down_kills_a_running_alive_and_follows_it(self) -> None:
@@ -122,7 +123,7 @@ class OrderTests(GuardCoreTestCase):
         self.guard.end()
         self.guard.end()
         ended = [self.guard.ended(number) for number in numbers]
-        assert_that(ended, equal_to([*[["alive: no lease deadline is set"]] * 2, [None], [None]]))
+        assert_that(ended, equal_to([*[[f"alive: {phrases.NO_DEADLINE}"]] * 2, [None], [None]]))
 
     def test_kill_signals_only_a_running_alive_and_only_once(self) -> None:
         self.guard.arm(A)
@@ -180,7 +181,7 @@ class TimeoutTests(GuardCoreTestCase):
         self.assertIn("after SIGKILL", note)
         self.guard.end(failure="killed by SIGKILL")
         (reason,) = self.guard.ended(number)
-        self.assertIn("timed out after 1 s: terminated, then killed", reason or "")
+        self.assertIn(f" 1 s: {phrases.ESCALATED}", reason or "")
 
     def test_grace_period_is_at_most_one_second(self) -> None:
         self.guard.core.receive(Run(1, call("down", timeout=10.0)))
@@ -218,7 +219,7 @@ class DeadlineTests(GuardCoreTestCase):
             self.guard.reports[-2:],
             equal_to(
                 [
-                    ForcedRelease(A, ReleaseStage.BEGAN, "the lease deadline passed"),
+                    ForcedRelease(A, ReleaseStage.BEGAN, PASSED),
                     ForcedRelease(A, ReleaseStage.ENDED, "", 0.5),
                 ]
             ),
@@ -265,7 +266,7 @@ class DeadlineTests(GuardCoreTestCase):
         assert_that(self.guard.hooks.signals, equal_to(["KILL a"]))
         self.guard.end(failure="killed by SIGKILL")
         (reason,) = self.guard.ended(number)
-        self.assertIn("the lease deadline passed", reason or "")
+        self.assertIn(PASSED, reason or "")
         assert_that(self.guard.take_started(), equal_to(["alive a", "down a"]))
 
     def test_successful_ordered_down_satisfies_the_deadline(self) -> None:

@@ -7,8 +7,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.guard.interface import Point, ReleaseStage
 from flip.guard.messages import Arm, Run
-from flip.guard.running import SLACK
+from flip.guard.running import PASSED, SLACK
 from flip.programs.call import Hook, HookCall
+from tests import phrases
 from tests.guard.harness import TIMEOUT, GuardHarness
 
 WEB: Point = ("ip", "web")
@@ -86,7 +87,7 @@ class GroupTests(SynchronousTestCase):
         assert_that(self.guard.clock.seconds(), close_to(100 + TIMEOUT, 1e-6))
         self.guard.end("web", "killed by SIGKILL")
         (failure,) = self.guard.ended(number)
-        self.assertIn("timed out after 0.5 s: terminated, then killed", failure or "")
+        self.assertIn(f" 0.5 s: {phrases.ESCALATED}", failure or "")
 
     def test_deadline_kills_the_starting_member_and_releases_all(self) -> None:
         self.arm(after=0.5)
@@ -96,9 +97,7 @@ class GroupTests(SynchronousTestCase):
         self.guard.wait(0.5)
         assert_that(self.signals(), equal_to(["KILL web"]))
         self.guard.end("web", "killed by SIGKILL")
-        assert_that(
-            self.guard.ended(number), equal_to(["b: up: killed because the lease deadline passed"])
-        )
+        assert_that(self.guard.ended(number), equal_to([f"b: up: killed because {PASSED}"]))
         self.guard.end("web")
         self.guard.end("web")
         assert_that(self.guard.take_started(), equal_to(["down b of web", "down a of web"]))
@@ -136,5 +135,5 @@ class GroupTests(SynchronousTestCase):
         self.guard.hooks.refuses = OSError(2, "no such file")
         number = self.order("alive")
         (failure,) = self.guard.ended(number)
-        self.assertIn("a: up cannot be started", failure or "")
-        self.assertIn("a: away cannot be started", failure or "")
+        self.assertIn(f"a: up {phrases.CANNOT_START}", failure or "")
+        self.assertIn(f"a: away {phrases.CANNOT_START}", failure or "")

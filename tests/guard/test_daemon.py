@@ -33,6 +33,7 @@ from flip.guard.messages import (
 )
 from flip.guard.takeover import OrphanedHook
 from flip.programs.call import HookCall, HookResult
+from tests import phrases
 from tests.configuration import config, system
 from tests.guard.harness import A, B, FakeLock, call
 
@@ -262,7 +263,7 @@ class RemoteGuardTests(RemoteGuardTestCase):
         self.refuses = None
         self.clock.advance(0.05)
         assert_that(self.links[0].take_orders()[1:], has_length(1))
-        self.assertIn("cannot be started", self.problems[0] or "")
+        self.assertIn(phrases.CANNOT_START, self.problems[0] or "")
         assert_that(self.problems[-1], equal_to(None))
 
     def test_failed_spawn_is_retried_with_backoff(self) -> None:

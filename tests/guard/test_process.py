@@ -15,6 +15,7 @@ from hamcrest import assert_that, empty, equal_to, greater_than, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip.guard
+from flip.guard.core import LOST
 from flip.guard.interface import ForcedRelease, Point, ReleaseStage
 from flip.guard.messages import (
     Arm,
@@ -31,7 +32,9 @@ from flip.guard.messages import (
     decode_report,
     encode,
 )
+from flip.guard.running import PASSED
 from flip.programs.call import Hook, HookCall
+from tests import phrases
 from tests.programs.test_protection import protect
 from tests.waiting import LIMIT, wait_until
 
@@ -202,7 +205,7 @@ class HookTests(GuardTestCase):
         (pid,) = (int(r.line) for r in reports if isinstance(r, OutputLine))
         ended = reports[-1]
         assert isinstance(ended, Ended)
-        self.assertIn("timed out after 4 s: terminated, then killed", ended.failure or "")
+        self.assertIn(f" 4 s: {phrases.ESCALATED}", ended.failure or "")
         assert_that(took, greater_than(3.99))
         self.wait(lambda: not _runs(pid))
 
@@ -237,7 +240,7 @@ class ReleaseTests(GuardTestCase):
         late = now() - deadline
         assert_that(
             reports[-1],
-            equal_to(ForcedRelease(POINT, ReleaseStage.BEGAN, "the lease deadline passed")),
+            equal_to(ForcedRelease(POINT, ReleaseStage.BEGAN, PASSED)),
         )
         assert_that(late, greater_than(-0.001))
         *_, ended = self.until(ForcedRelease)
@@ -252,7 +255,7 @@ class ReleaseTests(GuardTestCase):
         assert_that(self.process.wait(LIMIT), equal_to(0))
         assert_that(self.ran(), equal_to(["alive", "down"]))
         output = self.errors.read_text()
-        self.assertIn("[flip-guard me] ip: releasing a b because the daemon exited", output)
+        self.assertIn(f"[flip-guard me] ip: releasing a b because {LOST}", output)
         self.assertIn("ip: down a b output: bye", output)
         self.assertIn("ip: down a b done in", output)
 

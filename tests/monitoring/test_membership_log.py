@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from hamcrest import assert_that, contains_string, empty, equal_to
+from hamcrest import assert_that, contains_string, empty, equal_to, string_contains_in_order
 from twisted.internet.task import Clock
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
@@ -77,8 +77,9 @@ class MembershipLoggerTests(SynchronousTestCase):
         assert_that(self.new_events(), empty())
         self.others.publish("flip1", ineligible=("ip",), state=EligibilityState.UNKNOWN)
         self.others.publish("flip1", ineligible=("ip",), state=EligibilityState.UNFIT)
-        text = "ip: eligibility of flip1 changed from unknown to unhealthy"
-        assert_that(self.new_events(), equal_to([("standing", text)]))
+        ((kind, text),) = self.new_events()
+        assert_that(kind, equal_to("standing"))
+        assert_that(text, string_contains_in_order("ip", "flip1", "unknown", "unhealthy"))
 
     def test_event_goes_to_both_the_log_and_the_state_database(self) -> None:
         with capturedLogs() as logs:
@@ -119,8 +120,8 @@ class MembershipLoggerTests(SynchronousTestCase):
             equal_to(["1, quorum: 32)"]),
         )
         named = "v00, v01, v02, v03, v04, v05, v06, v07, 24 others"
-        expected = f"flip1 is down: unreachable from {named} (failure votes: 32, quorum: 32)"
-        assert_that((kind, text), equal_to(("down", expected)))
+        assert_that(kind, equal_to("down"))
+        assert_that(text, string_contains_in_order("flip1", named, "votes: 32"))
 
     def test_quorum_of_votes_in_one_update_logs_only_down(self) -> None:
         self.others.accuse("flip1", "flip2", "me")
@@ -128,8 +129,9 @@ class MembershipLoggerTests(SynchronousTestCase):
 
     def test_witness_vote_is_named_but_not_counted_among_three_servers(self) -> None:
         self.others.accuse("flip1", "me", WITNESS)
-        text = "probably down: unreachable from the witness, me (failure votes: 1, quorum: 2)"
-        assert_that(self.new_events(), equal_to([("probably-down", f"flip1 is {text}")]))
+        ((kind, text),) = self.new_events()
+        assert_that(kind, equal_to("probably-down"))
+        assert_that(text, string_contains_in_order("flip1", "the witness, me", "votes: 1,"))
 
     def test_operator_confirmation_is_logged_as_critical(self) -> None:
         with capturedLogs() as logs:

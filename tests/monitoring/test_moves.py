@@ -241,7 +241,7 @@ class BatchingTests(MovesCase):
         self.clock.advance(PAUSE)
         (event,) = self.events()
         assert_that("".join(event.about.data), equal_to(self.data))
-        assert_that(event.text, contains_string("10 data points (a, b, c, d, e and 5 more) moved"))
+        assert_that(event.text, contains_string("10 data points (a, b, c, d, e and 5 more)"))
 
     def test_incomplete_failover_is_reported_after_a_bounded_wait(self) -> None:
         self.others.publish("flip1", ip(data="ab"))

@@ -5,7 +5,15 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_entries
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    ends_with,
+    equal_to,
+    has_entries,
+    string_contains_in_order,
+)
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.alarms import Alarm, AlarmCode
@@ -40,7 +48,7 @@ class ClusterProblemTests(ClusterTestCase):
         assert_that(
             headline(status, found),
             all_of(
-                contains_string("1 of 3 nodes reachable including this one, 2 required"),
+                string_contains_in_order("1 of 3", "2 required"),
                 contains_string("flip confirm-down flip1 flip2"),
             ),
         )
@@ -84,7 +92,9 @@ class ClusterProblemTests(ClusterTestCase):
         world.run(10)
         status = ask(world, "flip1")
         found = find_problems(status)
-        assert_that(found[0].text, equal_to(f"ip: no node serves {ONE}"))
+        assert_that((found[0].code, found[0].subject), equal_to(("unserved", "ip")))
+        assert_that(status["data"]["ip"]["unserved"], equal_to([ONE]))
+        assert_that(found[0].text, ends_with(ONE))
         assert_that(found[0].severity, equal_to(Severity.CRITICAL))
 
     def test_retries_of_a_failing_node_do_not_count_as_serving(self) -> None:
@@ -99,8 +109,11 @@ class ClusterProblemTests(ClusterTestCase):
         world["flip1"].failing.add(("alive", ONE))
         world["flip"].kill()
         world.run(10)
-        text = f"ip: no node serves {TWO}, {ONE}"
-        assert_that(find_problems(ask(world, "flip2"))[0].text, equal_to(text))
+        status = ask(world, "flip2")
+        first = find_problems(status)[0]
+        assert_that((first.code, first.subject), equal_to(("unserved", "ip")))
+        assert_that(status["data"]["ip"]["unserved"], equal_to([TWO, ONE]))
+        assert_that(first.text, ends_with(f"{TWO}, {ONE}"))
 
     def test_lone_node_reports_starting_and_later_no_quorum(self) -> None:
         world = self.cluster()
@@ -144,7 +157,9 @@ class OlderStatusProblemTests(SynchronousTestCase):
 
     def test_unreachable_peer_is_reported_with_the_age_of_its_last_ack(self) -> None:
         self.status["members"]["flip2"] |= {"reachable": False, "last_ack": 2.2}
-        assert_that(self.lines(), equal_to(["flip2 has not responded to this node for 2 s"]))
+        (problem,) = find_problems(self.status)
+        assert_that((problem.code, problem.subject), equal_to(("node-unreachable", "flip2")))
+        assert_that(str(problem), string_contains_in_order("flip2", " 2 s"))
 
     def test_stopped_peer_is_reported_only_if_no_spare_remains(self) -> None:
         self.status["members"]["flip2"] |= {"state": "left", "reachable": None}
@@ -157,8 +172,14 @@ class OlderStatusProblemTests(SynchronousTestCase):
     def test_hook_failure_is_reported_unless_an_alarm_covers_it(self) -> None:
         ip = self.status["systems"]["ip"]
         ip["failed"] = {"192.168.0.3": "alive: exit status 1", "192.168.0.4": "the same"}
-        text = "ip: a hook failed on this node for 192.168.0.3 (2 failing): alive: exit status 1"
-        assert_that(self.lines(), equal_to([f"{text}. Fix the hook, then run 'flip retry'"]))
+        (problem,) = find_problems(self.status)
+        assert_that(
+            (problem.code, problem.cure), equal_to(("hook-failed", AlarmCode.HOOK_FAILED.remedy))
+        )
+        assert_that(
+            problem.text,
+            string_contains_in_order("ip", "192.168.0.3", "(2 ", "alive: exit status 1"),
+        )
         self.status["alarms"] = ["ip: alive kept failing here, so others serve its data"]
         assert_that(self.lines(), equal_to(self.status["alarms"]))
         ip["check"] = {"fit": False, "for": 3.0, "reason": "refused"}

@@ -21,6 +21,7 @@ from flip.journal.grant_store import STUCK
 from flip.journal.writer import RETRY
 from flip.monitoring.status import status
 from flip.simulation.world import World
+from flip.wire.eligibility import ExclusionCause
 from tests.cluster.case import ONE, TWO, ClusterTestCase, larger, system
 from tests.matchers import all_of, has_entries, has_item
 
@@ -144,7 +145,7 @@ class ProblemTests(ClusterTestCase):
         system = ask(world, "flip1")["systems"]["ip"]
         assert_that(system, has_entries(wanted=[], held=[]))
         assert_that(system["failed"], has_key(TWO))
-        assert_that(system["ineligible"], equal_to("the alive hook failed repeatedly"))
+        assert_that(system["ineligible"], equal_to(ExclusionCause.ALIVE_FAILED.message))
         assert_that(
             ask(world, "flip")["members"]["flip1"]["systems"]["ip"], has_entries(eligible=False)
         )

@@ -374,7 +374,7 @@ class AddressesTests(KernelTestCase):
         for kept, missing in (("net_admin", "CAP_NET_RAW"), ("net_raw", "CAP_NET_ADMIN")):
             with self.assertRaises(RuntimeError) as caught:
                 self.agent(self.one, kept)
-            assert_that(str(caught.exception), contains_string(f"{missing} missing: run flip as"))
+            assert_that(str(caught.exception), contains_string(f"{missing} missing"))
 
 
 def on_eth0(agent: Agent) -> list[str]:

@@ -9,6 +9,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.workspace import TRACEBACK
+from flip.kernel.interface import link_problem
 from tests.end_to_end.cluster import FAST
 from tests.network.lan import DEFAULT_VIP, PORT, LanCluster
 from tests.network.namespaces import unavailable
@@ -76,6 +77,6 @@ class LinkTests(SynchronousTestCase):
         cluster.hosts["flip"].run("ip", "link", "delete", "up0")
         cluster.await_addresses({"flip": set(), "flip1": {ONE, TWO}})
         (check,) = cluster.status("flip")["systems"]["ip"]["checks"]
-        self.assertEqual(check["reason"], "there is no interface up0")
+        self.assertEqual(check["reason"], link_problem("up0", None))
         for id in cluster.hosts:
             self.assertNotIn(TRACEBACK, cluster.logged(id))

@@ -158,7 +158,7 @@ class MacvlanTests(KernelTestCase):
     def test_refused_macvlan_is_reported_and_leaves_nothing(self) -> None:
         name = Macvlan("lo", MACVLAN.mac).name
         (error,) = self.owner.ask("add_virtual", [[name, VIPS[0], 32]], "lo", MAC, None)
-        assert_that(error, contains_string("the parent must be an Ethernet interface"))
+        assert_that(error, contains_string("Ethernet"))
         (error,) = self.owner.ask("add_virtual", [FOUR], "eth0", MAC, 0)
         assert_that(error, contains_string("invalid lifetime"))
         self.await_deletion()

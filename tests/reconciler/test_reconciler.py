@@ -15,6 +15,7 @@ from hamcrest import (
     has_length,
     less_than,
     raises,
+    string_contains_in_order,
 )
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
@@ -241,11 +242,7 @@ class ConfigurationTests(ReconcilerTestCase):
             self.peers.publish("flip1", digest=OTHER)
             self.wait()
         (line,) = [formatEvent(event) for event in logs]
-        alarm = (
-            "configuration mismatch: flip1 runs a different configuration than me; until all nodes"
-            " match, only nodes with the"
-        )
-        assert_that(line, contains_string(alarm))
+        assert_that(line, string_contains_in_order("mismatch", "flip1", " me"))
         assert_that(self.reconciler.config_mismatch.alarm, equal_to(line))
         with capturedLogs() as logs:
             self.peers.publish("flip1")
@@ -388,8 +385,9 @@ class ForcedReleaseTests(ReconcilerTestCase):
             self.reconciler.force_release("ip", "a")
         self.clock.advance(0)
         assert_that(self.claims(), empty())
-        assert_that(formatEvent(logs[0]), contains_string("dropped by force"))
-        assert_that(self.journal.events(1)[0].kind, equal_to("forsaken"))
+        (event,) = self.journal.events(1)
+        assert_that((event.kind, event.about.data), equal_to(("forsaken", ("a",))))
+        assert_that(formatEvent(logs[0]), equal_to(event.text))
 
     def test_forced_release_drops_an_orphan(self) -> None:
         self.build(left=(Held("gone", "x", Phase.HELD, ("/old/down",), "{}", ("x",)),))
@@ -399,10 +397,10 @@ class ForcedReleaseTests(ReconcilerTestCase):
 
     def test_held_or_unclaimed_data_point_is_refused(self) -> None:
         self.hold_own()
-        refused = raises(CannotRelease, "is in state 'held' on me, not being released")
+        refused = raises(CannotRelease, "'held'")
         assert_that(calling(self.reconciler.forsake).with_args("ip", "a"), refused)
         for name, datum in (("ip", "b"), ("ip", "?"), ("?", "a")):
-            refused = raises(CannotRelease, "not claimed by me")
+            refused = raises(CannotRelease, "not claimed")
             assert_that(calling(self.reconciler.forsake).with_args(name, datum), refused)
 
 

@@ -10,6 +10,7 @@ from flip.errors import HookFailed
 from flip.programs.call import Hook, HookCall, HookResult, failed, not_started, why_not
 from flip.reconciler.attempts import release
 from flip.reconciler.replacements import Replacements
+from tests import phrases
 from tests.configuration import system
 
 OLD = Hook("old", ("/old",))
@@ -86,7 +87,7 @@ class ReleaseTests(SynchronousTestCase):
 
     def test_missing_program_reported_by_the_guard_is_replaced(self):
         """The guard forks first, so the error takes the place of an exit status."""
-        verdict = f"cannot be started: {why_not(call(), OSError(ENOENT, ''))}"
+        verdict = f"{phrases.CANNOT_START}: {why_not(call(), OSError(ENOENT, ''))}"
         assert_that(self.released(failed(call(), verdict, "")), is_(True))
 
     def test_only_a_missing_program_is_replaced(self):

@@ -12,12 +12,14 @@ from hamcrest import (
     has_item,
     has_key,
     starts_with,
+    string_contains_in_order,
 )
 from twisted.internet.defer import Deferred, fail
 
 from flip.errors import CheckFailed, ConfigError
 from flip.simulation.faults import read
 from flip.simulation.health import SimulatedProber
+from tests import phrases
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_confirm_down import confirm
 from tests.reconfiguration.case import ReconfigurationCase, renamed, with_data, with_system
@@ -49,7 +51,7 @@ class RequestTests(ReconfigurationCase):
     def test_oversized_file_is_refused_with_its_size(self):
         self.running()
         error = self.refused(self.apply, self.file | {"padding": "x" * 16 * 1024 * 1024})
-        assert_that(error, contains_string("16.0 MiB; the limit is 15 MiB"))
+        assert_that(error, string_contains_in_order("16.0 MiB", "15 MiB"))
 
     def test_wrong_types_are_reported_with_their_location(self):
         self.running()
@@ -61,7 +63,7 @@ class RequestTests(ReconfigurationCase):
         self.running(larger(3, 3, quorum=2))
         answer = self.apply(with_servers(self.file, n3=N3), dry=True)
         assert_that(answer["changes"], equal_to(["servers: n3 joins when it starts"]))
-        assert_that(answer["doubts"], has_item(starts_with("quorum: 2 of 4 is not a majority")))
+        assert_that(answer["doubts"], has_item(starts_with("quorum: 2 of 4")))
         error = self.refused(self.apply, with_servers(self.file, n3=N3 | {"ip": "10.0.0.300"}))
         assert_that(error, contains_string("servers.n3.ip"))
         self.apply(with_servers(self.file, n3=N3))
@@ -102,14 +104,14 @@ class RequestTests(ReconfigurationCase):
     def test_changing_several_voters_at_once_is_refused(self):
         self.running(with_system(larger(3, 3), exclusive=True))
         error = self.refused(self.apply, with_system(self.file, voters=["n0"]), force=True)
-        assert_that(error, contains_string("one voter at a time"))
+        assert_that(error, contains_string("one voter"))
 
     def test_coordinator_can_be_removed_and_rejoin(self):
         world = self.running()
         self.apply(with_servers(self.file, n0=None), "n1")
         world.run(5)
         assert_that(self.alarms("n0"), has_key("node-removed"))
-        assert_that(self.refused(self.apply, self.file), contains_string("use a different node"))
+        assert_that(self.refused(self.apply, self.file), contains_string("was removed"))
         self.restart("n0")
         assert_that(self.alarms("n0"), has_key("node-removed"))
         world["n0"].kill()
@@ -147,7 +149,7 @@ class EffectTests(ReconfigurationCase):
         typo = {"config": {"interface": "eht0"}}
         self.assert_refused(with_system(self.file, **typo), '"eht0" does not exist')
         self.assert_refused(with_data(self.file, {"id": "192.0.2.10", **typo}), "192.0.2.10")
-        self.assert_refused(renamed(with_system(self.file, **typo)), "web: no node could serve")
+        self.assert_refused(renamed(with_system(self.file, **typo)), f"web: {phrases.UNSERVABLE}")
         assert_that(
             self.apply(with_system(self.file, **typo), force=True)["outcome"], equal_to("decided")
         )
@@ -178,7 +180,7 @@ class EffectTests(ReconfigurationCase):
     def test_server_addresses_must_be_local_and_change_one_at_a_time(self):
         world = self.running(larger(2, 2, **WITNESS))
         port = {"port": 2300}
-        self.assert_refused(with_servers(self.file, n0=port, n1=port), "one server at a time")
+        self.assert_refused(with_servers(self.file, n0=port, n1=port), "servers: n0, n1")
         self.assert_refused(with_servers(self.file, n1={"ip": "10.0.0.22"}), "does not have")
         for file in (with_servers(self.file, n0=port), with_servers(self.file, n0=port, n1=port)):
             self.apply(file)

@@ -10,12 +10,14 @@ from hamcrest import (
     has_key,
     none,
     not_,
+    string_contains_in_order,
 )
 
 from flip.consensus.acceptor_store import AGREEMENT, read
 from flip.consensus.history import MOST
 from flip.consensus.revision import file_digest
 from flip.monitoring.status import status
+from tests import phrases
 from tests.cluster.case import holdings, larger
 from tests.reconfiguration.case import ReconfigurationCase, data_of, with_data
 
@@ -67,7 +69,7 @@ class ReloadTests(ReconfigurationCase):
         world = self.running()
         self.apply(self.file | {"ping_timeout": 1400})
         edited = self.file | {"ping_timeout": 1600, "log_level": "debug"}
-        values = contains_string("ping_timeout: 1600 in the file, 1400 in the cluster")
+        values = string_contains_in_order("ping_timeout: 1600", "file", "1400", "cluster")
         assert_that(
             self.refused(self.reload, "n1", edited), all_of(values, contains_string("flip apply"))
         )
@@ -82,9 +84,7 @@ class ReloadTests(ReconfigurationCase):
         self.running()
         self.apply(with_data(self.file, ["d0", "new"], "d1", "d2"))
         error = self.refused(self.reload, "n1", with_data(self.file, *MORE))
-        assert_that(
-            error, all_of(contains_string("conflict"), contains_string('"new" is already listed'))
-        )
+        assert_that(error, all_of(contains_string("conflict"), contains_string('"new"')))
 
     def test_isolated_node_does_not_acknowledge_an_already_committed_edit(self):
         """Its revision may be outdated."""
@@ -232,7 +232,7 @@ class UndoneTests(ReconfigurationCase):
         for file in (edited, self.file):
             for id in IDS[:2]:
                 self.reload(id, file)
-        assert_that(self.reload("n1", edited), contains_string("committed for all nodes"))
+        assert_that(self.reload("n1", edited), contains_string(phrases.COMMITTED))
         self.apply(self.file)
         self.reload("n2", self.file | {"ping_timeout": 1700})
         assert_that(self.committed(), has_entry("ping_timeout", 1700))
@@ -252,7 +252,7 @@ class NewClusterTests(ReconfigurationCase):
         edited = self.file | {"ping_timeout": 1600}
         report = self.reload("n0", edited)
         assert_that(
-            report, all_of(contains_string("this node only"), contains_string("n2: unreachable"))
+            report, all_of(contains_string(phrases.LOCAL_ONLY), contains_string("n2: unreachable"))
         )
         assert_that(self.alarms("n0"), has_entry("config-mismatch", contains_string("n1")))
         self.reload("n1", edited)

@@ -2,12 +2,22 @@
 
 import copy
 
-from hamcrest import all_of, assert_that, contains_string, equal_to, has_key, is_not, none
+from hamcrest import (
+    all_of,
+    assert_that,
+    contains_string,
+    equal_to,
+    has_key,
+    is_not,
+    none,
+    string_contains_in_order,
+)
 
 from flip.config.values import ERA
 from flip.errors import ConfigError
 from flip.simulation.echo import SimulatedEcho
 from flip.simulation.faults import read, schedule_faults
+from tests import phrases
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_confirm_down import confirm
 from tests.reconfiguration.case import ReconfigurationCase, with_data, with_system
@@ -68,7 +78,7 @@ class MajorityTests(FoundersCase):
     def test_majority_commits_a_reload_and_the_returning_node_can_edit(self):
         self.with_nodes_down()
         report = self.reload("n0", with_data(self.file, "d0", "d1", "new"))
-        assert_that(report, contains_string("committed for all nodes"))
+        assert_that(report, contains_string(phrases.COMMITTED))
         self.restart("n2")
         self.reload("n2", self.file | {"ping_timeout": 1600})
         assert_that(self.served(), equal_to(["d0", "d1", "new"]))
@@ -135,7 +145,7 @@ class FileByFileTests(FoundersCase):
         for file, data in replacements(larger(3, 3)):
             self.incomplete()
             for id in IDS[:2]:
-                assert_that(self.reload(id, file), contains_string("this node only"))
+                assert_that(self.reload(id, file), contains_string(phrases.LOCAL_ONLY))
             for id in IDS:
                 self.restart(id)
             assert_that(self.node("n2").parts.reconciler.cluster_view.planning(), equal_to(False))
@@ -145,7 +155,7 @@ class FileByFileTests(FoundersCase):
         """Its peer cannot commit anything alone."""
         self.with_nodes_down(larger(2, 2))
         report = self.reload("n0", self.file | {"ping_timeout": 1600})
-        assert_that(report, contains_string("this node only"))
+        assert_that(report, contains_string(phrases.LOCAL_ONLY))
 
     def test_reload_stays_local_beside_a_node_without_consensus(self):
         """No majority may override it later."""
@@ -156,7 +166,7 @@ class FileByFileTests(FoundersCase):
         world.run(3)
         assert_that(self.node("n1").parts.consensus.founders.disks, equal_to({}))
         report = self.reload("n0", self.file | {"ping_timeout": 1600})
-        assert_that(report, contains_string("this node only"))
+        assert_that(report, contains_string(phrases.LOCAL_ONLY))
         for id in ("n0", "n4"):
             world[id].reboot()
         world.run(8)
@@ -168,7 +178,7 @@ class FileByFileTests(FoundersCase):
         self.with_nodes_down(larger(5, 3))
         self.restart("n3", lose_state=True)
         report = self.reload("n3", self.file | {"ping_timeout": 1600})
-        assert_that(report, contains_string("this node only"))
+        assert_that(report, contains_string(phrases.LOCAL_ONLY))
         self.world.run(3)
         self.refused(self.apply, self.file | {"max_packet": 1000})
 
@@ -211,7 +221,7 @@ class SurvivorTests(FoundersCase):
         file = self.survivor()
         without = {name: value for name, value in file.items() if name != "witness"}
         error = self.assertRaises(ConfigError, self.reload, "n0", without)
-        assert_that(str(error), contains_string("only through its witness"))
+        assert_that(str(error), contains_string(phrases.WITNESS_NEEDED))
         self.reload("n0", without | {"quorum": 1})
 
     def test_witness_change_must_keep_an_address_that_answers(self):
@@ -226,12 +236,12 @@ class SurvivorTests(FoundersCase):
         error = self.assertRaises(
             ConfigError, self.reload, "n0", file | {"witness": {"ping": [typo]}}
         )
-        assert_that(str(error), contains_string(f"keep an address that answers ({good})"))
+        assert_that(str(error), string_contains_in_order(phrases.WITNESS_NEEDED, good))
 
     def test_bind_address_that_peers_cannot_reach_is_refused(self):
         self.running()
         error = self.assertRaises(ConfigError, self.reload, "n0", self.file | {"bind": "10.9.0.1"})
-        assert_that(str(error), contains_string("could not reach this node on 10.9.0.1"))
+        assert_that(str(error), string_contains_in_order(phrases.BIND_UNREACHABLE, "10.9.0.1"))
 
     def test_restart_cannot_make_a_system_exclusive_while_an_owner_is_away(self):
         """This includes n1, which holds nothing."""

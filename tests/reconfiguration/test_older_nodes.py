@@ -1,12 +1,21 @@
 """New settings are refused while a member runs an older release, on simulated nodes."""
 
-from hamcrest import assert_that, contains_string, equal_to, has_item, has_key, not_
+from hamcrest import (
+    assert_that,
+    contains_string,
+    equal_to,
+    has_item,
+    has_key,
+    not_,
+    string_contains_in_order,
+)
 
 from flip.wire.messages import RestartState
+from tests import phrases
 from tests.reconfiguration.case import ReconfigurationCase, with_data, with_system
 from tests.reconfiguration.test_config_commands import with_servers
 
-REFUSED = "cluster.system.ip.order: the flip version on n2 does not support this setting"
+REFUSED = string_contains_in_order("cluster.system.ip.order", "version on n2", phrases.UNSUPPORTED)
 
 
 class OlderNodeTests(ReconfigurationCase):
@@ -29,18 +38,18 @@ class OlderNodeTests(ReconfigurationCase):
         """Other changes still work."""
         self.begin_mixed()
         for options in ({}, {"dry": True}, {"force": True}):
-            assert_that(self.refused(self.apply, self.ordered, **options), contains_string(REFUSED))
-        assert_that(self.refused(self.reload, "n0", self.ordered), contains_string(REFUSED))
+            assert_that(self.refused(self.apply, self.ordered, **options), REFUSED)
+        assert_that(self.refused(self.reload, "n0", self.ordered), REFUSED)
         assert_that(self.apply(with_data(self.file, "d0"))["outcome"], equal_to("decided"))
         self.assert_unordered()
 
     def test_local_reload_and_restart_do_not_apply_a_new_setting(self):
         self.begin_mixed(founded=False)
-        assert_that(self.refused(self.reload, "n0", self.ordered), contains_string(REFUSED))
+        assert_that(self.refused(self.reload, "n0", self.ordered), REFUSED)
         self.restart("n1", self.ordered)
         self.restart("n0")
         self.world.run(15)
-        assert_that(self.alarms("n0")["config-uncommitted"], contains_string(REFUSED))
+        assert_that(self.alarms("n0")["config-uncommitted"], REFUSED)
         self.assert_unordered()
 
     def test_older_node_that_is_down_blocks_the_setting_until_removed(self):
@@ -48,7 +57,7 @@ class OlderNodeTests(ReconfigurationCase):
         self.world["n2"].reboot()
         self.world.run(5)
         error = self.refused(self.apply, self.ordered, force=True)
-        assert_that(error, contains_string("the flip version last seen on n2 does not support"))
+        assert_that(error, string_contains_in_order("last seen", "n2", phrases.UNSUPPORTED))
         assert_that(self.apply(with_servers(self.ordered, n2=None))["outcome"], equal_to("decided"))
 
     def test_node_of_unknown_version_causes_only_a_warning(self):
@@ -65,8 +74,8 @@ class OlderNodeTests(ReconfigurationCase):
         ordered = with_system(self.file, order=["n1"])
         self.apply(ordered)
         self.downgrade("n2")
-        message = "n2 runs an older flip version, which does not support cluster.system.ip.order"
-        assert_that(self.alarms("n0")["node-outdated"], equal_to(message))
+        message = self.alarms("n0")["node-outdated"]
+        assert_that(message, string_contains_in_order("n2", "cluster.system.ip.order"))
         self.apply(with_data(ordered, "d0"))
         self.apply(self.file)
         assert_that(self.alarms("n0"), not_(has_key("node-outdated")))

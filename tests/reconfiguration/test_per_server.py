@@ -2,6 +2,7 @@
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 
+from tests import phrases
 from tests.cluster.case import holdings, larger
 from tests.reconfiguration.case import ReconfigurationCase, with_system
 from tests.reconfiguration.test_config_commands import addresses, with_servers
@@ -30,7 +31,7 @@ class OverrideTests(ReconfigurationCase):
         assert_that(answer["refusals"], empty())
         assert_that(answer["doubts"], has_item(contains_string('n1 cannot serve ip: interface "e')))
         error = self.refused(self.apply, with_servers(self.file, n0=ENS3, n1=ENS3))
-        assert_that(error, contains_string("no node could serve"))
+        assert_that(error, contains_string(phrases.UNSERVABLE))
 
     def test_omitting_the_interface_requires_a_host_that_can_detect_it(self):
         world = self.running(with_system(addresses(2), exclusive=True, **ENS3))

@@ -13,17 +13,20 @@ from hamcrest import (
     has_length,
     less_than,
     not_,
+    string_contains_in_order,
 )
 from msgspec.structs import replace
 
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets
 from flip.reconfiguration import effects
+from flip.reconfiguration.assumptions import SILENT
 from flip.reconfiguration.summary import release_lines
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.host import validated
 from flip.wire.messages import ConsensusResponse, Unservable
+from tests import phrases
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_confirm_down import confirm
 from tests.reconfiguration.case import ReconfigurationCase, data_of, renamed, with_data, with_system
@@ -33,6 +36,7 @@ ONE, TWO = "192.0.2.10", "192.0.2.11"
 SIX = "fd00::10"
 TYPO = {"config": {"interface": "eht0"}}
 IDLE = {"systems": []}
+N1_CUT_OFF = f"{phrases.SERVER_CUT_OFF} n1"
 CHECK = {"tcp": "127.0.0.1:80", "interval": 200, "timeout": 100}
 
 
@@ -79,7 +83,7 @@ class PlacementTests(PredictionCase):
         self.without_typo(with_system(addresses(), all_unfit="release", check=CHECK))
         added = with_data(self.file, ONE, TWO, {"id": "198.51.100.1", **TYPO})
         for _ in range(2):
-            self.assert_refused(added, f"no node could serve {ONE}, {TWO} (all_unfit")
+            self.assert_refused(added, f"{phrases.UNSERVABLE} {ONE}, {TWO} (all_unfit")
             assert_that(self.releases(added), has_item((ONE, "n0", "unserved")))
             assert_that(self.preview(with_system(added, all_unfit="stay"))["refusals"], empty())
             self.as_older("n0", "n1", "n2")
@@ -117,7 +121,7 @@ class PlacementTests(PredictionCase):
         rename = json.loads(json.dumps(self.file).replace('"ip", "web"', '"new", "web"'))
         rename["cluster"]["system"]["new"] = systems["ip"]
         rename["cluster"]["system"]["ip"]["data"] = ["other"]
-        warning = has_item(contains_string("n0 is drained for ip, but could serve"))
+        warning = has_item(string_contains_in_order("n0", "drained", " ip"))
         assert_that(self.preview(rename)["doubts"], not_(warning))
         assert_that(self.preview(merged)["doubts"], warning)
         self.as_older("n0")
@@ -136,7 +140,7 @@ class PlacementTests(PredictionCase):
         world = self.running()
         world["n1"].check_faults.fails.add("ip")
         answer = self.preview(with_system(self.file, check=CHECK))
-        assert_that(answer["doubts"], has_item(contains_string("n1 would be ineligible for ip")))
+        assert_that(answer["doubts"], has_item(string_contains_in_order("n1", "ineligible", " ip")))
         for check in (CHECK, CHECK | {"penalty": 5}):
             found = self.releases(with_system(self.file, check=check))
             assert_that(found, equal_to([("d1", "n1", "moved")]))
@@ -172,7 +176,7 @@ class PlacementTests(PredictionCase):
         self.restart("n1")
         for machine in world.machines.values():
             machine.check_faults.fails.add("ip")
-        self.assert_refused(with_system(self.file, check=CHECK), "it may stay on n1")
+        self.assert_refused(with_system(self.file, check=CHECK), f"{phrases.MAY_BE_STRANDED} n1")
 
     def test_check_that_could_place_a_vacancy_on_a_broken_node_is_refused(self):
         """A resource released while nodes notice the failure in turn can go to any of them."""
@@ -182,7 +186,7 @@ class PlacementTests(PredictionCase):
         world.run(3)
         for machine in world.machines.values():
             machine.check_faults.fails.add("ip")
-        self.assert_refused(with_system(file, check=CHECK), "it may stay on n1")
+        self.assert_refused(with_system(file, check=CHECK), f"{phrases.MAY_BE_STRANDED} n1")
 
     def test_demoted_replica_without_a_replacement_is_not_released(self):
         minor = CHECK | {"name": "minor", "penalty": 10}
@@ -225,7 +229,9 @@ class PlacementTests(PredictionCase):
         world["n1"].failing.add(("alive", "d0"))
         self.apply(with_system(self.file, order=["n1"]))
         world.run(3)
-        self.assert_refused(with_servers(self.file, n0=IDLE, n2=IDLE), "n1: its alive hook is fail")
+        self.assert_refused(
+            with_servers(self.file, n0=IDLE, n2=IDLE), f"n1: {phrases.ALIVE_FAILING}"
+        )
 
     def test_leaving_only_a_drained_failing_replica_is_refused(self):
         """Its failures still count after it has stopped trying."""
@@ -234,7 +240,9 @@ class PlacementTests(PredictionCase):
         self.restart("n1")
         self.result(self.node("n1").parts.reconciler.failback.drain())
         world.run(10)
-        self.assert_refused(with_servers(self.file, n0=IDLE, n2=IDLE), "n1: its alive hook is fail")
+        self.assert_refused(
+            with_servers(self.file, n0=IDLE, n2=IDLE), f"n1: {phrases.ALIVE_FAILING}"
+        )
 
     def test_provider_without_cap_net_admin_is_refused(self):
         world = self.running(with_data(larger(3, 0), ONE, TWO))
@@ -268,7 +276,7 @@ class PlacementTests(PredictionCase):
         self.apply(with_system(self.file, order=["n1"]))
         world.run(3)
         alone = with_servers(self.file, n0=IDLE, n2=IDLE)
-        self.assert_refused(alone, "n1: its alive hook is failing")
+        self.assert_refused(alone, f"n1: {phrases.ALIVE_FAILING}")
         assert_that(self.preview(with_data(alone, ["a", "c"]))["refusals"], empty())
 
     def test_route_that_makes_a_server_unreachable_is_refused(self):
@@ -277,19 +285,19 @@ class PlacementTests(PredictionCase):
         def routed(route):
             return with_system(self.file, config={"interface": "eth0", "routes": [route]})
 
-        self.assert_refused(routed("blackhole 10.0.0.0/25"), "from reaching the server n1")
-        self.assert_refused(routed("blackhole 10.0.0.0/8"), "from reaching the server n1")
+        self.assert_refused(routed("blackhole 10.0.0.0/25"), N1_CUT_OFF)
+        self.assert_refused(routed("blackhole 10.0.0.0/8"), N1_CUT_OFF)
         for id, machine in self.world.machines.items():
             subnets = Subnets([Address("eth0", machine.address, 24)])
             self.patch(self.node(id)._reload.host, "subnets", lambda vips, one=subnets: one)
-        self.assert_refused(routed("blackhole 10.0.0.0/24"), "from reaching the server n1")
+        self.assert_refused(routed("blackhole 10.0.0.0/24"), N1_CUT_OFF)
         for length in (24, 25):
             diverted = routed(f"10.0.0.0/{length} via 10.0.0.254")
-            self.assert_refused(diverted, "from reaching the server n1")
+            self.assert_refused(diverted, N1_CUT_OFF)
         policy = routed("default via 10.0.0.254 table 7")
         config = policy["cluster"]["system"]["ip"]["config"]
         config["rules"] = ["from 10.0.0.0/24 table 7"]
-        self.assert_refused(policy, "from reaching the server n1")
+        self.assert_refused(policy, N1_CUT_OFF)
         config["routes"].append("10.0.0.0/24 table 7")
         assert_that(self.preview(policy)["refusals"], empty())
         for route in (
@@ -319,16 +327,17 @@ class PlacementTests(PredictionCase):
         ):
             config = {"interface": "eth0", "rules": rules, "routes": routes}
             refusals = self.preview(with_system(self.file, config=config))["refusals"]
-            found = any("from reaching the server n1" in one for one in refusals)
+            found = any(N1_CUT_OFF in one for one in refusals)
             assert_that((found, bool(refusals)), equal_to((discards, discards)), str(rules))
 
     def test_server_address_as_a_new_vip_is_refused(self):
         """Custom hooks may use such an address, and an existing VIP blocks no change."""
         self.running(addresses())
         taken = with_data(self.file, ONE, [TWO, self.file["servers"]["n1"]["ip"] + "/32"])
-        self.assert_refused(taken, "has the address of the server n1")
+        self.assert_refused(taken, f"{phrases.SERVER_ADDRESS} n1")
         self.assert_refused(
-            with_servers(self.file, n3={"ip": ONE, "port": 2200, "systems": []}), "of the server n3"
+            with_servers(self.file, n3={"ip": ONE, "port": 2200, "systems": []}),
+            f"{phrases.SERVER_ADDRESS} n3",
         )
         hooked = validated(with_system(larger(3, 0), alive="other", data=data_of(taken)))
         config = validated(taken)
@@ -367,7 +376,7 @@ class PlacementTests(PredictionCase):
         world["n2"].reboot()
         world.run(5)
         exclusive = renamed(with_system(self.file, exclusive=True))
-        self.assert_refused(exclusive, "n2 may still serve it")
+        self.assert_refused(exclusive, "confirm-down n2")
         confirm(world, "n0", "n2")
         assert_that(self.preview(exclusive)["refusals"], empty())
 
@@ -375,7 +384,7 @@ class PlacementTests(PredictionCase):
         world = self.running(with_system(larger(3, 3), exclusive=True))
         world["n2"].reboot()
         world.run(15)
-        warning = contains_string("is unserved for up to 6 s")
+        warning = string_contains_in_order("unserved", " 6 s")
         assert_that(self.preview(renamed(self.file))["doubts"], has_item(warning))
 
     def test_failing_replica_made_sole_owner_yields_without_backoff(self):
@@ -437,7 +446,7 @@ class ReleaseTests(PredictionCase):
         """The provider cannot release in its place."""
         world = self.running(with_system(with_data(larger(3, 0), ONE), exclusive=True))
         provided = with_system(with_data(addresses(), ONE), exclusive=True)
-        warning = has_item(contains_string("the down hook is failing on n0"))
+        warning = has_item(contains_string(f"{phrases.DOWN_FAILING} on n0"))
         assert_that(self.preview(provided)["doubts"], not_(warning))
         world["n0"].lacks.add(self.file["cluster"]["system"]["ip"]["down"])
         assert_that(self.preview(provided)["doubts"], warning)
@@ -448,7 +457,7 @@ class ReleaseTests(PredictionCase):
         changed = with_system(with_data(self.file, "d0"), config={"x": 1})
         assert_that(self.preview(changed)["doubts"], empty())
         self.apply(with_data(self.file, "d0"))
-        warning = contains_string("the down hook is failing on n0, so d0 may be unserved")
+        warning = string_contains_in_order(phrases.DOWN_FAILING, "n0", "d0")
         assert_that(self.preview(changed)["doubts"], has_item(warning))
         assert_that(self.preview(with_data(self.file, "d0", "d2"))["doubts"], empty())
 
@@ -465,7 +474,9 @@ class ReleaseTests(PredictionCase):
     def test_reload_reports_the_releases(self):
         self.running(with_data(larger(3, 0), ["a", "b"]))
         report = self.reload("n0", with_system(self.file, config={"x": 1}))
-        assert_that(report, contains_string("ip: released on n0, then acquired there again: a, b"))
+        release = {"system": "ip", "node": "n0", "then": "reacquired", "certain": True}
+        (line,) = release_lines([release | {"members": ["a", "b"]}])
+        assert_that(report, contains_string(line))
 
     def test_release_line_names_every_resource(self):
         release = {"system": "ip", "node": "a", "then": "moved", "certain": False}
@@ -489,14 +500,14 @@ class UnresponsiveNodeTests(PredictionCase):
     def test_change_that_only_an_unresponsive_node_could_serve_is_refused(self):
         self.without_typo(addresses())
         self.block("n2")
-        self.assert_refused(with_system(self.file, **TYPO), "n2: did not answer")
+        self.assert_refused(with_system(self.file, **TYPO), f"n2: {SILENT}")
 
     def test_unresponsive_node_is_relied_on_only_for_unchanged_systems(self):
         self.running(with_servers(larger(3, 3), n0=IDLE, n1=IDLE))
         self.block("n2")
         answer = self.preview(self.file | {"ping_timeout": 1400})
         assert_that(answer, has_entries(refusals=[], releases=[]))
-        self.assert_refused(with_system(self.file, alive="other"), "n2: did not answer")
+        self.assert_refused(with_system(self.file, alive="other"), f"n2: {SILENT}")
 
     def test_review_waits_only_until_the_sole_server_has_restarted(self):
         world = self.running(with_servers(larger(3, 3), n0=IDLE, n1=IDLE))
@@ -525,8 +536,8 @@ class HookTimeoutTests(PredictionCase):
         """The default falls to 1 s, of which the grace period takes a part."""
         self.slow(larger(3, 3), 0.9)
         exclusive = with_system(self.file, exclusive=True)
-        self.assert_refused(exclusive, "the alive hook took 0.9 s")
-        self.assert_refused(renamed(exclusive), "the alive hook took 0.9 s")
+        self.assert_refused(exclusive, f"{phrases.too_slow('alive')} 0.9 s")
+        self.assert_refused(renamed(exclusive), f"{phrases.too_slow('alive')} 0.9 s")
         assert_that(self.preview(with_system(exclusive, hook_timeout=3000))["refusals"], empty())
 
     def test_lower_timeout_for_an_unmeasured_hook_causes_a_warning(self):
@@ -540,12 +551,16 @@ class HookTimeoutTests(PredictionCase):
         answer = self.preview(lower)
         assert_that(answer, has_entries(refusals=[], doubts=has_item(contains_string("took 2.0"))))
         self.assert_refused(with_servers(lower, n0=IDLE), "took 2.0 s")
-        self.assert_refused(with_system(lower, order=["n1"], alive="quick"), "the down hook took")
+        self.assert_refused(
+            with_system(lower, order=["n1"], alive="quick"), phrases.too_slow("down")
+        )
 
     def test_node_that_has_not_run_the_hook_is_judged_by_its_peers(self):
         self.slow(with_servers(larger(3, 3), n1=IDLE, n2=IDLE))
         moved = with_servers(self.file, n0=IDLE, n1={"systems": ["ip"]})
-        self.assert_refused(with_system(moved, hook_timeout=1000), "n1: the alive hook took")
+        self.assert_refused(
+            with_system(moved, hook_timeout=1000), f"n1: {phrases.too_slow('alive')}"
+        )
 
     def test_group_too_large_for_its_shared_timeout_is_refused(self):
         self.slow(with_system(larger(3, 3), hook_timeout=5000))

@@ -14,6 +14,7 @@ from hamcrest import (
     equal_to,
     has_items,
     not_,
+    string_contains_in_order,
 )
 from twisted.internet.defer import Deferred, maybeDeferred
 
@@ -119,7 +120,7 @@ class ReloadTests(ClusterTestCase):
         self.begin()
         servers = {id: one for id, one in self.description["servers"].items() if id != "flip2"}
         self.write(servers=servers)
-        assert_that(self.refused(), contains_string("flip2 is still running; stop it first"))
+        assert_that(self.refused(), string_contains_in_order("flip2", "still running"))
         self.world["flip2"].leave()
         self.world.await_end(self.world["flip2"], 10)
         self.world.run(5)
@@ -135,7 +136,7 @@ class ReloadTests(ClusterTestCase):
         del self.description["quorum"]
         server = {"flip3": {"ip": "10.0.0.4", "port": 2200}}
         self.write(servers=self.description["servers"] | server)
-        assert_that(self.refused(), contains_string("flip runs a third configuration"))
+        assert_that(self.refused(), string_contains_in_order("flip ", "third configuration"))
 
     def test_following_a_revision_does_not_read_the_file(self):
         """Node-local settings change only when the node is reloaded."""

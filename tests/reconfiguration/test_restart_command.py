@@ -29,6 +29,7 @@ from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration import rehearsal, restart_command
 from flip.reconfiguration.restart_command import ProcessRestart, decode_ticket, encode_ticket
 from flip.wire.claims import Phase
+from tests import phrases
 from tests.cluster.case import system
 from tests.reconciler.fakes import open_journal
 
@@ -151,11 +152,11 @@ class CommandTests(FileTestCase):
         self.write(quorum=1)
         self.successResultOf(self.restart())
         self.write()
-        self.refused("only through its witness")
+        self.refused(phrases.WITNESS_NEEDED)
         self.write(servers={"flip1": self.file["servers"]["flip1"]}, quorum=1)
         self.successResultOf(self.restart())
         self.parts.config = replace(self.parts.config, revision=1)
-        self.refused("only through its witness")
+        self.refused(phrases.WITNESS_NEEDED)
 
     def test_response_reports_missing_quorum(self):
         self.parts.membership.has_quorum = False
@@ -183,7 +184,7 @@ class RehearsalTests(FileTestCase):
     def test_new_bind_address_that_peers_cannot_reach_is_refused(self):
         self.patch(rehearsal, "is_local", lambda address: True)
         self.rehearse(bind="0.0.0.0")
-        self.refused("could not reach this node", bind="127.0.0.78")
+        self.refused(phrases.BIND_UNREACHABLE, bind="127.0.0.78")
         self.patch(Predecessor, "listens_on", lambda *arguments: True)
         self.rehearse(bind="127.0.0.78")  # the daemon already listens there
 

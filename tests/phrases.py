@@ -1,0 +1,30 @@
+"""The words by which several tests recognize an outcome that has no code, field or constant.
+
+Each phrase is defined once, so that rewording a message changes one line here and no test.
+"""
+
+# The report of a reload
+COMMITTED = "committed for all nodes"
+LOCAL_ONLY = "this node only"
+
+# Refused changes and commands
+ALIVE_FAILING = "its alive hook is failing"
+BIND_UNREACHABLE = "could not reach this node"
+CONFIRMS_ITSELF = "is this node"
+DOWN_FAILING = "the down hook is failing"
+MAY_BE_STRANDED = "may stay on"  # followed by a node
+SERVER_ADDRESS = "address of the server"  # followed by a node
+SERVER_CUT_OFF = "from reaching the server"  # followed by a node
+UNSERVABLE = "no node could serve"
+UNSUPPORTED = "does not support"
+WITNESS_NEEDED = "only through its witness"
+
+# Hooks
+CANNOT_START = "cannot be started"
+ESCALATED = "terminated, then killed"
+NO_DEADLINE = "no lease deadline is set"
+
+
+def too_slow(hook: str) -> str:
+    """Return the words that refuse a timeout below a hook's run time, which follows them."""
+    return f"the {hook} hook took"
