@@ -38,6 +38,8 @@ class MovedTests(SynchronousTestCase):
                 if isinstance(current, classmethod):
                     current = current.__get__(None, owner)
                 assert_that(getattr(owner, old), instance_of(type(current)))
+            elif path in REPLACED:
+                assert_that(getattr(owner, old).__bases__, equal_to((getattr(owner, name),)))
             elif not isinstance(getattr(owner, old), property) and path not in WRAPPED:
                 assert_that(getattr(owner, old), same_instance(getattr(owner, name)))
 
