@@ -19,6 +19,10 @@ UNSERVABLE = "no node could serve"
 UNSUPPORTED = "does not support"
 WITNESS_NEEDED = "only through its witness"
 
+# Events
+LEFT = "left: graceful shutdown complete"  # follows a node
+VOTED_DOWN = "unreachable from"  # followed by the voters
+
 # Hooks
 CANNOT_START = "cannot be started"
 ESCALATED = "terminated, then killed"

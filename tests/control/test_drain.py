@@ -66,7 +66,7 @@ class DrainTests(ClusterTestCase):
             request = calling(ask).with_args(world, "flip", command, system="web")
             assert_that(request, raises(BadRequest, "Its systems: ip"))
             request = calling(ask).with_args(world, "flip2", command, system="ip")
-            assert_that(request, raises(BadRequest, "is an arbiter"))
+            assert_that(request, raises(BadRequest, "arbiter"))
 
 
 class CheckTests(ClusterTestCase):

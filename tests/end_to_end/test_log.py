@@ -10,6 +10,7 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests import phrases
 from tests.end_to_end.single_node import ID, SingleNode
 from tests.matchers import not_
 from tests.required import require
@@ -44,7 +45,7 @@ class LogTests(SynchronousTestCase):
         assert_that(process.wait(STOP_LIMIT), equal_to(-signal.SIGTERM))
         assert_that(text.count("output: "), equal_to(90))
         last = "".join(text.splitlines()[-2:])  # in either order
-        assert_that(last, contains_string("flip left: graceful shutdown complete"))
+        assert_that(last, contains_string(f"flip {phrases.LEFT}"))
         assert_that(last, contains_string("flip released p1: flip was stopped"))
 
     def test_node_exits_although_its_log_is_never_read(self) -> None:

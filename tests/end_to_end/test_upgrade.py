@@ -99,8 +99,8 @@ class HandoverTests(ReleaseTestCase):
         old, new = self.nodes.logged("flip"), self.nodes.logged("flip1")
         assert_that(old, contains_string("quorum reached, flip1 is down"))
         assert_that(old, contains_string("flip1 left"))
-        assert_that(new, contains_string("flip is down: unreachable from"))
-        assert_that(new, contains_string("flip left: graceful shutdown complete"))
+        assert_that(new, contains_string(f"flip is down: {phrases.VOTED_DOWN}"))
+        assert_that(new, contains_string(f"flip {phrases.LEFT}"))
         for id in IDS:
             assert_that(self.nodes.logged(id), not_(contains_string(TRACEBACK)))
 

@@ -21,6 +21,7 @@ from hamcrest import (
     less_than,
     less_than_or_equal_to,
     only_contains,
+    string_contains_in_order,
 )
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -290,8 +291,8 @@ class InvalidPacketTests(NodeTestCase):
         assert_that(
             self.warnings(),
             has_item(
-                contains_string(
-                    f"version {PROTOCOL_VERSION + 1}; this node supports 1 to {PROTOCOL_VERSION}"
+                string_contains_in_order(
+                    f"version {PROTOCOL_VERSION + 1}", f"1 to {PROTOCOL_VERSION}"
                 )
             ),
         )

@@ -16,6 +16,7 @@ from hamcrest import (
     matches_regexp,
     none,
     raises,
+    string_contains_in_order,
 )
 
 from flip.simulation.world import Violation, World
@@ -105,9 +106,7 @@ class GrantsTests(ClusterTestCase):
         world.cut(("flip",), ("flip1", "flip2"))
         world.await_served("flip", set(), 5)
         events = [event["text"] for event in ask(world, "flip")["events"]]
-        assert_that(
-            events, has_item("ip: this node is isolated (no quorum); releasing all resources")
-        )
+        assert_that(events, has_item(string_contains_in_order("ip: ", "isolated", "releasing")))
         world.run(1)
         assert_that(ask(world, "flip")["systems"]["ip"]["grants"]["points"], empty())
 

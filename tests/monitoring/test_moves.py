@@ -17,6 +17,7 @@ from flip.reconciler.cluster_view import ClusterView
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status
+from tests import phrases
 from tests.configuration import config, system
 from tests.reconciler.fakes import FakeMembership, FakePeers, open_journal
 
@@ -92,7 +93,7 @@ class MovesTests(MovesCase):
         assert_that(event.about.unserved, equal_to(3.0))
         text = (
             "ip: a moved from flip1 to flip2 after up to 3.0 s without an owner:"
-            " flip1 is down (unreachable from flip2, me)"
+            f" flip1 is down ({phrases.VOTED_DOWN} flip2, me)"
         )
         assert_that(event.text, equal_to(text))
 

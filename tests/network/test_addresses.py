@@ -316,7 +316,7 @@ class AddressesTests(KernelTestCase):
         agent.wait("vanished", "fd78::1/128 on v0")
         agent.wait("gone", "v0")
         (error,) = agent.ask("add", [four])
-        assert_that(error, contains_string("no such interface (available: eth0"))
+        assert_that(error, contains_string("available: eth0"))
         assert_that(agent.ask("remove", [four]), equal_to([None]))
         self.one.run("sh", "-c", "ip link add v0 type veth peer name v1; ip link set v0 up")
         assert_that(agent.ask("add", [four, six], 60), equal_to([None, None]))

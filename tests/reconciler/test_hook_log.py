@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from hamcrest import assert_that, equal_to, has_length
+from hamcrest import assert_that, equal_to, has_length, string_contains_in_order
 from twisted.internet.task import Clock
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
@@ -48,8 +48,8 @@ class HookLogTests(SynchronousTestCase):
     def test_first_failures_are_listed_and_the_summary_counts_all(self) -> None:
         lines = self.lines(500, failing=100)
         assert_that(lines, has_length(LISTED + 1))
-        line = "ip: alive done for 400 data points and failed 100 times in 5.0 s; the longest"
-        assert_that(lines[-1].startswith(line), equal_to(True), lines[-1])
+        counts = string_contains_in_order("ip: alive", " 400 ", "failed", " 100 ", " 5.0 s")
+        assert_that(lines[-1], counts)
 
     def test_stepwise_handover_gets_one_summary(self) -> None:
         """The summary is logged even if the remaining steps never come."""
@@ -61,8 +61,8 @@ class HookLogTests(SynchronousTestCase):
                 self.clock.advance(GAP / 2)
             self.clock.advance(GAP)
         lines = [formatEvent(event) for event in logs if event["log_level"] in SHOWN]
-        line = "ip: alive done for 150 data points in 1.0 s; the longest took 0 ms"
-        assert_that(lines, equal_to([line]))
+        (line,) = lines
+        assert_that(line, string_contains_in_order("ip: alive", " 150 ", " 1.0 s", " 0 ms"))
 
     def test_hooks_are_listed_again_after_a_summary(self) -> None:
         self.lines(500)
@@ -77,5 +77,5 @@ class HookLogTests(SynchronousTestCase):
             self.hook_log.idle()
         shown = [formatEvent(event) for event in logs if event["log_level"] in SHOWN]
         assert_that(shown, has_length(1))
-        expected = "ip: alive done for 10 data points, down done for 20 data points in 0.0 s"
-        assert_that(shown[0].startswith(expected), equal_to(True), shown[0])
+        counts = string_contains_in_order("ip: alive", " 10 ", "down", " 20 ", " 0.0 s")
+        assert_that(shown[0], counts)

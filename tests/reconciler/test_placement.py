@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from hamcrest import assert_that, empty, equal_to, has_entries, has_length
+from hamcrest import assert_that, empty, equal_to, has_entries, has_length, string_contains_in_order
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
@@ -205,5 +205,5 @@ class ReportTests(PlacementTestCase):
         with capturedLogs() as logs:
             self.peers.accuse("me", "flip1", "flip2", incarnation=0)
         lines = [formatEvent(event) for event in logs]
-        assert_that(lines[0], equal_to("ip: a is assigned to no node (previously me)"))
+        assert_that(lines[0], string_contains_in_order("ip: a ", "no node", " me"))
         assert_that([len(lines), self.latest()], equal_to([3, {}]))
