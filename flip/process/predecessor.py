@@ -5,7 +5,6 @@ The daemon describes itself in the environment. For one of an older version, /pr
 
 from __future__ import annotations
 
-import argparse
 import ipaddress
 import os
 import struct
@@ -46,6 +45,8 @@ class Predecessor(msgspec.Struct, frozen=True):
 
     def option(self, *names: str) -> str | None:
         """Return the value of an option on the daemon's command line."""
+        import argparse  # only the startup check needs it, not the daemon
+
         parser = argparse.ArgumentParser(add_help=False)
         parser.add_argument(*names, dest="value", nargs="?")
         value: str | None = parser.parse_known_args(self.argv)[0].value

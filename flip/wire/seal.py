@@ -72,7 +72,7 @@ class Opened(NamedTuple):
     sender: str
     boot: int
     payload: bytes
-    key: bytes
+    key: bytes = b""
 
 
 @lru_cache(maxsize=8)
@@ -205,7 +205,7 @@ class Seal:
         _, by_tcp = _senders((*members, *guests))
         self._senders = by_udp, by_tcp
 
-    def seal(self, payload: bytes, channel: Transport, peer: str, key: bytes = b"") -> bytes:
+    def seal(self, payload: bytes, channel: Transport, peer: str = "", key: bytes = b"") -> bytes:
         """Build a packet in the version that `set_version` set for `peer`, by default the oldest.
 
         :param payload: at least one byte, as every message is.
