@@ -52,8 +52,8 @@ from flip.programs.hooks import Hook
 from flip.programs.listing import ResourceListing
 from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
-from flip.reconciler.releases import RetryPolicy
 from flip.reconciler.restart_ticket import RestartTicket
+from flip.reconciler.shutdown import RetryPolicy
 from flip.reconfiguration.file_watch import summary
 from flip.reconfiguration.restart_command import ProcessRestart, encode_ticket, leave_state
 from flip.web.service import WebService

@@ -28,8 +28,7 @@ from flip.journal.journal import Journal
 from flip.journal.writer import RETRY
 from flip.kernel.interface import Kernel
 from flip.membership.repeat import repeating
-from flip.membership.service import Membership
-from flip.membership.silent_peers import remembering
+from flip.membership.service import Membership, remembering
 from flip.membership.witness import Echo
 from flip.monitoring.alarm_conditions import derived_alarms
 from flip.monitoring.alarm_registry import AlarmRegistry
@@ -48,10 +47,9 @@ from flip.reconciler.hook_retries import resumed_late
 from flip.reconciler.lifecycle import Departure
 from flip.reconciler.notify_scripts import NotifyScriptRunner
 from flip.reconciler.reconciler import Reconciler
-from flip.reconciler.releases import RetryPolicy
 from flip.reconciler.restart import GracefulRestart
 from flip.reconciler.restart_ticket import RestartTicket
-from flip.reconciler.shutdown import Shutdown
+from flip.reconciler.shutdown import RetryPolicy, Shutdown
 from flip.reconciler.state_hooks import StateHooks
 from flip.wire.seal import Cipher, Ciphers, Seal
 
@@ -145,7 +143,7 @@ class Node(OrderedService):
             self._ticket = None
         self.parts = parts = self._assemble()
         self._supervisor = GuardSupervisor(
-            self.config, parts.reconciler.eligibility, parts.alarms.set
+            self._config, parts.reconciler.eligibility, parts.alarms.set
         )
         reactor, membership, reconciler = self.reactor, parts.membership, parts.reconciler
         runner, alarm = self._runner, parts.alarms.set
@@ -168,7 +166,7 @@ class Node(OrderedService):
         reporter = ImpairmentReporter(parts)
         ticket = self._ticket or RestartTicket(deadline=0.0)
         adopted = parts.adopted and not ticket.unsure
-        known = {"adopted": adopted, "complete": adopted and not ticket.state_hooks_pending}
+        complete = adopted and not ticket.state_hooks_pending
 
         def about_peers() -> Parts:
             addresses = parts.addresses
@@ -207,10 +205,10 @@ class Node(OrderedService):
             Component("lease client", stop=parts.lease_client.stop),
             Component(
                 "reconciler",
-                start=lambda: parts.reconciler.start(self._ticket),
-                stop=parts.reconciler.stop,
+                start=lambda: reconciler.start(self._ticket),
+                stop=reconciler.stop,
                 switch=self._switch_systems,
-                remembers=parts.reconciler.remembering,
+                remembers=reconciler.remembering,
             ),
             Component("hook retries", remembers=partial(resumed_late, self.reactor, reconciler)),
             Component("local moves", start=local_moves.start, stop=local_moves.stop),
@@ -243,12 +241,14 @@ class Node(OrderedService):
             ),
             Component(
                 "state hooks",
-                start=lambda: parts.state_hooks.start(config, self._hooks, **known),
+                start=lambda: parts.state_hooks.start(
+                    config, self._hooks, adopted=adopted, complete=complete
+                ),
                 stop=parts.state_hooks.abort,
                 switch=lambda: parts.state_hooks.switch(self.config, self._hooks),
                 remembers={"state hooks": parts.state_hooks}.copy,
             ),
-            Component("restart", switch=self.restart.switch, remembers=about_peers),
+            Component("restart", switch=self.restart.reconfigured, remembers=about_peers),
             Component("impairments", start=reporter.start, stop=reporter.stop, switch=reporter.run),
             # Last, so that the first packet carries this node's claims (R4), and so that every
             # other component still runs while the node hands over its resources (R5).
@@ -307,8 +307,8 @@ class Node(OrderedService):
             consensus = ConsensusService(
                 config.id, boot, reactor, rng, store, membership, host, log.warn
             )
-        known = consensus.acceptor_set.was_known if consensus else lambda revision: False
-        hold_down = VoterHoldDown(config, reactor, journal, known)
+        was_known = consensus.acceptor_set.was_known if consensus else lambda revision: False
+        hold_down = VoterHoldDown(config, reactor, journal, was_known)
         voter = Voter(
             config,
             journal,
@@ -328,9 +328,15 @@ class Node(OrderedService):
         leases = LeaseClient(
             config, reactor, rng, transport, numbers, guards, wall=self._wall, note=log.warn
         )
-        acting = addresses.dispatcher, self._hooks, leases
         reconciler = Reconciler(
-            config, reactor, membership, journal, *acting, is_local=self._is_local
+            config,
+            reactor,
+            membership,
+            journal,
+            runner=addresses.dispatcher,
+            hooks=self._hooks,
+            grants=leases,
+            is_local=self._is_local,
         )
         self.shutdown = Shutdown(reactor, membership, reconciler)
         view, eligibility = reconciler.cluster_view, reconciler.eligibility
@@ -385,7 +391,7 @@ class Node(OrderedService):
         parts.reconciler.switch(config, hooks, self._switch_systems)
         addresses.switched(config, parts.reconciler, parts.membership)
         parts.config, parts.guard, parts.addresses = self.config, self._guard, addresses.service
-        self._supervisor.switch(self.config)
+        self._supervisor.refresh()
 
     def _publish(self) -> None:
         """Tell the peers about the new configuration."""
@@ -412,8 +418,12 @@ class Node(OrderedService):
             return
         if addresses is not None:
             await addresses.extend(deadline)
-        kept = (addresses.anchors, addresses.gate.leave_muted()) if addresses else ({}, None)
-        self.next_ticket = self.restart.ticket(deadline, *kept, self.memories())
+        self.next_ticket = self.restart.ticket(
+            deadline,
+            anchors=addresses.anchors if addresses else {},
+            muted=addresses.gate.leave_muted() if addresses else None,
+            memories=self.memories(),
+        )
 
     async def _kill_hooks(self) -> None:
         """Kill unfinished hooks, which would undo the work of the next run."""

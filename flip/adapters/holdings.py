@@ -17,7 +17,13 @@ from flip.programs.runner import Runner
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.eligibility import Eligibility
-from flip.reconciler.hook_queue import HookPriority, HookQueue, PassScheduler, UniqueQueue, patience
+from flip.reconciler.hook_queue import (
+    HookPriority,
+    HookQueue,
+    PassScheduler,
+    UniqueQueue,
+    stuck_after,
+)
 from flip.reconciler.lifecycle import NodeState, SyncProgress
 from flip.reconciler.membership import ClusterMembership
 from flip.reconciler.orphaned import OrphanedResources
@@ -57,7 +63,7 @@ class Due(UniqueQueue):
 
 def stuck(clock: IReactorTime, system: System) -> Late | None:
     """Return a function that schedules a call for when a hook is stuck; None for a provider."""
-    seconds = patience(system)
+    seconds = stuck_after(system)
     return None if seconds is None else partial(clock.callLater, seconds)
 
 
@@ -76,7 +82,10 @@ class Slots(HookQueue):
         idle: Callable[[], None] = lambda: None,
         late: Late | None = None,
     ) -> None:
-        super().__init__(Clock(), Immediate(self.fill), limit)  # no time passes, so it never yields
+        # No time passes, so it never yields.
+        super().__init__(
+            Clock(), Immediate(self.fill), concurrency=lambda: limit, stuck_after=lambda: None
+        )
         self._work, self._idle, self._late = work, idle, late
         self._deadlines: dict[Deferred[None], IDelayedCall] = {}
         self._filling = False

@@ -19,10 +19,9 @@ from flip.journal.journal import Held, Journal
 from flip.log import Logger
 from flip.programs.call import Hook, pause
 from flip.programs.runner import Runner
-from flip.reconciler.attempts import AttemptResult, Attempts
+from flip.reconciler.attempts import AttemptResult, Attempts, HookLog
 from flip.reconciler.candidates import Candidates
 from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.hook_log import HookLog
 from flip.reconciler.hook_queue import HookQueue, PassScheduler
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.resource_table import Holding, ResourceTable

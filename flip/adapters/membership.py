@@ -1,10 +1,66 @@
-"""The released way to give the roster data lists, in one step."""
+"""The released signatures in `flip.membership`."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from types import SimpleNamespace
+from typing import Any
 
+from flip.membership.detector import Detector
 from flip.membership.roster import Roster
+
+
+def init_detector(
+    self: Detector,
+    clock: Any,
+    rng: Any,
+    roster: Roster,
+    quorum_tracker: Any,
+    health: Any,
+    transport: Any,
+    *,
+    interval: float,
+    per_interval: int,
+    timeout: float,
+    judged: Callable[[], None],
+    ask_witness: Callable[[], None] | None = None,
+    shifted: Callable[[], None] = lambda: None,
+) -> None:
+    """Initialize a `Detector` with constant settings."""
+    Detector.__init__(
+        self,
+        clock,
+        rng,
+        roster,
+        quorum_tracker,
+        health,
+        transport,
+        config=_settings(interval, per_interval, timeout),
+        judged=judged,
+        ask_witness=ask_witness,
+        shifted=shifted,
+    )
+
+
+def switch_detector(
+    self: Detector,
+    *,
+    interval: float,
+    per_interval: int,
+    timeout: float,
+    ask_witness: Callable[[], None] | None,
+) -> None:
+    """Apply new settings, after the roster has."""
+    self._config = _settings(interval, per_interval, timeout)
+    self.switch(ask_witness=ask_witness)
+
+
+def _settings(interval: float, per_interval: int, timeout: float) -> Any:
+    return SimpleNamespace(
+        current=SimpleNamespace(
+            gossip_interval=interval, ping_per_interval=per_interval, ping_timeout=timeout
+        )
+    )
 
 
 def learn_lists(self: Roster, lists: Mapping[bytes, tuple[str, ...]]) -> None:

@@ -6,8 +6,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.membership.service import Membership
 from flip.reconciler.reconciler import Reconciler
-from flip.reconciler.releases import RetryPolicy
-from flip.reconciler.shutdown import Shutdown
+from flip.reconciler.shutdown import RetryPolicy, Shutdown
 
 STATE_HOOK_GRACE = 1.0  # seconds; a usable `limit` for stopping state hooks
 

@@ -86,7 +86,7 @@ class AddressProvider:
     :param acquired: called with newly acquired data points.
     :param config_of: returns the config of a call, with the detected interface if it names none.
     :ivar ready: whether the kernel is available. Calls are queued until `open`.
-    :ivar cohosts: `flip.reconciler.cohosts.Cohosts.configs`.
+    :ivar cohosts: `flip.reconciler.cluster_view.Cohosts.configs`.
     """
 
     def __init__(

@@ -8,6 +8,7 @@ topology, write the function and register it in `TOPOLOGIES`.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
@@ -16,6 +17,45 @@ from flip.allocation.overflow import walk
 from flip.allocation.preferences import NO_PREFERENCES, PlacementPreferences, weighted_shard
 
 Placement = dict[str, list[str]]
+
+
+def assign_default_owners(
+    data: Sequence[str],
+    servers: Sequence[str],
+    preferences: PlacementPreferences,
+    old: Mapping[str, str],
+) -> dict[str, str]:
+    """Return the default owner of each data point, keeping the previous one where possible.
+
+    Round-robin assignment alone would move most data points when a server is added or a data point
+    is inserted. The result has the same shares, with the minimum number of moves.
+
+    :param preferences: the weights and preferences, excluding the previous default owners.
+    :param old: the previous default owners; entries for removed servers are ignored.
+    """
+    dealt = {
+        datum: server
+        for server, share in shard(data, servers, frozenset(servers), preferences).items()
+        for datum in share
+    }
+    if not old:
+        return dealt
+    known = frozenset(servers)
+    free = [datum for datum in data if preferences.prefer.get(datum) not in known]
+    quota = Counter(dealt[datum] for datum in free)
+    owners, unassigned = dict(dealt), free
+    for wanted in (old, dealt):  # if the previous owner has no room, try the computed one
+        unassigned, waiting = [], unassigned
+        for datum in waiting:
+            owner = wanted.get(datum)
+            if owner is not None and quota[owner] > 0:
+                owners[datum] = owner
+                quota[owner] -= 1
+            else:
+                unassigned.append(datum)
+    left = (server for server in servers for _ in range(quota[server]))
+    owners.update(zip(unassigned, left, strict=True))
+    return owners
 
 
 class PlacementFunction(Protocol):

@@ -270,7 +270,7 @@ class System:
         `down` are empty.
     :ivar addressing: the settings of the address provider.
     :ivar homes: the default owner of each data point, if the committed revision records them.
-    :ivar fenced: the data points that voters must not grant yet; see `flip.consensus.fences`.
+    :ivar fenced: the data points that voters must not grant yet; see `flip.consensus.successors`.
     """
 
     name: str

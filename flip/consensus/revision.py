@@ -27,7 +27,7 @@ Values = Mapping[str, Any]  # a file's JSON
 
 
 class Fence(msgspec.Struct, frozen=True):
-    """Resources that have left exclusive data points; see `flip.consensus.fences`.
+    """Resources that have left exclusive data points; see `flip.consensus.successors`.
 
     :ivar since: the revision that took them out of `system`, which had this `lease` (seconds)
         and these `voters`.

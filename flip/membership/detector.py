@@ -15,24 +15,139 @@ from typing import Protocol
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.config import Config
+from flip.config import Config, ConfigSource
 from flip.log import Logger
+from flip.membership.dissemination import SMALL
 from flip.membership.health import Health
 from flip.membership.member import WITNESS
 from flip.membership.passive import PassiveMonitor
 from flip.membership.probe import PROMPT, TRIES, Probe, Verdict
 from flip.membership.quorum import OTHERS, QuorumTracker
-from flip.membership.restart_grace import RestartGrace
 from flip.membership.roster import Change, Roster, State
 from flip.membership.rounds import Rotation, RoundTimer
-from flip.membership.shedding import LoadShedding
 from flip.membership.triggered_probes import ProbeRateLimiter, Sweep
-from flip.wire.messages import RESTART_GRACE
+from flip.timers import Timers
+from flip.wire.messages import RESTART_GRACE, RestartState, Status
 
 HELPERS = 3  # peers asked to probe a suspect indirectly on each retry
 ROUND_TRIPS = 3  # an ack is not overdue before this many times the latest round trip
 
 _log = Logger()
+
+
+HESITATION = 6  # timeouts after a missed probe, before a node that lags casts a first vote
+STARTING = 40  # the same for a member that has never been seen
+SECONDED = 3  # votes after which a node that lags probes the suspect ahead of its rotation
+
+
+class RestartGrace:
+    """The members that are exempt from probing, because they announced a graceful restart (R9).
+
+    The exemption ends when the member's next run appears, when it cancels the restart, when any
+    node votes against it, or after `duration`. Each node times it from when it received the record,
+    so it never ends earlier than the member expects.
+
+    :param duration: returns the length of an exemption in seconds.
+    :param changed: called with a member whose exemption began or ended.
+    """
+
+    def __init__(
+        self, clock: IReactorTime, duration: Callable[[], float], changed: Callable[[str], None]
+    ) -> None:
+        self._clock = clock
+        self._duration = duration
+        self._changed = changed
+        self._timers = Timers(clock)
+        self._returning: dict[str, tuple[int, float]] = {}  # the run that ends, and the deadline
+
+    def __contains__(self, member: str) -> bool:
+        return self._timers.pending(self._changed, member)
+
+    def restarts(self, member: str) -> bool:
+        """Return whether a member is exempt, or is back within its grace period but not active.
+
+        Its new run may need this node for its quorum.
+        """
+        _, deadline = self._returning.get(member, (0, -math.inf))
+        return member in self or self._clock.seconds() < deadline
+
+    def learn(self, change: Change) -> None:
+        """Apply a change of a peer's record or state."""
+        member, record, before = change.member, change.record, change.record_before
+        if self._timers.stopped or record is None:
+            return
+        if record.restart != RestartState.RESTARTING or change.state is not State.ALIVE:
+            boot, _ = self._returning.get(member, (record.boot, 0.0))
+            if record.boot == boot or record.status != Status.JOINING:
+                self._returning.pop(member, None)
+            if member in self:
+                self._timers.cancel(self._changed, member)
+                self._changed(member)
+        elif before is None or before.stamp != record.stamp:
+            duration = self._duration()
+            self._timers.start(duration, self._changed, member)
+            self._returning[member] = record.boot, self._clock.seconds() + duration
+            self._changed(member)
+
+    def stop(self) -> None:
+        """Cancel all timers."""
+        self._timers.stop()
+
+
+class LoadShedding:
+    """The probes and votes that a node of a large cluster omits, so that an overload can end."""
+
+    def __init__(
+        self, clock: IReactorTime, roster: Roster, quorum_tracker: QuorumTracker, health: Health
+    ) -> None:
+        self._clock = clock
+        self._roster = roster
+        self._quorum_tracker = quorum_tracker
+        self._health = health
+
+    @property
+    def sheds(self) -> bool:
+        """True if this node lags in a large cluster, or the cluster is still starting."""
+        return len(self._roster.others) > SMALL and (
+            not self._health.keeps_up or self._quorum_tracker.starting
+        )
+
+    def per_round(self, configured: int) -> int:
+        """Return the number of members to probe in the next round."""
+        if not self.sheds:
+            return configured
+        return 1 if self._quorum_tracker.starting else max(1, configured // self._health.multiplier)
+
+    def is_unknown(self, id: str) -> bool:
+        """Return whether a member of a large cluster has probably not started yet.
+
+        A node that starts pings every peer, so it does not depend on being found.
+        """
+        return len(self._roster.others) > SMALL and self._roster[id].record is None
+
+    def hesitates(self, id: str, timeout: float, after: float = 0.0) -> bool:
+        """Return whether the first vote against a member must wait, `after` seconds from now.
+
+        A vote makes every node probe, gossip and reconcile, and so does its refutation.
+        """
+        if not self.sheds or self._roster[id].votes:
+            return False
+        if self._quorum_tracker.starting:
+            return True
+        wait = timeout * (STARTING if self.is_unknown(id) else HESITATION)
+        now = self._clock.seconds()
+        since = self._quorum_tracker.silent_since.get(id)
+        return since is None or now + after - since < wait
+
+    def pings_once(self, id: str, timeout: float) -> bool:
+        """Return whether a probe should make no retries, because it cannot lead to a vote."""
+        if self._quorum_tracker.has_quorum:
+            return self.hesitates(id, timeout, after=timeout * self._health.multiplier)
+        return self.sheds or self.is_unknown(id)
+
+    def follows(self, id: str) -> bool:
+        """Return whether to probe a suspect at once; in an overload, most refute the first vote."""
+        return not self.sheds or len(self._roster[id].votes) >= SECONDED
 
 
 class ProbeTransport(Protocol):
@@ -51,9 +166,6 @@ class ProbeTransport(Protocol):
 class Detector:
     """Probes members, in rotation and on demand, and casts failure votes.
 
-    :param interval: seconds between rotation steps.
-    :param per_interval: members probed per step.
-    :param timeout: the probe timeout in seconds, before the local health multiplier.
     :param judged: called after every probe result and every step.
     :param ask_witness: pings the witnesses, if any are configured.
     :param shifted: called when the rotation continues at a different phase.
@@ -68,9 +180,7 @@ class Detector:
         health: Health,
         transport: ProbeTransport,
         *,
-        interval: float,
-        per_interval: int,
-        timeout: float,
+        config: ConfigSource,
         judged: Callable[[], None],
         ask_witness: Callable[[], None] | None = None,
         shifted: Callable[[], None] = lambda: None,
@@ -81,8 +191,7 @@ class Detector:
         self._quorum_tracker = quorum_tracker
         self._health = health
         self._transport = transport
-        self._per_interval = per_interval
-        self._timeout = timeout
+        self._config = config
         self._judged = judged
         self._ask_witness = ask_witness
         self._load = LoadShedding(clock, roster, quorum_tracker, health)
@@ -93,7 +202,9 @@ class Detector:
         self._again: set[str] = set()  # due in the rotation while their probe had no tries left
         self._limiter = ProbeRateLimiter(clock, self._probe)
         self._sweep = Sweep(rng, self._candidates, self._limiter.add)
-        self._rounds = RoundTimer(clock, roster, interval, self._step, shifted)
+        self._rounds = RoundTimer(
+            clock, roster, config.current.gossip_interval, self._step, shifted
+        )
         self._passive = PassiveMonitor(
             clock,
             rng,
@@ -112,19 +223,15 @@ class Detector:
         self._rounds.start()
         self.probe_soon(self._roster.others)
 
-    def switch(
-        self,
-        *,
-        interval: float,
-        per_interval: int,
-        timeout: float,
-        ask_witness: Callable[[], None] | None,
-    ) -> None:
+    @property
+    def _timeout(self) -> float:
+        """The probe timeout in seconds, before the local health multiplier."""
+        return self._config.current.ping_timeout
+
+    def switch(self, *, ask_witness: Callable[[], None] | None) -> None:
         """Apply a new configuration, after the roster has; probes of remaining members continue."""
-        self._per_interval = per_interval
-        self._timeout = timeout
         self._ask_witness = ask_witness
-        self._rounds.switch(interval)
+        self._rounds.switch(self._config.current.gossip_interval)
         for id in self._probes.keys() - {member.id for member in self._roster}:
             self._probes[id].stop()
         self._rotation.switch()
@@ -203,7 +310,8 @@ class Detector:
     def pinged_by(self, id: str, response: int = 0) -> int:
         """Handle a ping; return the challenge for its ack, or 0 for none."""
         others, rounds = self._roster.others, self._rounds
-        if id != rounds.predecessor or len(others) > self._per_interval or not rounds.running:
+        per_round = self._config.current.ping_per_interval
+        if id != rounds.predecessor or len(others) > per_round or not rounds.running:
             return 0
         if len(others) > 1:
             rounds.stagger()
@@ -228,7 +336,7 @@ class Detector:
         )
 
     def _step(self) -> None:
-        count = self._load.per_round(self._per_interval)
+        count = self._load.per_round(self._config.current.ping_per_interval)
         monitored = self._passive.peer if self._is_calm() else None
         for id in self._rotation.next(count):
             if (

@@ -54,7 +54,7 @@ class OwnRecord:
         self._published = published
         self._raised = raised
         self._duplicate_found = duplicate_found
-        self._leapt: set[int] = set()  # boot IDs of the runs that this node has leapt above
+        self._superseded: set[int] = set()  # boot IDs of the runs that this node has leapt above
         self._duplicates: set[int] = set()
         self._must_exit = False
         self._exhausted = False
@@ -119,7 +119,7 @@ class OwnRecord:
         me = self._roster[self._roster.me]
         record = me.record
         foreign = record if record is not None and supersedes(record, self.record) else None
-        if foreign is not None and foreign.boot in self._leapt | {self.record.boot}:
+        if foreign is not None and foreign.boot in self._superseded | {self.record.boot}:
             self._note_duplicate(foreign)
         seen = max(me.incarnation, me.accused)
         overtaken = seen > self.record.incarnation or foreign is not None
@@ -134,13 +134,13 @@ class OwnRecord:
         self._duplicate_found(self._must_exit)
 
     def _raise_above(self, seen: int, voters: frozenset[str], foreign: Record | None) -> None:
-        leaps = foreign is not None and foreign.boot not in self._leapt
+        leaps = foreign is not None and foreign.boot not in self._superseded
         incarnation = min(seen + (LEAP if leaps else 1), INCARNATIONS - 1)
         if incarnation <= seen:
             self._give_up(seen)
             return
         if foreign is not None:
-            self._leapt.add(foreign.boot)
+            self._superseded.add(foreign.boot)
         self.record = msgspec.structs.replace(
             self.record, incarnation=incarnation, version=self.record.version + 1
         )

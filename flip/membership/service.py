@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any
 
+import msgspec
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred, maybeDeferred
 
@@ -23,7 +24,7 @@ from flip.membership.detector import Detector
 from flip.membership.dissemination import Dissemination, GossipBatcher
 from flip.membership.exchange import Exchange
 from flip.membership.health import STARTING_BACKOFF, Health, LagMonitor, lag_period
-from flip.membership.member import OPERATOR, voter_names
+from flip.membership.member import OPERATOR, PREVIOUS_RUN, State, voter_names
 from flip.membership.own_record import OwnRecord
 from flip.membership.port import NodeSockets
 from flip.membership.quorum import QuorumTracker
@@ -33,11 +34,82 @@ from flip.membership.sync import Sync
 from flip.membership.triggered_probes import PeerSearch
 from flip.membership.witness import Echo, Witnesses
 from flip.observers import call_each
+from flip.process.memories import Memory, Parts
 from flip.wire.claims import data_digest
-from flip.wire.messages import INCARNATIONS, PEER_PROBES, Record, RestartState, Status
+from flip.wire.messages import INCARNATIONS, PEER_PROBES, Record, RestartState, Status, Update
 from flip.wire.seal import PROTOCOL_VERSION, Seal
 
 _log = Logger()
+
+
+class SilentPeersMemory(Memory, frozen=True):
+    """The state of `SilentPeers`.
+
+    :ivar updates: the records, claims and votes of absent or unreachable peers.
+    :ivar down: the peers that were down, perhaps under an earlier quorum.
+    :ivar silent_since: by unreachable peer, the first of its missed probes.
+    :ivar sync_errors: by peer, why the last state exchange failed.
+    :ivar was_ready: whether the node may use its witness although a peer refuses it.
+    :ivar was_settled: whether it was ready when the run ended.
+    """
+
+    updates: tuple[Update, ...] = ()
+    down: tuple[str, ...] = ()
+    silent_since: dict[str, float] = msgspec.field(default_factory=dict)
+    sync_errors: dict[str, str] = msgspec.field(default_factory=dict)
+    witness_missing: bool = False
+    was_ready: bool = False
+    was_settled: bool = False
+
+
+class SilentPeers:
+    """Carries the evidence against peers and witnesses. Evidence for them must be fresh (D5)."""
+
+    def __init__(self, membership: Membership) -> None:
+        self._membership = membership
+
+    def memory(self) -> SilentPeersMemory:
+        """Return the current state."""
+        membership, roster = self._membership, self._membership.roster
+        since = membership.quorum_tracker.silent_since
+        silent = [id for id in roster.others if id in since or not roster.present(id)]
+        return SilentPeersMemory(
+            tuple(roster[id].update for id in silent),
+            tuple(id for id in silent if roster.state(id) is State.DOWN),
+            dict(since),
+            dict(membership.sync.errors),
+            witness_missing=membership.witness is not None and membership.witness.missing,
+            was_ready=not membership.refusals.starting,
+            was_settled=membership.ready,
+        )
+
+    def resume(self, memory: SilentPeersMemory) -> None:
+        """Merge the previous run's knowledge like a peer's gossip."""
+        membership, roster = self._membership, self._membership.roster
+        for id in roster.others:
+            if id in memory.silent_since:
+                membership.quorum_tracker.reachable[id] = False
+                membership.quorum_tracker.silent_since[id] = memory.silent_since[id]
+            if id in memory.sync_errors:
+                membership.sync.errors[id] = memory.sync_errors[id]
+        if memory.witness_missing and membership.witness is not None:
+            membership.witness.assume_missing()
+        if memory.was_ready:
+            membership.refusals.ready()
+        if memory.was_settled:
+            membership.quorum_tracker.known_down = frozenset(memory.down)
+        for update in memory.updates:
+            if update.member in memory.down:
+                roster.keep_down(update.member, update.accused)
+        roster.merge(memory.updates, PREVIOUS_RUN)
+
+
+def remembering(membership: Membership) -> Parts:
+    """Return the parts of the membership whose state survives a restart.
+
+    They must resume after every observer of the roster has subscribed.
+    """
+    return {"silent peers": SilentPeers(membership), "confirmations": membership.confirmations}
 
 
 class Membership(Service):
@@ -109,9 +181,7 @@ class Membership(Service):
             self.quorum_tracker,
             self.health,
             self._exchange,
-            interval=config.gossip_interval,
-            per_interval=config.ping_per_interval,
-            timeout=config.ping_timeout,
+            config=self._active,
             judged=self.judge,
             ask_witness=self.witness.ask if self.witness else None,
             shifted=self.lag_monitor.align,
@@ -264,13 +334,8 @@ class Membership(Service):
         self.protocol.switch(addresses)
         self.sync.switch(addresses)
         self._exchange.switch(config.ping_timeout)
-        self.detector.switch(
-            interval=config.gossip_interval,
-            per_interval=config.ping_per_interval,
-            timeout=config.ping_timeout,
-            ask_witness=witness.ask if witness else None,
-        )
         self._active.current = config
+        self.detector.switch(ask_witness=witness.ask if witness else None)
         self.lag_monitor.switch(lag_period(config))
 
     def switched(self) -> None:

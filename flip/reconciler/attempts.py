@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
@@ -14,15 +14,15 @@ from flip.durations import Durations
 from flip.errors import HookFailed
 from flip.exclusive.permit import Permit, UnrestrictedPermit
 from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
+from flip.log import LISTED, Logger, debugging
 from flip.programs.call import Hook, HookCall, HookResult, is_absent
 from flip.programs.hooks import is_own
 from flip.programs.runner import Provider, Runner
-from flip.reconciler.hook_log import HookLog
 from flip.reconciler.hook_queue import HookQueue
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.replacements import Replacements
 from flip.reconciler.resource_table import Holding, ResourceTable
+from flip.timers import Timers
 from flip.wire.claims import Phase
 
 NEVER_LIVE_FAILURES = (
@@ -32,7 +32,103 @@ CLEANING_ATTEMPTS = 3  # for unclaimed resources only; retries under a claim are
 
 Job = tuple[str, str, Holding]  # a hook event, a data point and its local state
 
+
+GAP = 1.0  # seconds without a hook after which a handover is considered complete
+
 _log = Logger()
+
+
+class HookLog:
+    """Logs the results of one system's hooks.
+
+    When more than `LISTED` hooks are outstanding at once, a single summary is logged after the last
+    one finishes. Up to `LISTED` failures are still logged individually.
+    """
+
+    def __init__(self, system: str, clock: IReactorTime) -> None:
+        self._system = system
+        self._clock = clock
+        self._began: float | None = None  # set while results are being summarized
+        self._done: Counter[str] = Counter()
+        self._failed: Counter[str] = Counter()
+        self._longest = self._ended = 0.0
+        self._timers = Timers(clock)
+
+    def done(self, event: str, datum: str, duration: float, due: int) -> None:
+        """Log a successful hook.
+
+        :param duration: in seconds.
+        :param due: the number of running and queued hooks, including this one.
+        """
+        self._gather(due, duration)
+        self._done[event] += 1
+        if self._began is not None and not debugging():
+            return
+        log = _log.info if self._began is None else _log.debug
+        log(
+            "{system}: {event} {datum} done in {milliseconds:.0f} ms",
+            system=self._system,
+            event=event,
+            datum=datum,
+            milliseconds=duration * 1000,
+        )
+
+    def failed(self, event: str, datum: str, times: int, reason: str, due: int) -> bool:
+        """Log a hook's `times`-th consecutive failure.
+
+        :returns: whether the failure was logged individually at error level.
+        """
+        self._gather(due, 0.0)
+        self._failed[event] += 1
+        listed = self._began is None or self._failed.total() <= LISTED
+        log = _log.error if listed else _log.debug
+        log(
+            "{system}: {event} {datum} failed (attempt {times}): {reason}",
+            system=self._system,
+            event=event,
+            datum=datum,
+            times=times,
+            reason=reason,
+        )
+        return listed
+
+    def idle(self, *, more: bool = False) -> None:
+        """Log the summary, if any, because no hook is running or queued.
+
+        :param more: further hooks may follow shortly, because handovers proceed in batches.
+        """
+        if more and self._began is not None and not self._failed:
+            self._timers.ensure(GAP, self.idle)
+            return
+        self._timers.cancel(self.idle)
+        if self._began is not None:
+            events = sorted(self._done.keys() | self._failed.keys())
+            log = _log.error if self._failed else _log.info
+            log(
+                "{system}: {results} in {seconds:.1f} s; the longest took {milliseconds:.0f} ms",
+                system=self._system,
+                results=", ".join(self._sum(event) for event in events),
+                seconds=self._ended - self._began,
+                milliseconds=self._longest * 1000,
+            )
+        self._began, self._longest = None, 0.0
+        self._done.clear()
+        self._failed.clear()
+
+    def _gather(self, due: int, duration: float) -> None:
+        self._timers.cancel(self.idle)
+        self._ended = self._clock.seconds()
+        if self._began is None and due > LISTED:
+            self._began = self._clock.seconds() - duration
+            self._done.clear()
+            self._failed.clear()
+            self._longest = 0.0
+        self._longest = max(self._longest, duration)
+
+    def _sum(self, event: str) -> str:
+        done, failed = self._done[event], self._failed[event]
+        text = f"{event} done for {done} data points"
+        return f"{text} and failed {failed} times" if failed else text
 
 
 class RunTimes(defaultdict[tuple[str, bool], Durations]):

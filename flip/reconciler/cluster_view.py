@@ -6,17 +6,18 @@ what changed in the record.
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Set
 from itertools import chain, groupby, repeat
 from operator import itemgetter
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from flip.config import Config
+from flip.config import Config, ConfigHolder, ConfigSource
 from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import NO_CLAIMS, Change, Roster
+from flip.programs.call import HookCall
 from flip.reconciler.candidates import Candidates, candidates, least_penalized
-from flip.reconciler.cohosts import Cohosts
 from flip.wire.claims import Phase, differing
 from flip.wire.eligibility import (
     EligibilityState,
@@ -31,6 +32,69 @@ SERVING = (Phase.TAKING, Phase.HELD)
 Obstacle = Callable[[str, str], str | None]
 _Claimants = defaultdict[str, dict[str, Phase]]  # of one system, by data point and peer
 STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least blocking first
+
+
+ADDRESS_HOOK = "ip_down"
+PLACE = ("interface", "prefix", "virtual_mac")  # the settings that make two VIPs different ones
+
+
+class Cohosts:
+    """The peers that share this node's host, and so see the same addresses as this node (R4).
+
+    What looks like a leftover of this node may be a VIP that such a *cohost* serves. Only the
+    bundled hooks and the provider are known to act on the host as a whole; other hooks run as on
+    any host.
+
+    :param is_local: returns whether this host has an IP address.
+    :param claimants: returns the claims of present peers, given a system and a data point.
+    """
+
+    def __init__(
+        self,
+        config: ConfigSource,
+        is_local: Callable[[str], bool],
+        claimants: Callable[[str, str], Mapping[str, Phase]],
+    ) -> None:
+        self._claimants = claimants
+        self._is_local = is_local
+        self._config = config
+        self._cached_for = config.current
+        self._ids: dict[str, list[str]] = {}  # by system, on first use
+
+    def of(self, name: str) -> list[str]:
+        """Return the cohosts that serve a system; none unless its resources are addresses."""
+        config = self._config.current
+        if config is not self._cached_for:
+            self._cached_for, self._ids = config, {}
+        if name not in self._ids:
+            system = config.systems.get(name)
+            addresses = system is not None and (system.provider or system.down == ADDRESS_HOOK)
+            peers = [id for id in config.servers_of(name) if id != config.id] if addresses else []
+            self._ids[name] = [id for id in peers if self._is_local(config.servers[id].ip)]
+        return self._ids[name]
+
+    def serve(self, system: str, datum: str) -> bool:
+        """Return whether a cohost holds or is acquiring a data point."""
+        claims = self._claimants(system, datum)
+        return any(claims.get(id) in (Phase.TAKING, Phase.HELD) for id in self.of(system))
+
+    def configs(self, system: str, datum: str) -> dict[str, dict[str, Any]]:
+        """Return the config with which each cohost acquires a data point."""
+        return {id: self._config.current.config_on(id, system, datum) for id in self.of(system)}
+
+    def sharing(self, down: HookCall) -> list[str]:
+        """Return the cohosts that add every address which a call would remove."""
+        configs = self.configs(down.system, down.datum)
+        systems = self._config.current.systems
+        point = systems[down.system].special.get(down.datum) if configs else None
+        if not configs or not set(down.members) <= set(point.members if point else (down.datum,)):
+            return []
+        own = _place(json.loads(down.config))
+        return [id for id, config in configs.items() if _place(config) == own]
+
+
+def _place(config: Mapping[str, Any]) -> list[Any]:
+    return [config.get(setting) or None for setting in PLACE]
 
 
 def rank(record: Record) -> tuple[int, bytes]:
@@ -82,7 +146,8 @@ class ClusterView:
         reachable: Mapping[str, bool],
         is_local: Callable[[str], bool] = lambda ip: False,
     ) -> None:
-        self.cohosts = Cohosts(config, is_local, self.present_claimants)
+        self._active = ConfigHolder(config)
+        self.cohosts = Cohosts(self._active, is_local, self.present_claimants)
         self.mismatch_persists = False
         self.version = 0
         self._roster = roster
@@ -97,8 +162,7 @@ class ClusterView:
     def _configure(self, config: Config) -> None:
         self.version += 1
         self.own_rank = config.config_version, config.digest
-        self._config = config
-        self.cohosts.switch(config)
+        self._config = self._active.current = config
         self._servers = {name: config.servers_of(name) for name in config.systems}
         # A peer's configuration may list a group member as a separate data point.
         self._members = {

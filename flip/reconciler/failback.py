@@ -35,8 +35,8 @@ from flip.reconciler.failback_states import (
     FailbackEvent,
     FailbackStage,
     FailbackState,
-    Insight,
     OwnHealth,
+    PeerKnowledge,
     Peers,
     excluded_until,
     inherit,
@@ -157,9 +157,11 @@ class Failback:
             serving = frozenset[str]().union(*map(self._cluster_view.may_serve, origins))
             able = eligibility < EligibilityState.FAILING
             state = self._inherit(name, origins)
-            state = step(state, OwnHealth(eligibility, penalty, Insight.CURRENT))
-            state = step(state, Peers(now, failback, Insight.CURRENT, able, peers, serving, senior))
-            waits = excluded_until(state, failback, Insight.CURRENT) > now + SOON
+            state = step(state, OwnHealth(eligibility, penalty, PeerKnowledge.CURRENT))
+            state = step(
+                state, Peers(now, failback, PeerKnowledge.CURRENT, able, peers, serving, senior)
+            )
+            waits = excluded_until(state, failback, PeerKnowledge.CURRENT) > now + SOON
             found[name] = state.incumbents if waits else frozenset()
         return found
 
@@ -225,21 +227,21 @@ class Failback:
         penalty += SETTING_PENALTY * self._eligibility.has(ExclusionCause.SETTING, name)
         view = self._view(name, state)
         state = step(state, OwnHealth(eligibility, penalty, view))
-        if state.stage in PENDING and view is not Insight.STALE:
+        if state.stage in PENDING and view is not PeerKnowledge.STALE:
             state = step(state, self._peers(name, state, view, eligibility))
         self.states[name] = state
         if self._systems[name].failback and state != before:
             self._report(name, before, state)
 
-    def _view(self, name: str, state: FailbackState) -> Insight:
+    def _view(self, name: str, state: FailbackState) -> PeerKnowledge:
         if not self._membership.ready:
-            return Insight.STALE
+            return PeerKnowledge.STALE
         if state.stage is FailbackStage.STARTING and self._cluster_view.may_serve(name):
             roster = self._membership.roster
             if all(roster[id].record is None for id in roster.others):
-                return Insight.UNHEARD
+                return PeerKnowledge.UNHEARD
         outranked = not self._cluster_view.planning() or (state.stage in PENDING and self._lags())
-        return Insight.OUTRANKED if outranked else Insight.CURRENT
+        return PeerKnowledge.OUTRANKED if outranked else PeerKnowledge.CURRENT
 
     def _lags(self) -> bool:
         """Return whether a peer has a later revision; a new `failback` keeps the same digest."""
@@ -248,7 +250,7 @@ class Failback:
         return any(one is not None and one.revision > self._revision + 1 for one in records)
 
     def _peers(
-        self, name: str, state: FailbackState, view: Insight, eligibility: EligibilityState
+        self, name: str, state: FailbackState, view: PeerKnowledge, eligibility: EligibilityState
     ) -> Peers:
         cluster = self._cluster_view
         fit = (id for id in cluster.fit(name) if cluster.penalty(id, name) <= state.penalty)

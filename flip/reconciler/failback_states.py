@@ -47,7 +47,7 @@ class FailbackState(msgspec.Struct, frozen=True, omit_defaults=True):
         return FailbackState(stage, self.penalty)
 
 
-class Insight(enum.Enum):
+class PeerKnowledge(enum.Enum):
     """How far this node can rely on what it knows of the cluster."""
 
     STALE = "stale"  # the initial sync has not finished
@@ -68,7 +68,7 @@ class OwnHealth(msgspec.Struct, frozen=True):
 
     eligibility: EligibilityState
     penalty: int
-    view: Insight
+    view: PeerKnowledge
 
 
 class Peers(msgspec.Struct, frozen=True):
@@ -83,7 +83,7 @@ class Peers(msgspec.Struct, frozen=True):
 
     now: float
     failback: float
-    view: Insight
+    view: PeerKnowledge
     able: bool
     fit: frozenset[str]
     serving: frozenset[str]
@@ -115,7 +115,7 @@ def _after_health(state: FailbackState, health: OwnHealth) -> FailbackState:
     if health.eligibility is EligibilityState.UNKNOWN:
         return state
     if state.stage is FailbackStage.STARTING and (
-        health.view is Insight.STALE or health.eligibility is EligibilityState.FAILING
+        health.view is PeerKnowledge.STALE or health.eligibility is EligibilityState.FAILING
     ):
         return state  # a slow start is not an absence, because the peers may be starting too
     if health.eligibility >= EligibilityState.FAILING:
@@ -128,10 +128,10 @@ def _after_health(state: FailbackState, health: OwnHealth) -> FailbackState:
 
 
 def _after_peers(state: FailbackState, peers: Peers) -> FailbackState:
-    if state.stage not in PENDING or peers.view in (Insight.STALE, Insight.UNHEARD):
+    if state.stage not in PENDING or peers.view in (PeerKnowledge.STALE, PeerKnowledge.UNHEARD):
         return state
     # Only the prevailing configuration can tell that there is nothing to wait for.
-    decided = state.at(FailbackStage.ELIGIBLE) if peers.view is Insight.CURRENT else state
+    decided = state.at(FailbackStage.ELIGIBLE) if peers.view is PeerKnowledge.CURRENT else state
     if state.stage is FailbackStage.WAITING:
         if state.incumbents.isdisjoint(peers.fit):
             return state.at(FailbackStage.ELIGIBLE)
@@ -141,19 +141,19 @@ def _after_peers(state: FailbackState, peers: Peers) -> FailbackState:
     incumbents = peers.serving & peers.fit
     if state.stage is FailbackStage.STARTING:
         incumbents &= peers.senior
-    if not incumbents or (not peers.failback and peers.view is Insight.CURRENT):
+    if not incumbents or (not peers.failback and peers.view is PeerKnowledge.CURRENT):
         return decided
     return FailbackState(FailbackStage.WAITING, state.penalty, peers.now, incumbents)
 
 
-def excluded_until(state: FailbackState, failback: float, view: Insight) -> float:
+def excluded_until(state: FailbackState, failback: float, view: PeerKnowledge) -> float:
     """Return the time until which this node declares itself returned; it may be infinite."""
     if failback and state.stage is FailbackStage.WAITING:
         return state.since + failback
     undecided = (state.stage, view) in (
-        (FailbackStage.RETURNING, Insight.STALE),
-        (FailbackStage.RETURNING, Insight.UNHEARD),
-        (FailbackStage.STARTING, Insight.UNHEARD),
+        (FailbackStage.RETURNING, PeerKnowledge.STALE),
+        (FailbackStage.RETURNING, PeerKnowledge.UNHEARD),
+        (FailbackStage.STARTING, PeerKnowledge.UNHEARD),
     )
     return math.inf if failback and undecided else -math.inf
 

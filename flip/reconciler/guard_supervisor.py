@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flip.alarms import AlarmCode, ReportAlarm
-from flip.config import Config
+from flip.config import Config, ConfigSource
 from flip.guard.interface import Guard
 from flip.reconciler.eligibility import Eligibility
 from flip.wire.eligibility import ExclusionCause
@@ -12,7 +12,7 @@ from flip.wire.eligibility import ExclusionCause
 class GuardSupervisor:
     """Follows the guard that a node has from its start, or gets through a reconfiguration."""
 
-    def __init__(self, config: Config, eligibility: Eligibility, alarm: ReportAlarm) -> None:
+    def __init__(self, config: ConfigSource, eligibility: Eligibility, alarm: ReportAlarm) -> None:
         self._config = config
         self._eligibility = eligibility
         self._alarm = alarm
@@ -27,9 +27,8 @@ class GuardSupervisor:
             guard.on_absence(self._absence_changed)
             guard.start()
 
-    def switch(self, config: Config) -> None:
-        """Apply a new configuration, after the reconciler has."""
-        self._config = config
+    def refresh(self) -> None:
+        """Yield the systems that have become guarded, after the reconciler has created them."""
         if self._absent:
             self._absence_changed(True)
 
@@ -43,7 +42,8 @@ class GuardSupervisor:
         self._alarm(AlarmCode.GUARD_UNAVAILABLE, message)
 
     def _absence_changed(self, absent: bool) -> None:
-        systems = (self._config.systems[name] for name in self._config.me.systems)
+        config = self._config.current
+        systems = (config.systems[name] for name in config.me.systems)
         guarded = [one.name for one in systems if one.exclusive and one.provider is None]
         self._absent = absent
         self._eligibility.remove(ExclusionCause.UNGUARDED)

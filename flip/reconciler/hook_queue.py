@@ -1,11 +1,11 @@
-"""Scheduling for the reconciler: passes, pending decisions and pending hooks."""
+"""Scheduling for the reconciler: passes, pending decisions, pending hooks and claim updates."""
 
 from __future__ import annotations
 
 import enum
 import heapq
 import math
-from collections.abc import Callable, Iterable, Iterator, Sized
+from collections.abc import Callable, Collection, Iterable, Iterator, Sized
 from itertools import islice
 
 from twisted.internet.defer import Deferred
@@ -13,10 +13,59 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.config import System
 from flip.timers import Timers
+from flip.wire.claims import Claims, Phase, differing
 
 SHARE = 150  # decisions per pass and system; about 5 ms of CPU
 TIME_SLICE = 0.02  # seconds of starting hooks before yielding to the event loop
 STUCK = 5.0  # seconds, beyond twice its timeout, after which a hook is considered unkillable
+
+
+PAUSE = 0.05  # seconds
+PASSES = 4  # pauses between passes for which a node that is backing off batches its releases
+ACQUIRED = {(Phase.TAKING, Phase.HELD)}
+CLEANED_UP = {(Phase.UNSURE, Phase.RELEASING), (Phase.UNSURE, None), (Phase.RELEASING, None)}
+
+
+class ClaimBatcher:
+    """Batches the claim update that no peer waits for: from taking to held.
+
+    Publishing an update costs each node about as much as running a short hook. While a node of a
+    large cluster backs off, it also batches its releases, which at worst delays the next owners.
+    """
+
+    def __init__(self, clock: IReactorTime, scheduler: PassScheduler) -> None:
+        self._timers = Timers(clock)
+        self._scheduler = scheduler
+        self._withheld = False  # whether an update is waiting for the end of the pause
+
+    def should_publish(self, published: Claims, claims: Claims, crowded: Collection[str]) -> bool:
+        """Return whether to publish the claims now; if not, a later pass is already scheduled.
+
+        :param published: the claims that were last published.
+        :param crowded: the systems with many outstanding hooks.
+        """
+        if not crowded:
+            self._withheld = False
+            return True
+        backoff = self._scheduler.pause()
+        batched = ACQUIRED | CLEANED_UP if backoff else ACQUIRED
+        if not self._timers.pending(self._scheduler.ask):
+            if claims == published:
+                return True
+            self._timers.start(max(PAUSE, PASSES * backoff), self._scheduler.ask)
+            if self._withheld or not backoff:
+                self._withheld = False
+                return True
+        self._withheld = published.keys() == claims.keys() and all(
+            name in crowded and (published[name].get(one), now.get(one)) in batched
+            for name, now in claims.items()
+            for one in differing(published[name], now)
+        )
+        return not self._withheld
+
+    def stop(self) -> None:
+        """Cancel the scheduled reconciliation pass."""
+        self._timers.stop()
 
 
 class PassScheduler:
@@ -111,31 +160,28 @@ class HookQueue:
     Spawning a process takes a millisecond, and a hundred times as long on an overloaded host, so
     hooks are started over several passes if necessary.
 
-    :param limit: the maximum number of concurrent hooks, not applied to lapsed releases.
-    :param patience: seconds after which a hook is considered stuck and its slot is reused; None if
-        hooks always finish.
+    :param concurrency: returns the maximum number of concurrent hooks, except lapsed releases.
+    :param stuck_after: returns the seconds after which a hook is considered stuck and its slot is
+        reused; None if hooks always finish.
     """
 
     def __init__(
         self,
         clock: IReactorTime,
         scheduler: PassScheduler,
-        limit: int,
-        patience: float | None = None,
+        *,
+        concurrency: Callable[[], int],
+        stuck_after: Callable[[], float | None],
     ) -> None:
         self._clock = clock
         self._scheduler = scheduler
-        self._limit = limit
-        self._patience = patience
+        self._concurrency = concurrency
+        self._stuck_after = stuck_after
         self._timers = Timers(clock)
         self._taken: set[int] = set()  # the slots in use
         self._count = self._running = 0
         self._heap: list[tuple[HookPriority, int, str]] = []
         self._queued: dict[str, HookPriority] = {}
-
-    def switch(self, limit: int, patience: float | None) -> None:
-        """Apply new limits, starting with the next hook."""
-        self._limit, self._patience = limit, patience
 
     @property
     def outstanding(self) -> int:
@@ -149,7 +195,7 @@ class HookQueue:
     @property
     def full(self) -> bool:
         """True if all slots are in use; a pass is scheduled when one is freed."""
-        return self._running >= self._limit
+        return self._running >= self._concurrency()
 
     def add(self, datum: str, urgency: HookPriority) -> None:
         """Queue a data point, or raise its priority if it is already queued."""
@@ -165,10 +211,10 @@ class HookQueue:
         :param gathered: the caller's batch of hooks to start together; it counts towards the limit.
         :param downs: a stricter concurrency limit for releases.
         """
-        since = self._clock.seconds()
+        since, most = self._clock.seconds(), self._concurrency()
         while self._heap:
             urgency = self._heap[0][0]
-            limit = min(self._limit, downs) if urgency >= HookPriority.DOWN else self._limit
+            limit = min(most, downs) if urgency >= HookPriority.DOWN else most
             if self._running + len(gathered) >= limit and urgency is not HookPriority.LAPSED:
                 return
             if self._clock.seconds() - since > TIME_SLICE:
@@ -185,8 +231,8 @@ class HookQueue:
         self._count += 1
         slot = self._count
         self._taken.add(slot)
-        if self._patience is not None and not ended.called:
-            self._timers.start(self._patience, self._free, slot, count)
+        if not ended.called and (seconds := self._stuck_after()) is not None:
+            self._timers.start(seconds, self._free, slot, count)
         ended.addCallback(lambda _: self._free(slot, count))
 
     def clear(self) -> None:
@@ -206,7 +252,7 @@ class HookQueue:
             self._scheduler.ask()
 
 
-def limit(system: System) -> int:
+def concurrency(system: System) -> int:
     """Return the maximum number of concurrent hooks for a system.
 
     A built-in provider needs no process per data point, but is still limited: in one batch of a
@@ -215,7 +261,7 @@ def limit(system: System) -> int:
     return system.hook_concurrency if system.provider is None else SHARE
 
 
-def patience(system: System) -> float | None:
+def stuck_after(system: System) -> float | None:
     """Return the seconds after which a hook is considered stuck; None for a built-in provider.
 
     The timeout counts twice, because a group's failed `alive` is rolled back under the same limit.

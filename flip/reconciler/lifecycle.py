@@ -138,7 +138,7 @@ def step(state: NodeState, input: Input, now: float) -> NodeState:
 
 def deadline(state: NodeState, timing: Timing) -> float:
     """Return when the next `NodeTick` is due; infinity if none is."""
-    return min(_stage_ends(state, timing), _patience_ends(state, timing))
+    return min(_stage_ends(state, timing), _sync_deadline(state, timing))
 
 
 def _begin(state: NodeState, stage: NodeStage, now: float) -> NodeState:
@@ -153,7 +153,7 @@ def _stage_ends(state: NodeState, timing: Timing) -> float:
     return math.inf
 
 
-def _patience_ends(state: NodeState, timing: Timing) -> float:
+def _sync_deadline(state: NodeState, timing: Timing) -> float:
     if state.stage is NodeStage.SYNCING and state.progress is not SyncProgress.OVERDUE:
         return state.waited + timing.patience
     # Without quorum, the peers' failure votes decide. A new node is the exception, because peers
@@ -167,11 +167,11 @@ def _after_tick(state: NodeState, tick: NodeTick, now: float) -> NodeState:
     if now >= _stage_ends(state, tick.timing):
         stage = NodeStage.ACTIVE if state.stage is NodeStage.OPENING else NodeStage.ISOLATED
         state = replace(state, stage=stage)
-    if now < _patience_ends(state, tick.timing):
+    if now < _sync_deadline(state, tick.timing):
         return state
     if tick.timing.large and not tick.replaceable:
         return replace(state, waited=now, periods=1)
-    excused = state.progress is SyncProgress.NEW or tick.slow
-    if tick.timing.large and excused and state.periods < GRACE_PERIODS:
+    exempt = state.progress is SyncProgress.NEW or tick.slow
+    if tick.timing.large and exempt and state.periods < GRACE_PERIODS:
         return replace(state, waited=now, periods=state.periods + 1)
     return replace(state, progress=SyncProgress.OVERDUE)

@@ -260,7 +260,7 @@ class Quarantine:
     def reset(self) -> None:
         """End the quarantine and clear the failure history, at an operator's request."""
         self._losses.clear()
-        self._feed(QuarantineEvent.FORGIVEN)
+        self._feed(QuarantineEvent.FAILURES_CLEARED)
 
     def update(self) -> None:
         """Check for stability and for evidence of recovery; call once per pass."""

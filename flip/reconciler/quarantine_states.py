@@ -81,7 +81,7 @@ class QuarantineEvent(enum.Enum):
     """An input without details."""
 
     VANISHED = "a resource disappeared"
-    FORGIVEN = "'flip retry'"
+    FAILURES_CLEARED = "'flip retry'"
     HOOKS_CHANGED = "the hook or its configuration changed"
     RESTARTED = "a new run or a new reconciler continues this state"
     DRY_RUN_PASSED = "a dry run succeeded"
@@ -146,7 +146,7 @@ def step(state: QuarantineState, input: Input, now: float) -> QuarantineState:
     stage = state.stage
     if isinstance(input, QuarantineTick) and now < deadline(state, input.retry_after):
         return state
-    if input is QuarantineEvent.FORGIVEN:
+    if input is QuarantineEvent.FAILURES_CLEARED:
         return QuarantineState(Free(input.value))
     if input is QuarantineEvent.HOOKS_CHANGED:  # failures of other hooks do not count
         free = stage if isinstance(stage, Free) else Free(input.value)

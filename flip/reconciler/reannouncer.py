@@ -49,8 +49,8 @@ class Reannouncer:
         self._two_sided = config.two_sided
         self._rotation = rotation(config)
         self._conflicts = {
-            (name, datum): unheard
-            for (name, datum), unheard in self._conflicts.items()
+            (name, datum): maybe_released
+            for (name, datum), maybe_released in self._conflicts.items()
             if name in self._systems and datum in self._systems[name].points
         }
 
@@ -107,13 +107,13 @@ class Reannouncer:
         While a new placement waits for `delay`, the loser still appears to keep the data point, and
         its announcement would draw traffic away from the winner.
         """
-        for (name, datum), unheard in list(self._conflicts.items()):
+        for (name, datum), maybe_released in list(self._conflicts.items()):
             system = self._systems[name]
             if not system.placement.waiting:
                 del self._conflicts[name, datum]
                 if datum in system.wanted:
                     holders = self._cluster_view.claims(name, datum).values()
-                    if unheard or Phase.HELD in holders:
+                    if maybe_released or Phase.HELD in holders:
                         system.announce((datum,))
 
     def repeat(self) -> None:

@@ -28,7 +28,6 @@ from flip.programs.hooks import Hook
 from flip.programs.runner import Runner
 from flip.reconciler.acquisitions import is_recreated
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
-from flip.reconciler.claim_batcher import ClaimBatcher
 from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
 from flip.reconciler.cluster_view import (
     SERVING,
@@ -41,7 +40,7 @@ from flip.reconciler.cluster_view import (
 from flip.reconciler.eligibility import Eligibility, note_voted_down
 from flip.reconciler.failback import Failback
 from flip.reconciler.former_holders import FormerHolders
-from flip.reconciler.hook_queue import PassScheduler
+from flip.reconciler.hook_queue import ClaimBatcher, PassScheduler
 from flip.reconciler.local_ownership import LocalOwnership
 from flip.reconciler.membership import ClusterMembership
 from flip.reconciler.orphaned import OrphanedResources

@@ -321,11 +321,11 @@ class ResourceTable:
         """Return the call that releases a data point, using the settings that acquired it."""
         hook, (members, config), old = self.hooks["down"], self.present(datum), holding.outdated
         if old is not None:
-            hopeless = holding.vague and holding.failures >= CREDIBLE and holding.failures % 2
+            persistent = holding.vague and holding.failures >= CREDIBLE and holding.failures % 2
             members = old.members
             # If both `alive` and `down` seem to fail with the recorded config, alternate with the
             # current one.
-            if old.down and not (old.down == hook.recorded and hopeless):
+            if old.down and not (old.down == hook.recorded and persistent):
                 hook, config = Hook.of_record(old.down), old.config
         call = self._call("down", datum, hook, members, config)
         return call if old is None else call._replace(timeout=max(call.timeout, holding.timeout))

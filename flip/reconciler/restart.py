@@ -7,6 +7,7 @@ announcement also decides whose turn it is, so it precedes that handover and is 
 
 from __future__ import annotations
 
+import enum
 import random
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 
@@ -23,10 +24,8 @@ from flip.membership.service import Membership
 from flip.process.memories import Memories
 from flip.reconciler.notify_scripts import NotifyScriptRunner
 from flip.reconciler.reconciler import Reconciler
-from flip.reconciler.releases import RetryPolicy, awaited_releases
-from flip.reconciler.restart_stages import Input, Stage, advance
 from flip.reconciler.restart_ticket import MutedVips, RestartTicket
-from flip.reconciler.shutdown import HANDOVER_LIMIT
+from flip.reconciler.shutdown import HANDOVER_LIMIT, RetryPolicy, awaited_releases
 from flip.reconciler.state_hooks import StateHooks
 from flip.reconciler.verification import CHECK
 from flip.wire.claims import Phase
@@ -42,6 +41,83 @@ QUICKEST = 1.0  # seconds that a node is assumed to be away at least
 POLL = 0.02  # seconds
 
 StartupCheck = Callable[[], Awaitable[Callable[[], bool] | None]]
+
+
+class Stage(enum.Enum):
+    """How far a restart has come; `advance` is the pure state machine.
+
+    What the node shows its peers depends on the stage alone, so leaving a stage undoes what it
+    began.
+    """
+
+    IDLE = enum.auto()
+    CHECKING = enum.auto()  # whether the installed version can start
+    WAITING = enum.auto()  # for its turn, and for running programs
+    ANNOUNCED = enum.auto()  # and waiting for the acknowledgements
+    BACKING_OFF = enum.auto()  # because a peer may have announced a restart at the same time
+    RELEASING = enum.auto()  # the systems that cannot stay; peers wait for their turn
+    KEEPING = enum.auto()  # the process is replaced, and the next run adopts the resources
+    HANDING_OVER = enum.auto()  # the node shuts down, and then the process is replaced
+    STOPPING = enum.auto()  # the node shuts down, and exits
+
+    @property
+    def announced(self) -> bool:
+        """True if the node does not act, and its peers do not probe it."""
+        return self in (Stage.ANNOUNCED, Stage.KEEPING)
+
+    @property
+    def replaces(self) -> bool:
+        """True if the process executes the installed version when the node has stopped."""
+        return self in (Stage.KEEPING, Stage.HANDING_OVER)
+
+    @property
+    def begun(self) -> bool:
+        """True if a restart is under way. Only then may systems be vacated for it."""
+        return self not in (Stage.IDLE, Stage.STOPPING)
+
+    @property
+    def preparing(self) -> bool:
+        """True if a restart is under way, and its outcome is open."""
+        return self.begun and not self.replaces
+
+
+class Input(enum.Enum):
+    """What can happen to a restart."""
+
+    REQUESTED = enum.auto()
+    PROCEED = enum.auto()  # the stage has reached its goal
+    DISTURBED = enum.auto()  # a program has started, or a peer restarts too
+    MUST_RELEASE = enum.auto()  # it is this node's turn, and it holds something that cannot stay
+    CANNOT_KEEP = enum.auto()  # no resource can stay
+    REFUSED = enum.auto()  # the next run could not start, or a served resource would be lost
+    RECONFIGURED = enum.auto()
+    STOPPED = enum.auto()
+
+
+_TRANSITIONS = {
+    (Stage.IDLE, Input.REQUESTED): Stage.CHECKING,
+    (Stage.CHECKING, Input.PROCEED): Stage.WAITING,
+    (Stage.WAITING, Input.PROCEED): Stage.ANNOUNCED,
+    (Stage.WAITING, Input.CANNOT_KEEP): Stage.HANDING_OVER,
+    (Stage.ANNOUNCED, Input.PROCEED): Stage.KEEPING,
+    (Stage.ANNOUNCED, Input.DISTURBED): Stage.BACKING_OFF,
+    (Stage.ANNOUNCED, Input.MUST_RELEASE): Stage.RELEASING,
+    (Stage.ANNOUNCED, Input.CANNOT_KEEP): Stage.HANDING_OVER,
+    (Stage.BACKING_OFF, Input.PROCEED): Stage.WAITING,
+    (Stage.RELEASING, Input.PROCEED): Stage.ANNOUNCED,
+    (Stage.RELEASING, Input.CANNOT_KEEP): Stage.HANDING_OVER,
+}
+
+
+def advance(stage: Stage, input: Input) -> Stage:
+    """Return the next stage; an input that does not apply leaves the stage as it is."""
+    if input is Input.STOPPED:
+        return Stage.STOPPING
+    if stage.preparing and input is Input.REFUSED:
+        return Stage.IDLE
+    if stage.preparing and input is Input.RECONFIGURED:
+        return Stage.CHECKING  # the check was about a different configuration
+    return _TRANSITIONS.get((stage, input), stage)
 
 
 def must_hand_over(system: System) -> bool:
@@ -77,14 +153,16 @@ class RestartConditions:
         roster, reachable = self._membership.roster, self._membership.quorum_tracker.reachable
         return [id for id in roster.others if roster.present(id) and reachable.get(id, True)]
 
-    def ahead(self, *, has_turn: bool) -> list[str]:
+    def ahead(self, *, handing_over: bool) -> list[str]:
         """Return the peers whose restart this node has to wait for.
 
-        :param has_turn: this node has begun its own handover, so it waits for no other.
+        :param handing_over: this node has begun its own handover, so it waits for no other.
         """
         grace = self._membership.detector.grace
         return [
-            id for id in self.peers() if grace.restarts(id) or (not has_turn and self._vacates(id))
+            id
+            for id in self.peers()
+            if grace.restarts(id) or (not handing_over and self._vacates(id))
         ]
 
     def _vacates(self, peer: str) -> bool:
@@ -198,7 +276,7 @@ class RestartConditions:
 class GracefulRestart:
     """Brings a node into a state in which it can exit without releasing its resources.
 
-    :ivar stage: see `flip.reconciler.restart_stages`.
+    :ivar stage: how far the restart has come.
     """
 
     def __init__(
@@ -274,7 +352,7 @@ class GracefulRestart:
             raise CannotRestart("It was told to stop.")
         return None if self.deadline is not None else self._why
 
-    def switch(self) -> None:
+    def reconfigured(self) -> None:
         """Handle a configuration change, after the reconciler has applied it."""
         self._feed(Input.RECONFIGURED)
 
@@ -389,7 +467,7 @@ class GracefulRestart:
         """Wait until every peer has answered a ping with the announcement, and look again."""
         conditions, last_ack = self._conditions, self._membership.quorum_tracker.last_direct_ack
         announced = self._announced
-        await self._tell_silent_peers()
+        await self._notify_silent_peers()
         while silent := [id for id in conditions.peers() if last_ack.get(id, -1.0) <= announced]:
             if self._clock.seconds() >= announced + ACK_LIMIT:
                 return self._cannot_keep(f"{few(silent)} did not acknowledge the announcement")
@@ -410,9 +488,9 @@ class GracefulRestart:
         return Input.CANNOT_KEEP
 
     def _ahead(self) -> list[str]:
-        return self._conditions.ahead(has_turn=bool(self._vacated))
+        return self._conditions.ahead(handing_over=bool(self._vacated))
 
-    async def _tell_silent_peers(self) -> None:
+    async def _notify_silent_peers(self) -> None:
         """Try TCP, because only this daemon's answers keep such a peer from using its witness."""
         membership, limit = self._membership, self._clock.seconds() + TCP_LIMIT
         outvoted = membership.witness is not None and membership.has_quorum

@@ -30,8 +30,8 @@ from flip.reconciler.hook_queue import (
     HookQueue,
     PassScheduler,
     UniqueQueue,
-    limit,
-    patience,
+    concurrency,
+    stuck_after,
 )
 from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine
@@ -88,7 +88,12 @@ class SystemReconciler:
         self._due = UniqueQueue(scheduler)
         self._configure(resource_table.system)
         self._handover = Handover(clock, scheduler, self._is_served)
-        self._hook_queue = HookQueue(clock, scheduler, limit(self.system), patience(self.system))
+        self._hook_queue = HookQueue(
+            clock,
+            scheduler,
+            concurrency=lambda: concurrency(self.system),
+            stuck_after=lambda: stuck_after(self.system),
+        )
         self._attempts = Attempts(
             resource_table, clock, runner, permit, self._hook_queue, quarantine, journal
         )
@@ -110,7 +115,6 @@ class SystemReconciler:
             self._resource_table.switch(system, hooks, leaving=leaving)
             if repaired and not (leaving or self.ending or system.exclusive):
                 self._postpone_releases()
-            self._hook_queue.switch(limit(system), patience(system))
             self._verifier.switch()
             self.quarantine.switch()
             if shared and self.single_owner:

@@ -16,7 +16,13 @@ from flip.membership.repeat import repeating
 from flip.programs.call import HookResult
 from flip.programs.runner import Provider, Runner
 from flip.reconciler.attempts import AttemptResult, attempt
-from flip.reconciler.hook_queue import HookPriority, HookQueue, PassScheduler, UniqueQueue, patience
+from flip.reconciler.hook_queue import (
+    HookPriority,
+    HookQueue,
+    PassScheduler,
+    UniqueQueue,
+    stuck_after,
+)
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.wire.claims import Phase
@@ -57,7 +63,10 @@ class Verification:
         self._in_round = False
         self._gone = 0
         self._hook_queue = HookQueue(
-            clock, scheduler, self._at_once(), patience(resource_table.system)
+            clock,
+            scheduler,
+            concurrency=self._at_once,
+            stuck_after=lambda: stuck_after(resource_table.system),
         )
         self._loop = repeating(
             clock, self._begin_round, f"looking after {resource_table.system.name}"
@@ -70,13 +79,8 @@ class Verification:
 
     def switch(self) -> None:
         """Apply the resource table's new configuration."""
-        self._hook_queue.switch(self._at_once(), patience(self._resource_table.system))
-        interval = (
-            self._resource_table.system.check_interval
-            if "verify" in self._resource_table.hooks
-            else None
-        )
-        if self._loop.running and self._loop.interval != interval:
+        table = self._resource_table
+        if "verify" not in table.hooks or self._loop.interval != table.system.check_interval:
             self._loop.stop()
         if not self._loop.running:
             self.start()
@@ -86,8 +90,7 @@ class Verification:
 
     def stop(self) -> None:
         """Stop verifying, and cancel running verifications."""
-        if self._loop.running:
-            self._loop.stop()
+        self._loop.stop()
         self._hook_queue.clear()
         for datum in list(self._running):
             self.end(datum)

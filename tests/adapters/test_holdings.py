@@ -16,7 +16,7 @@ from flip.exclusive.permit import UnrestrictedPermit
 from flip.journal.disk import StateDirectory
 from flip.journal.journal import Held
 from flip.programs.call import Hook
-from flip.reconciler.hook_log import HookLog
+from flip.reconciler.attempts import HookLog
 from flip.reconciler.hook_queue import STUCK, HookPriority
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState

@@ -1,4 +1,4 @@
-"""Tests for `flip.allocation.default_owners`."""
+"""Tests for `flip.allocation.topology`."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.allocation.default_owners import assign_default_owners
 from flip.allocation.preferences import PlacementPreferences, weighted_shard
+from flip.allocation.topology import assign_default_owners
 from tests.samples import examples
 
 NAMES = [f"s{n}" for n in range(6)]

@@ -16,7 +16,7 @@ from twisted.internet.defer import Deferred
 
 from flip.monitoring.status import status
 from flip.monitoring.systemd_reporter import SystemdReporter
-from flip.reconciler.releases import RetryPolicy
+from flip.reconciler.shutdown import RetryPolicy
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults

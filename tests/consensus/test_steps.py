@@ -1,4 +1,4 @@
-"""Tests for `flip.consensus.steps`: the next reconfiguration step and its preconditions."""
+"""Tests for `flip.consensus.service`: the next reconfiguration step and its preconditions."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.acceptor_store import AcceptorState, AcceptorStore
 from flip.consensus.revision import encode, first
-from flip.consensus.steps import next_step
+from flip.consensus.service import next_step
 from flip.consensus.successors import with_file, with_member
 from flip.membership.roster import Roster
 from flip.wire.messages import Record, Status, Update

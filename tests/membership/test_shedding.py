@@ -1,11 +1,11 @@
-"""`flip.membership.shedding`, through the failure detector that it limits."""
+"""`flip.membership.detector`, through the failure detector that it limits."""
 
 from hamcrest import assert_that, empty, equal_to, greater_than_or_equal_to, has_item, less_than
 
+from flip.membership.detector import HESITATION, STARTING
 from flip.membership.health import Health
 from flip.membership.probe import ENOUGH
 from flip.membership.quorum import STARTUP_GAP
-from flip.membership.shedding import HESITATION, STARTING
 from tests.membership.test_detector import TIMEOUT, DetectorTestCase
 
 LARGE = ("a", *(f"n{number}" for number in range(12)))

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.claim_batcher`."""
+"""Tests for `flip.reconciler.hook_queue`."""
 
 from __future__ import annotations
 
@@ -6,8 +6,7 @@ from hamcrest import assert_that, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.claim_batcher import PASSES, PAUSE, ClaimBatcher
-from flip.reconciler.hook_queue import PassScheduler
+from flip.reconciler.hook_queue import PASSES, PAUSE, ClaimBatcher, PassScheduler
 from flip.wire.claims import Phase
 
 PUBLISHED = {"ip": {"a": Phase.TAKING, "b": Phase.TAKING}}

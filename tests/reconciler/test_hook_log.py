@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.hook_log`."""
+"""Tests for `flip.reconciler.attempts`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.log import LISTED
-from flip.reconciler.hook_log import GAP, HookLog
+from flip.reconciler.attempts import GAP, HookLog
 
 SHOWN = (LogLevel.info, LogLevel.error)
 

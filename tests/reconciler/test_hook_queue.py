@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from hamcrest import assert_that, empty, equal_to
 from hypothesis import given
 from hypothesis import strategies as st
@@ -29,7 +31,9 @@ class HookQueueTests(SynchronousTestCase):
     def queue(self, limit: int, patience: float | None = None) -> HookQueue:
         """Return a queue whose hooks the test ends."""
         self.scheduler = PassScheduler(self.clock, self.run_pass)
-        self.hook_queue = HookQueue(self.clock, self.scheduler, limit, patience)
+        self.hook_queue = HookQueue(
+            self.clock, self.scheduler, concurrency=lambda: limit, stuck_after=lambda: patience
+        )
         return self.hook_queue
 
     def run_pass(self) -> None:
@@ -52,6 +56,14 @@ class HookQueueTests(SynchronousTestCase):
     def end_all(self) -> None:
         while self.running:
             self.end(next(iter(self.running)))
+
+    def test_released_signature_takes_constant_limits(self) -> None:
+        released: Any = HookQueue
+        hook_queue = released(self.clock, PassScheduler(self.clock, lambda: None), 1)
+        hook_queue.begun(Deferred())
+        assert_that(hook_queue.full, equal_to(True))
+        hook_queue.switch(2, None)
+        assert_that(hook_queue.full, equal_to(False))
 
     def test_hook_beyond_the_limit_waits_for_a_free_slot(self) -> None:
         hook_queue = self.queue(2)

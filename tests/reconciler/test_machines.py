@@ -128,7 +128,8 @@ class FailbackTests(MachineCase):
     def test_health_changes_cause_only_absence_and_return(self):
         Stage = failback.FailbackStage
         inputs = [
-            failback.OwnHealth(*one) for one in product(EligibilityState, (0, 5), failback.Insight)
+            failback.OwnHealth(*one)
+            for one in product(EligibilityState, (0, 5), failback.PeerKnowledge)
         ]
         for state, health, after in self.transitions(inputs):
             able = health.eligibility < EligibilityState.FAILING
@@ -141,7 +142,7 @@ class FailbackTests(MachineCase):
                     after.stage is (Stage.RETURNING if able else Stage.ABSENT), "no shortcut"
                 )
             if state.stage is Stage.STARTING:
-                early = health.view is failback.Insight.STALE
+                early = health.view is failback.PeerKnowledge.STALE
                 if early or health.eligibility is EligibilityState.FAILING:
                     self.holds(after.stage is Stage.STARTING, "a slow start is no absence")
             elif able:
@@ -151,7 +152,7 @@ class FailbackTests(MachineCase):
                 self.holds(after.stage is Stage.ABSENT, "a failure is an absence")
 
     def test_wait_follows_current_peers_and_settings(self):
-        Stage, View = failback.FailbackStage, failback.Insight
+        Stage, View = failback.FailbackStage, failback.PeerKnowledge
         inputs = [
             failback.Peers(12.0, *one)
             for one in product(self.SETTINGS, View, BOTH, *[(NO_PEERS, PEER)] * 3)
@@ -180,7 +181,9 @@ class FailbackTests(MachineCase):
                 self.holds(after == state, "the recovery is still to come")
                 continue
             for setting in self.SETTINGS:
-                excluded = failback.excluded_until(after, setting, failback.Insight.STALE) > 12
+                excluded = (
+                    failback.excluded_until(after, setting, failback.PeerKnowledge.STALE) > 12
+                )
                 expected = event is failback.FailbackEvent.VOTED_DOWN and setting > 0
                 self.holds(excluded == expected, "both take effect at once")
 
@@ -239,7 +242,7 @@ class QuarantineTests(MachineCase):
                 return stage.earned or steady or needed
             case Event.DRY_RUN_PASSED:
                 return stage.dry_run is quarantine.DryRun.REPEATED
-        return input in (Event.FORGIVEN, Event.HOOKS_CHANGED)
+        return input in (Event.FAILURES_CLEARED, Event.HOOKS_CHANGED)
 
     def test_only_failures_begin_and_only_evidence_ends_a_quarantine(self):
         Event = quarantine.QuarantineEvent
@@ -253,7 +256,9 @@ class QuarantineTests(MachineCase):
             else:
                 looping = isinstance(input, quarantine.ColdStart) and state.trust < -1
                 self.holds(now == (failed or looping), "exactly failures begin it")
-            self.holds((after.trust < state.trust) <= (failed or input is Event.FORGIVEN), "trust")
+            self.holds(
+                (after.trust < state.trust) <= (failed or input is Event.FAILURES_CLEARED), "trust"
+            )
             if now and not was:
                 self.holds(after.stage.earned == (state.trust == 1), "stability earns one retry")
                 self.holds(after.trust == state.trust - failed, "each quarantine costs trust")
