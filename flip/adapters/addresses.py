@@ -18,6 +18,8 @@ from flip.addresses.maintainer import AddressMaintainer
 from flip.addresses.managed import ManagedPoint
 from flip.addresses.repair import Repair
 from flip.addresses.service import AddressService
+from flip.addresses.unmanaged import UnmanagedAddressCheck
+from flip.addresses.view import ViewHolder
 from flip.config.values import System
 from flip.kernel.interface import AddAddress
 
@@ -132,7 +134,35 @@ def duplicate_watch(
     )
     gate, probes = _bundle(heard=_ignore), _bundle(sweep=_ignore, expects=_ignore)
     others = {"detector": detector, "gate": gate, "probes": probes, "alarm": alarm}
-    DuplicateWatch.__init__(self, clock, kernel, config, systems, managed, **others)
+    DuplicateWatch.__init__(self, clock, kernel, managed, view=ViewHolder(config, {}), **others)
+    switch_duplicate_watch(self, config, systems)
+
+
+def switch_duplicate_watch(self: DuplicateWatch, config: Any, systems: Any) -> None:
+    """Apply a new configuration."""
+    self._view.set(config, systems)
+    self._kernel.overhear(self._view.current.vips, self.heard)
+
+
+def unmanaged_check(
+    self: UnmanagedAddressCheck,
+    clock: Any,
+    kernel: Any,
+    systems: Any,
+    managed: Any,
+    alarm: Callback,
+) -> None:
+    """Construct an `UnmanagedAddressCheck`, which needs only the systems of a configuration."""
+    view = ViewHolder(_bundle(), {})
+    UnmanagedAddressCheck.__init__(self, clock, kernel, managed, alarm, view=view)
+    switch_unmanaged_check(self, systems)
+
+
+def switch_unmanaged_check(self: UnmanagedAddressCheck, systems: Any) -> None:
+    """Apply a new configuration; the caller must call `evaluate` afterwards."""
+    self._view.set_detected(systems)
+    self._kernel.expect_vips(self._view.detected.vips)
+    self._suspected = {one for one in self._suspected if one.ip in self._view.detected.vips}
 
 
 def link_monitor(

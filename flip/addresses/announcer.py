@@ -129,9 +129,9 @@ class Announcer:
     def _complete(self) -> None:
         addresses, self._incomplete = self._incomplete, []
         undisputed = [address for address in addresses if not self._disputed(address)]
-        for notice in AnnouncementKind:
-            if notice is not AnnouncementKind.REQUEST:
-                self._announce(undisputed, notice)
+        for kind in AnnouncementKind:
+            if kind is not AnnouncementKind.REQUEST:
+                self._announce(undisputed, kind)
 
     def remind(self, addresses: Iterable[Address]) -> None:
         """Queue one paced announcement for each address that has none scheduled."""
@@ -188,8 +188,8 @@ class Announcer:
         left = AT_ONCE
         while self._active and left:
             series = self._active.popleft()
-            notice, address = next(series.round, (None, None))
-            if notice is None or address is None:
+            kind, address = next(series.round, (None, None))
+            if kind is None or address is None:
                 while series.times and series.times[0] <= now:
                     series.times.popleft()  # skip a round that this one has overrun
                 self._wait(series)
@@ -197,9 +197,9 @@ class Announcer:
             left -= 1
             self._active.append(series)
             if self._latest.get(address) is series and not self._disputed(address):
-                burst.setdefault(notice, []).append(address)
-        for notice, addresses in burst.items():
-            self._announce(addresses, notice)
+                burst.setdefault(kind, []).append(address)
+        for kind, addresses in burst.items():
+            self._announce(addresses, kind)
         self._rearm()
 
     def _remaining(self, series: _Series) -> list[Address]:
@@ -210,12 +210,10 @@ class Announcer:
                 del self._latest[address]
         return [address for address in own if address in self._latest]
 
-    def _announce(
-        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
-    ) -> None:
+    def _announce(self, addresses: Iterable[Address], kind: AnnouncementKind | None = None) -> None:
         here = [address for address in addresses if self._holds(address)]
         if here:
-            self._kernel.announce(here, notice).addErrback(self._failed)
+            self._kernel.announce(here, kind).addErrback(self._failed)
 
     def _failed(self, failure: Failure) -> None:
         now = self._clock.seconds()
@@ -232,40 +230,27 @@ class Reminders:
     """Announces the held addresses of each system that sets `repeat`, at that interval."""
 
     def __init__(
-        self,
-        clock: IReactorTime,
-        announcer: Announcer,
-        managed: ManagedAddresses,
-        systems: Mapping[str, System],
+        self, clock: IReactorTime, announcer: Announcer, managed: ManagedAddresses
     ) -> None:
         self._clock = clock
         self._announcer = announcer
         self._managed = managed
-        self._loops: list[tuple[float, LoopingCall]] = []
-        self.switch(systems)
+        self._loops: list[LoopingCall] = []
 
-    def switch(self, systems: Mapping[str, System]) -> None:
-        """Apply a new configuration; the caller must then call `start`."""
+    def start(self, systems: Mapping[str, System]) -> None:
+        """Start the intervals of these systems, in place of the running ones."""
         self.stop()
-        self._loops = [
-            (
-                one.addressing.repeat,
-                repeating(self._clock, partial(self._remind, name), "announcing"),
-            )
-            for name, one in systems.items()
-            if one.addressing is not None and one.addressing.repeat
-        ]
-
-    def start(self) -> None:
-        """Start the intervals."""
-        for seconds, loop in self._loops:
-            loop.start(seconds, now=False)
+        for name, system in systems.items():
+            if system.addressing is not None and system.addressing.repeat:
+                self._loops.append(
+                    repeating(self._clock, partial(self._remind, name), "announcing")
+                )
+                self._loops[-1].start(system.addressing.repeat, now=False)
 
     def stop(self) -> None:
         """Stop announcing."""
-        for _, loop in self._loops:
-            if loop.running:
-                loop.stop()
+        while self._loops:
+            self._loops.pop().stop()
 
     def _remind(self, system: str) -> None:
         each = (one.assignment for one in self._managed if one.point[0] == system)
@@ -274,13 +259,11 @@ class Reminders:
 
 def _round(addresses: Sequence[Address], rng: Random) -> Iterator[tuple[AnnouncementKind, Address]]:
     """Yield the packets of one round, kind by kind, shuffling the addresses for each kind."""
-    for notice in AnnouncementKind:
-        order = [
-            one for one in addresses if notice is not AnnouncementKind.REPLY or one.version == 4
-        ]
+    for kind in AnnouncementKind:
+        order = [one for one in addresses if kind is not AnnouncementKind.REPLY or one.version == 4]
         rng.shuffle(order)
         for address in order:
-            yield notice, address
+            yield kind, address
 
 
 def _schedules(systems: Mapping[str, System]) -> dict[str, tuple[float, ...]]:

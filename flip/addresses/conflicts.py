@@ -312,10 +312,7 @@ class ConflictDetector:
             )
 
     def _refused(self, failure: Failure) -> None:
-        _log.warn(
-            "cannot probe for address conflicts: {error}",
-            error=failure.getErrorMessage(),
-        )
+        _log.warn("cannot probe for address conflicts: {error}", error=failure.getErrorMessage())
 
     def _completed(self, mac: str | None, point: Point, address: Address, probe: _Probe) -> None:
         if self._probes.get(point) is not probe:
@@ -326,10 +323,8 @@ class ConflictDetector:
         if probe.left:
             return
         del self._probes[point]
-        if probe.held and not self._held.holds(
-            point
-        ):  # handed over, so the next owner may have replied
-            self._released(point)
+        if probe.held and not self._held.holds(point):
+            self._released(point)  # handed over, so the next owner may have replied
             return
         self._probed_at[point] = self._clock.seconds()
         if probe.held:

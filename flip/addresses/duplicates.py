@@ -7,7 +7,7 @@ traffic. A sweep at a constant rate finds the duplicates that stay silent.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from itertools import islice
 
 from twisted.internet.defer import Deferred
@@ -17,10 +17,8 @@ from flip.addresses.conflicts import AT_ONCE, ConflictDetector, Duplicates
 from flip.addresses.gate import AnnouncementGate
 from flip.addresses.managed import ManagedAddresses
 from flip.addresses.peer_probes import PeerProbes
-from flip.addresses.unmanaged import data_of
+from flip.addresses.view import ViewHolder
 from flip.alarms import AlarmCode, ReportAlarm
-from flip.allocation.topology import TOPOLOGIES
-from flip.config import Config, System
 from flip.errors import AddressError
 from flip.guard.interface import Point
 from flip.kernel.interface import Kernel
@@ -36,7 +34,6 @@ _log = Logger()
 class DuplicateWatch:
     """Decides when `detector` probes the data points that this node holds, and raises the alarm.
 
-    :param systems: the systems that use this provider, by name.
     :param detector: must report its findings to `report`.
     :param gate: also receives what the kernel overhears.
     :param probes: take a step with each step of the sweep, which saves a timer.
@@ -46,10 +43,9 @@ class DuplicateWatch:
         self,
         clock: IReactorTime,
         kernel: Kernel,
-        config: Config,
-        systems: Mapping[str, System],
         managed: ManagedAddresses,
         *,
+        view: ViewHolder,
         detector: ConflictDetector,
         gate: AnnouncementGate,
         probes: PeerProbes,
@@ -57,6 +53,7 @@ class DuplicateWatch:
     ) -> None:
         self._kernel = kernel
         self._managed = managed
+        self._view = view
         self._detector = detector
         self._gate = gate
         self._probes = probes
@@ -66,14 +63,6 @@ class DuplicateWatch:
         self._found: Duplicates = {}
         self._alarmed: set[str] = set()
         self._own_ips: dict[str, list[str]] = {}  # of the other hosts, by MAC address
-        self.switch(config, systems)
-
-    def switch(self, config: Config, systems: Mapping[str, System]) -> None:
-        """Apply a new configuration."""
-        self._servers = {server.ip: id for id, server in config.servers.items()}
-        self._watched = {name for name, one in systems.items() if TOPOLOGIES[one.type].single_owner}
-        self._vips = {ip for system in systems.values() for ip, _ in data_of(system)}
-        self._kernel.overhear(self._vips, self._heard)
 
     def sweep_soon(self) -> None:
         """Start the sweep; it ends by itself when this node holds nothing."""
@@ -92,19 +81,22 @@ class DuplicateWatch:
             lambda failure: _log.failure("unexpected error while reporting a conflict", failure)
         )
 
-    def _heard(self, interface: str, ip: str, claimed: bool) -> None:
+    def heard(self, interface: str, ip: str, claimed: bool) -> None:
+        """Handle a neighbour's claim or request; see `flip.kernel.interface.Kernel.overhear`."""
         self._gate.heard(interface, ip, claimed)
         if not claimed and self._probes.expects(ip):
             return
+        watched = self._view.current.single_owner
         for address in self._kernel.places(ip):
             held = self._managed.owner(address)
-            if held and held.assignment.interface == interface and held.point[0] in self._watched:
+            if held and held.assignment.interface == interface and held.point[0] in watched:
                 self._detector.suspect(held.point, claimed=claimed)
 
     def _sweep(self) -> None:
         points = list(islice(self._unswept, AT_ONCE))
         if not points:
-            self._unswept = iter([one for one in self._managed.by_point if one[0] in self._watched])
+            watched = self._view.current.single_owner
+            self._unswept = iter([one for one in self._managed.by_point if one[0] in watched])
             points = list(islice(self._unswept, AT_ONCE))
         if points:
             self._detector.verify(points)
@@ -119,7 +111,7 @@ class DuplicateWatch:
                 except AddressError as error:
                     _log.warn("cannot look up {mac}: {error}", mac=mac, error=error)
                     ips = []
-                self._own_ips[mac] = [ip for ip in ips if ip not in self._vips]
+                self._own_ips[mac] = [ip for ip in ips if ip not in self._view.current.vips]
         for system in sorted(self._alarmed | self._found.keys()):
             self._alarm(AlarmCode.ADDRESS_CONFLICT, self._message(system), system)
         self._alarmed = set(self._found)
@@ -136,7 +128,8 @@ class DuplicateWatch:
 
     def _name(self, mac: str) -> str:
         ips = self._own_ips.get(mac, [])
+        servers = {server.ip: id for id, server in self._view.current.config.servers.items()}
         for ip in ips:
-            if ip in self._servers:
-                return f"{self._servers[ip]} ({ip}, {mac})"
+            if ip in servers:
+                return f"{servers[ip]} ({ip}, {mac})"
         return f"{ips[0]} ({mac})" if ips else mac

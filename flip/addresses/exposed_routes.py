@@ -12,7 +12,8 @@ from functools import partial
 from ipaddress import ip_address
 
 from flip.addresses.lifetimes import ANCHORS
-from flip.addresses.unmanaged import data_of, place_of
+from flip.addresses.unmanaged import place_of
+from flip.addresses.view import data_of
 from flip.config import System
 from flip.kernel.addressing.device_routes import read_route, routes_through
 from flip.kernel.addressing.table import Table

@@ -6,7 +6,7 @@ is kept from answering for a VIP that another host has.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from functools import partial
 from random import Random
 from typing import Protocol
@@ -15,8 +15,8 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.passive_link import NeighbourCheck, PassiveLink
-from flip.addresses.unmanaged import ConfiguredVip, data_of, listed_as, listings
-from flip.config import Config, System
+from flip.addresses.unmanaged import listed_as
+from flip.addresses.view import ViewHolder
 from flip.errors import AddressError
 from flip.kernel.interface import (
     Address,
@@ -44,7 +44,7 @@ class Transmitter(Protocol):
     """The methods of `flip.kernel.interface.Kernel` that send frames."""
 
     def announce(
-        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
+        self, addresses: Iterable[Address], kind: AnnouncementKind | None = None
     ) -> Deferred[None]:
         """Announce addresses to all neighbours."""
 
@@ -62,25 +62,22 @@ class AnnouncementGate:
     """
 
     def __init__(
-        self, clock: IReactorTime, kernel: Kernel, rng: Random, has_quorum: Callable[[], bool]
+        self,
+        clock: IReactorTime,
+        kernel: Kernel,
+        rng: Random,
+        has_quorum: Callable[[], bool],
+        view: ViewHolder,
     ) -> None:
         self._clock = clock
         self._kernel = kernel
         self._rng = rng
         self._has_quorum = has_quorum
         self._links: dict[str, PassiveLink] = {}  # empty while this node has quorum
-        self._peers: list[str] = []
+        self._view = view
         self._timers = Timers(clock)
         self._muted: tuple[list[Address], list[Address]] = [], []
         self._refusal: str | None = None
-        self._link_local: Mapping[str, list[ConfiguredVip]] = {}
-        self.vips: Collection[str] = ()
-
-    def switch(self, config: Config, systems: Mapping[str, System]) -> None:
-        """Apply a new configuration; call `evaluate` afterwards."""
-        self._peers = [server.ip for id, server in config.servers.items() if id != config.id]
-        self.vips = {ip for system in systems.values() for ip, _ in data_of(system)}
-        self._link_local = listings(systems.values(), is_link_local)
 
     def evaluate(self) -> None:
         """Start or stop checking links, after a change of quorum or configuration."""
@@ -138,14 +135,14 @@ class AnnouncementGate:
         self._kernel.end_muting(left.descriptor)
 
     def announce(
-        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
+        self, addresses: Iterable[Address], kind: AnnouncementKind | None = None
     ) -> Deferred[None]:
         """Announce addresses now if this node has quorum, and otherwise when a check allows it."""
         if self._has_quorum():
-            return self._kernel.announce(addresses, notice)
+            return self._kernel.announce(addresses, kind)
         for address in addresses:
             if link := self._link_of(address):
-                link.announce(address, AnnouncementKind if notice is None else (notice,))
+                link.announce(address, AnnouncementKind if kind is None else (kind,))
         return succeed(None)
 
     def refresh(self, macvlan: Macvlan) -> Deferred[None]:
@@ -173,7 +170,7 @@ class AnnouncementGate:
     def heard(self, interface: str, ip: str, claimed: bool) -> None:
         """Handle a neighbour's claim or request; see `flip.kernel.interface.Kernel.overhear`."""
         link = self._links.get(interface)
-        if link is None or ip not in self.vips:
+        if link is None or ip not in self._view.current.vips:
             return
         for address in self._kernel.places(ip):
             if parent_of(address.interface, self._kernel.links()) != interface:
@@ -206,13 +203,14 @@ class AnnouncementGate:
         """Return the VIPs on this host or on one link, including those left by a previous run."""
         links = self._kernel.links()
         names = {name for name in links if interface in (None, parent_of(name, links))}
-        there = self._kernel.addresses()
-        return [one for one in there if one.interface in names and self._is_vip(one)]
+        present = self._kernel.addresses()
+        return [one for one in present if one.interface in names and self._is_vip(one)]
 
     def _is_vip(self, address: Address) -> bool:
-        if address.ip not in self._link_local:
-            return address.ip in self.vips
-        return listed_as(address, self._link_local[address.ip], self._kernel.links()) is not None
+        view, ip = self._view.current, address.ip
+        if ip not in view.link_local:
+            return ip in view.vips
+        return listed_as(address, view.link_local[ip], self._kernel.links()) is not None
 
     def _link_of(self, address: Address) -> PassiveLink | None:
         """Return the checks of an address's link, or None if that link cannot be probed."""
@@ -220,9 +218,7 @@ class AnnouncementGate:
         name = parent_of(address.interface, links)
         if name not in self._links and not self._timers.stopped and can_probe(links.get(name)):
             kernel, vips = self._kernel, partial(self._present, name)
-            neighbours = NeighbourCheck(
-                kernel, name, lambda: self._peers, lambda ip: ip in self.vips
-            )
+            neighbours = NeighbourCheck(kernel, name, self._view)
             self._links[name] = PassiveLink(
                 self._clock, kernel, self._rng, name, neighbours, vips, self._mute_soon
             )

@@ -19,6 +19,7 @@ from twisted.internet.protocol import Factory
 from twisted.protocols.basic import LineOnlyReceiver
 from twisted.python.failure import Failure
 
+from flip.addresses.view import ViewHolder
 from flip.config import Config, System
 from flip.kernel.interface import Address, Kernel
 from flip.log import Logger
@@ -78,6 +79,7 @@ class HookedAddresses:
         self._reactor = reactor
         self._rng = rng
         self._config = config
+        self._view = ViewHolder(config, {})  # has systems only while there is a gate
         self._connect = kernel
         self._left_muted = muted
         self._reconciler: Reconciler | None = None
@@ -123,8 +125,8 @@ class HookedAddresses:
             return
         self._listen()
         if self.gate is not None and self._kernel is not None:
-            self.gate.switch(self._config, self._systems())
-            self._kernel.overhear(self.gate.vips, self.gate.heard)
+            self._view.set(self._config, self._systems())
+            self._kernel.overhear(self._view.current.vips, self.gate.heard)
             self.gate.evaluate()
         elif not self._timers.pending(self._evaluate) and self._systems():  # `STARTUP` has passed
             self._open()
@@ -157,7 +159,8 @@ class HookedAddresses:
 
         if kernel is self._kernel:
             # This gate ends when quorum returns, so it never lets an announcement pass unchecked.
-            gate = self.gate = AnnouncementGate(self._reactor, kernel, self._rng, lambda: False)
+            gate = AnnouncementGate(self._reactor, kernel, self._rng, lambda: False, self._view)
+            self.gate = gate
             kernel.observe(gate)
             self._evaluate()
             left, self._left_muted = self._left_muted, None
@@ -188,6 +191,7 @@ class HookedAddresses:
             (kernel or self._connect()).end_muting(left.descriptor)
         if gate is not None:
             gate.stop()
+            self._view.set(self._config, {})
         if kernel is not None:
             kernel.stop()
         if port is not None:

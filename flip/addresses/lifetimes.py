@@ -42,9 +42,7 @@ class Lifetimes:
         self.anchors: dict[str, str] = {}
         self.unshared: set[str] = set()
         self.until = -math.inf
-        self._expiring: set[str] = (
-            set()
-        )  # systems whose anchor cannot be renewed; see `update_sharing`
+        self._expiring: set[str] = set()  # systems whose anchor cannot be renewed
         self._deadlines: defaultdict[str, dict[str, float]] = defaultdict(dict)
         self._distinct: dict[str, list[float]] = {}  # cache of sorted distinct deadlines
         self.switch(systems)

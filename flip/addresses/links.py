@@ -1,4 +1,4 @@
-"""Makes this node ineligible for systems whose VIPs a link or a host setting would keep dead."""
+"""Watches the links and host settings that would keep VIPs, or their shared lease, dead."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from contextlib import suppress
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.conflicts import ConditionLog
+from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.managed import assignment
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
@@ -21,10 +22,64 @@ from flip.kernel.interface import (
     Macvlan,
     link_problem,
 )
+from flip.membership.repeat import repeating
 from flip.process.memories import Memory
 from flip.reconciler.acquisitions import as_json
 from flip.reconciler.eligibility import Eligibility
 from flip.wire.eligibility import ExclusionCause
+
+INTERVAL = 2.0  # seconds; Linux sends no notification when these settings change
+
+
+class SharedLeaseCheck:
+    """Raises an alarm while `shared_lease` has no effect, and suspends it if it silences VIPs."""
+
+    def __init__(
+        self, clock: IReactorTime, kernel: Kernel, lifetimes: Lifetimes, alarm: ReportAlarm
+    ) -> None:
+        self._kernel = kernel
+        self._lifetimes = lifetimes
+        self._alarm = alarm
+        self._interfaces: dict[str, frozenset[str]] = {}
+        self._vips: dict[str, list[InterfaceVips]] = {}
+        self._loop = repeating(clock, self._check, "checking shared leases")
+
+    def watch(self, systems: Mapping[str, System]) -> None:
+        """Check these systems from now on."""
+        self.stop()
+        sharing = self._lifetimes.anchors
+        for name in self._interfaces.keys() - sharing.keys():
+            self._alarm(AlarmCode.LEASE_NOT_SHARED, None, name)
+        self._interfaces = {name: interfaces(systems[name], version=4) for name in sharing}
+        self._vips = {name: vips_by_interface(systems[name]) for name in sharing}
+        self._lifetimes.unshared &= sharing.keys()
+        if sharing:
+            self._loop.start(INTERVAL)
+
+    def stop(self) -> None:
+        """Stop polling."""
+        self._loop.stop()
+
+    def _check(self) -> None:
+        for name, anchor in self._lifetimes.anchors.items():
+            present = sorted(self._kernel.links().keys() & self._interfaces.get(name, ()))
+            obstacles = (self._kernel.anchor_obstacle(one, anchor) for one in present)
+            reason = self._suspend(name) or next(filter(None, obstacles), None)
+            message = reason and (
+                f"{name}: shared_lease is not in effect because {reason}; each address is renewed"
+                " separately"
+            )
+            self._alarm(AlarmCode.LEASE_NOT_SHARED, message, name)
+
+    def _suspend(self, name: str) -> str | None:
+        """Keep a system from using its anchor if a VIP would not answer then, and return why."""
+        found = map(self._kernel.sharing_obstacle, self._vips.get(name, ()))
+        reason = next(filter(None, found), None)
+        if reason is None:
+            self._lifetimes.unshared.discard(name)
+        else:
+            self._lifetimes.unshared.add(name)
+        return reason
 
 
 class LinksMemory(Memory, frozen=True):
@@ -141,10 +196,9 @@ class LinkMonitor:
             self._known.pop(name, None)
         else:
             self._known[name] = link
-        if self._is_used(name):  # first, so that the node is not eligible in between
-            self._check_settings()
         cause = link_problem(name, link)
         if self._is_used(name):
+            self._check_settings()  # first, so that the node is not eligible in between
             self._report_link(name, cause)
         self._report_port(name)
         for system, names in self._interfaces.items():

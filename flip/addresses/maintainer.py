@@ -15,7 +15,7 @@ from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.managed import LifetimeGroup, LifetimeTerm, ManagedAddresses, ManagedPoint
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Point
-from flip.kernel.interface import Kernel, RemoveAddress, Renewal
+from flip.kernel.interface import Address, Kernel, RemoveAddress, Renewal
 from flip.log import LISTED, Logger
 from flip.timers import Timers
 
@@ -191,11 +191,7 @@ class AddressMaintainer:
         self._failing.pop(held.point, None)
         held.term.ends = self._clock.seconds()
         self._managed.set_missing(held, held.assignment.addresses)
-        self._kernel.apply(
-            [RemoveAddress(address) for address in held.assignment.addresses]
-        ).addErrback(
-            lambda failure: _log.failure("unexpected error while rolling back addresses", failure)
-        )
+        roll_back(self._kernel, held.assignment.addresses)
 
     def _batch_failed(
         self, renewed: Sequence[tuple[ManagedPoint, int | None]], failure: Failure
@@ -212,9 +208,8 @@ class AddressMaintainer:
             self._alarm(None)
             return
         few = [f"{datum}: {why}" for (_, datum), why in list(self._failing.items())[:LISTED]]
-        more = (
-            f"; and {len(self._failing) - len(few)} more" if len(self._failing) > len(few) else ""
-        )
+        rest = len(self._failing) - len(few)
+        more = f"; and {rest} more" if rest else ""
         self._alarm(f"cannot renew {'; '.join(few)}{more}")
         self._timers.ensure(RETRY, self._try_again)
 
@@ -222,3 +217,11 @@ class AddressMaintainer:
         self.renew(list(self._failing))
         if not any(point in self._managed for point in self._failing):
             self._report()  # all were released, so no renewal will clear the alarm
+
+
+def roll_back(kernel: Kernel, addresses: Sequence[Address]) -> None:
+    """Remove addresses without waiting for the result."""
+    if addresses:
+        kernel.apply([RemoveAddress(address) for address in addresses]).addErrback(
+            lambda failure: _log.failure("unexpected error while rolling back addresses", failure)
+        )

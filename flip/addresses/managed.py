@@ -136,8 +136,7 @@ class ManagedAddresses:
 
     def join(self, system: str, each: tuple[ManagedPoint, ...]) -> LifetimeGroup:
         """Group data points under one lifetime, the earliest of theirs."""
-        ends = [one.term.ends for one in each if one.term.ends is not None]
-        group = LifetimeGroup(each, LifetimeTerm(min(ends, default=None)))
+        group = LifetimeGroup(each, _earliest(each))
         for one in each:
             self._leave(one)
             one.term = group.term
@@ -148,13 +147,10 @@ class ManagedAddresses:
     def merge(self, system: str) -> None:
         """Merge all groups of a system into one, with the earliest of their lifetimes."""
         groups = self.groups[system]
-        ends = [group.term.ends for group in groups if group.term.ends is not None]
-        merged = LifetimeGroup(
-            tuple(chain(*(group.each for group in groups))), LifetimeTerm(min(ends, default=None))
-        )
+        merged = LifetimeGroup(tuple(chain(*(group.each for group in groups))), _earliest(groups))
         for one in merged.each:
             one.term = merged.term
-        additions = [group.renewal.puts for group in groups if group.renewal is not None]
+        additions = [group.renewal.additions for group in groups if group.renewal is not None]
         if len(additions) == len(groups):
             merged.renewal = Renewal(chain(*additions))
         self.groups[system] = [merged]
@@ -195,6 +191,11 @@ class ManagedAddresses:
         return held is not None and (held.term.ends is None or now < held.term.ends)
 
 
+def _earliest(held: Iterable[ManagedPoint | LifetimeGroup]) -> LifetimeTerm:
+    ends = (one.term.ends for one in held if one.term.ends is not None)
+    return LifetimeTerm(min(ends, default=None))
+
+
 class Assignment(NamedTuple):
     """The addresses of one data point, in order.
 
@@ -222,17 +223,10 @@ class Assignment(NamedTuple):
         self, valid: int | None, by: float | None, anchor: str | None
     ) -> list[AddAddress]:
         """Return the changes that add or renew all addresses, to expire no later than `by`."""
+        label, macvlan = self.label, self.macvlan
         return [
-            AddAddress(
-                address,
-                valid,
-                self.label if address.version == 4 else None,
-                by,
-                True,
-                anchor,
-                self.macvlan,
-            )
-            for address in self.addresses
+            AddAddress(one, valid, label if one.version == 4 else None, by, True, anchor, macvlan)
+            for one in self.addresses
         ]
 
 

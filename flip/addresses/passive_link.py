@@ -16,6 +16,7 @@ from twisted.internet.defer import Deferred, FirstError, gatherResults
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.addresses.view import ViewHolder
 from flip.errors import AddressError
 from flip.kernel.interface import Address, AnnouncementKind, Kernel, Macvlan, is_macvlan
 from flip.log import Logger
@@ -39,23 +40,14 @@ _log = Logger()
 class NeighbourCheck:
     """Tests whether a link works in both directions, by asking neighbours for their own addresses.
 
-    The neighbours are its gateways, the peers, and the hosts in the kernel's cache.
-
-    :param peers: returns the IPs of the other servers.
-    :param is_vip: returns whether an IP is a VIP, which must not appear as a request's source.
+    The neighbours are its gateways, the peers, and the hosts in the kernel's cache. A VIP must not
+    appear as the source of a request.
     """
 
-    def __init__(
-        self,
-        kernel: Kernel,
-        interface: str,
-        peers: Callable[[], Collection[str]],
-        is_vip: Callable[[str], bool],
-    ) -> None:
+    def __init__(self, kernel: Kernel, interface: str, view: ViewHolder) -> None:
         self._kernel = kernel
         self._interface = interface
-        self._peers = peers
-        self._is_vip = is_vip
+        self._view = view
         self._responder: str | None = None
         self._asked: dict[str, None] = {}  # in the order in which they were last asked
 
@@ -74,7 +66,12 @@ class NeighbourCheck:
 
     async def _next(self) -> list[str]:
         """Return the neighbours that have not been asked for the longest time, new ones first."""
-        known = dict.fromkeys([*await self._kernel.neighbours_on(self._interface), *self._peers()])
+        cached, config = (
+            await self._kernel.neighbours_on(self._interface),
+            self._view.current.config,
+        )
+        peers = (server.ip for id, server in config.servers.items() if id != config.id)
+        known = dict.fromkeys([*cached, *peers])
         new = [ip for ip in known if ip not in self._asked and not self._kernel.places(ip)]
         order = [*new, *(ip for ip in self._asked if ip in known)]
         self._asked = dict.fromkeys([*order[NEIGHBOURS:], *order[:NEIGHBOURS]])
@@ -87,7 +84,7 @@ class NeighbourCheck:
             for address, assigned in self._kernel.addresses().items()
             if address.interface == self._interface
             and assigned.serving
-            and not (assigned.marked or self._is_vip(address.ip))
+            and not (assigned.marked or address.ip in self._view.current.vips)
         ]
         own.sort(key=lambda address: not address.ip.startswith("fe80:"))
         return {address.version: address.ip for address in reversed(own)}
@@ -207,11 +204,11 @@ class PassiveLink:
             self._refreshes.pop(address, None)
 
     def _next_batch(self) -> list[Address]:
-        there = self._kernel.addresses()
+        present = self._kernel.addresses()
         for waiting in (self._announcements, self._refreshes, self._urgent):
-            for address in [one for one in waiting if one not in there]:
+            for address in [one for one in waiting if one not in present]:
                 del waiting[address]
-        if gone := [one for one in self.contested if one not in there]:
+        if gone := [one for one in self.contested if one not in present]:
             for address in gone:
                 del self.contested[address]
             self._changed()
@@ -222,7 +219,7 @@ class PassiveLink:
         for address in batch:
             self._urgent.pop(address, None)
             self._routine.pop(address, None)
-        return [address for address in batch if address in there]
+        return [address for address in batch if address in present]
 
     async def _round(self, addresses: Iterable[Address]) -> bool:
         """Probe addresses once; return whether the lack of an answer can be trusted."""
@@ -272,11 +269,11 @@ class PassiveLink:
     def _send(self, silent: Collection[Address]) -> None:
         # A frame from a virtual MAC draws the traffic of all its addresses.
         shared = set(filter(is_macvlan, {address.interface for address in self.contested}))
-        there = self._kernel.addresses()
+        present = self._kernel.addresses()
         free = [
             address
             for address in silent
-            if address in there and not (address in self.contested or address.interface in shared)
+            if address in present and not (address in self.contested or address.interface in shared)
         ]
         due = {one: self._announcements.pop(one) for one in free if one in self._announcements}
         for address in due:

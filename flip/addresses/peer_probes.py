@@ -24,8 +24,8 @@ from flip.addresses.resolution import (
     outcome,
     source_for,
 )
-from flip.addresses.verifier import OwnAddresses, Verifier, is_probed
-from flip.config import Config, System
+from flip.addresses.verifier import Verifier
+from flip.addresses.view import ViewHolder
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Kernel, can_probe
 from flip.kernel.netlink.rtnetlink import pack
@@ -142,8 +142,7 @@ class PeerProbes:
         kernel: Kernel,
         roster: Roster,
         protocol: GossipProtocol,
-        config: Config,
-        systems: Mapping[str, System],
+        view: ViewHolder,
         managed: ManagedAddresses,
         *,
         configured: Callable[[str, str], tuple[tuple[str, ...], str]],
@@ -157,7 +156,8 @@ class PeerProbes:
         self._nonces = count(record.boot // 2 if (record := roster[roster.me].record) else 0)
         self._roster = roster
         self._managed = managed
-        self._configured = configured
+        self._view = view
+        self._verifier = Verifier(kernel, view, configured, protocol.send)
         self._serves = serves
         self._protocol = protocol
         self._evidence: dict[Point, dict[Address, Evidence]] = {}
@@ -168,28 +168,19 @@ class PeerProbes:
         self._rotation: Counter[tuple[str, str]] = Counter()  # picks the peer, by system and link
         self._round: Round | None = None
         self._timers = Timers(clock)
-        self.switch(config, systems)
 
     def start(self) -> None:
         """Start asking and answering."""
-        self._protocol.answers |= {ProbeRequest: self._requested, ProbeReport: self._report}
+        self._protocol.answers |= {
+            ProbeRequest: self._verifier.requested,
+            ProbeReport: self._report,
+        }
         self._roster.subscribe(self._changed)
 
-    def switch(self, config: Config, systems: Mapping[str, System]) -> None:
-        """Apply a new configuration, and forget what it no longer has verified."""
-        self._own = OwnAddresses(self._kernel, config)
-        self._systems = {name: one for name, one in systems.items() if is_probed(one)}
-        self._verifier = Verifier(
-            self._kernel, self._systems, self._configured, self._own, self._protocol.send
-        )
-        self._peers = {}
-        for name in self._systems.keys() & config.systems.keys():
-            # Each owner starts with its successor, which spreads the work.
-            ids = sorted(config.servers_of(name), key=lambda id: (id <= config.id, id))
-            if peers := [id for id in ids if id != config.id]:
-                self._peers[name] = peers
+    def prune(self) -> None:
+        """Forget the findings about the systems that are no longer probed."""
         for point in {*self.verified, *self.unanswered, *self._evidence}:
-            if point[0] not in self._peers:
+            if point[0] not in self._view.current.verifiers:
                 self._forget(point)
 
     def stop(self) -> None:
@@ -210,7 +201,10 @@ class PeerProbes:
         both = (self.verified, memory.verified), (self.unanswered, memory.unanswered)
         for findings, remembered in both:
             for point, address, when in remembered:
-                if point[0] in self._peers and self._phase(point) not in (None, Phase.RELEASING):
+                if point[0] in self._view.current.verifiers and self._phase(point) not in (
+                    None,
+                    Phase.RELEASING,
+                ):
                     findings.setdefault(point, {})[address] = when
         for point, addresses in self.unanswered.items():
             self._evidence[point] = dict.fromkeys(addresses, Evidence(MISSES))
@@ -224,22 +218,21 @@ class PeerProbes:
         """Take one step of the sweep: probe the next data points, and some that do not answer."""
         self._steps += 1
         for point in list(self.unanswered):
-            self._prune(point)
+            self._forget_if_moved(point)
         if self._due or self._round is not None:
             return
         points = list(islice(self._unswept, AT_ONCE))
         if not points and self._steps >= STEPS:
             self._steps = 0
-            self._unswept = iter([one for one in self._managed.by_point if one[0] in self._peers])
+            self._unswept = iter(
+                [one for one in self._managed.by_point if one[0] in self._view.current.verifiers]
+            )
             points = list(islice(self._unswept, AT_ONCE))
         for point in list(islice(self.unanswered, AT_ONCE)):
             self.unanswered[point] = self.unanswered.pop(point)  # the others are next
             points.append(point)
         self._due.update(dict.fromkeys(points))
         self._ask()
-
-    def _requested(self, owner: str, request: ProbeRequest) -> None:
-        self._verifier.requested(owner, request)
 
     def _phase(self, point: Point) -> Phase | None:
         claims = self._roster[self._roster.me].claims or NO_CLAIMS
@@ -251,7 +244,7 @@ class PeerProbes:
             return
         if change.claims is None or self._timers.stopped:
             return
-        for name in self._peers:
+        for name in self._view.current.verifiers:
             now = change.claims.get(name, {})
             for datum in differing((change.claims_before or NO_CLAIMS).get(name, {}), now):
                 phase = now.get(datum)
@@ -266,7 +259,7 @@ class PeerProbes:
         for known in (self.verified, self.unanswered, self._evidence, self._due):
             known.pop(point, None)
 
-    def _prune(self, point: Point) -> None:
+    def _forget_if_moved(self, point: Point) -> None:
         """Forget a data point whose addresses have moved, or whose link no longer has ARP."""
         held = self._managed.by_point.get(point)
         if held is None:
@@ -283,7 +276,7 @@ class PeerProbes:
             return False
         link = self._kernel.links().get(held.assignment.interface)
         return (
-            point[0] in self._peers
+            point[0] in self._view.current.verifiers
             and self._phase(point) is Phase.HELD
             and link is not None
             and link.up
@@ -295,7 +288,7 @@ class PeerProbes:
     def _peer(self, system: str, interface: str) -> str | None:
         able = [
             id
-            for id in self._peers.get(system, ())
+            for id in self._view.current.verifiers.get(system, ())
             if id in self._roster
             and self._roster.state(id) is State.ALIVE
             and (record := self._roster[id].record) is not None
@@ -310,12 +303,12 @@ class PeerProbes:
                 yield self._again.pop(0)
                 continue
             point, _ = self._due.popitem(last=False)
-            self._prune(point)
+            self._forget_if_moved(point)
             if (held := self._managed.by_point.get(point)) is not None:
                 self._again = [Vip(point, address) for address in held.assignment.addresses]
 
     def _questions(self) -> Iterator[Question]:
-        own, peer_for = cache(self._own.on), cache(self._peer)
+        own, peer_for = cache(self._verifier.own_addresses), cache(self._peer)
         alike: dict[tuple[str, str, str | None, object], dict[Vip, None]] = {}
         for vip in self._next():
             system, held = vip.point[0], self._managed.by_point.get(vip.point)
@@ -341,8 +334,9 @@ class PeerProbes:
         self._round = Round(self._kernel, questions)
         for nonce, asked in questions.items():
             name, datum = asked.vips[0].point
-            if datum in self._systems[name].points:  # otherwise it is about to be released
-                place = self._systems[name].data.index(datum)
+            system = self._view.current.systems[name]
+            if datum in system.points:  # otherwise it is about to be released
+                place = system.data.index(datum)
                 vips = tuple(pack(vip.address.ip) for vip in asked.vips)
                 control = pack(asked.control) if asked.control else b""
                 request = ProbeRequest(0, 0, nonce, name, place, vips, control)

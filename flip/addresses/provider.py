@@ -16,10 +16,10 @@ from typing import Protocol
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
-from twisted.python.failure import Failure
 
 from flip.addresses.detection import NOWHERE
 from flip.addresses.lifetimes import Lifetimes
+from flip.addresses.maintainer import roll_back
 from flip.addresses.managed import (
     Assignment,
     LifetimeTerm,
@@ -39,6 +39,49 @@ from flip.timers import Timers
 Results = list[HookResult | HookFailed]
 
 _log = Logger()
+
+
+# Test addresses that no neighbour resolves: ARP ignores the loopback network, and 100::/64 is the
+# discard prefix (RFC 6666).
+TEST_ADDRESSES = {4: Address("", "127.241.102.108", 32), 6: Address("", "100::f11b", 128)}
+TEST_MAC = b"\x02flip\x00"  # a locally administered address
+VALID = 1  # seconds of valid lifetime, in case this process dies before removing them
+
+
+class AddressDryRun:
+    """Adds and removes a test address, never a VIP, for a data point's interface and IP versions.
+
+    This detects errors that affect all addresses (IPv6 is disabled, a capability is missing), but
+    not errors specific to one address.
+
+    :param configured: returns a data point's members and its config as JSON, given the system and
+        the data point.
+    """
+
+    def __init__(
+        self, kernel: Kernel, configured: Callable[[str, str], tuple[tuple[str, ...], str]]
+    ) -> None:
+        self._kernel = kernel
+        self._configured = configured
+
+    def run(self, system: str, datum: str) -> Deferred[None]:
+        """Run the test; fail with `HookFailed` if the kernel rejects a test address."""
+        return Deferred.fromCoroutine(self._run(system, datum))
+
+    async def _run(self, system: str, datum: str) -> None:
+        parsed = assignment(*self._configured(system, datum))
+        macvlan = parsed.macvlan and parsed.macvlan._replace(mac=TEST_MAC)
+        interface = parsed.interface if macvlan is None else macvlan.name
+        places = {
+            TEST_ADDRESSES[one.version]._replace(interface=interface) for one in parsed.addresses
+        }
+        additions = [AddAddress(place, VALID, macvlan=macvlan) for place in sorted(places)]
+        errors = await self._kernel.apply(
+            [*additions, *(RemoveAddress(addition.address) for addition in additions)]
+        )
+        for error in errors[: len(additions)]:
+            if error is not None:
+                raise HookFailed(f"address: {error}")
 
 
 class _Announcer(Protocol):
@@ -181,9 +224,9 @@ class AddressProvider:
 
     def _check(self, call: HookCall) -> HookResult:
         """Verify against the address table that all addresses are present and usable."""
-        there = self._kernel.addresses()
+        present = self._kernel.addresses()
         for address in self._assignment(call).addresses:
-            found = there.get(address)
+            found = present.get(address)
             if found is None:
                 raise HookFailed(f"address: {address} is missing")
             if not found.serving:
@@ -199,12 +242,12 @@ class AddressProvider:
         if self._refusal is not None:
             self._refuse(jobs, self._refusal)
             return
-        now, there = self._clock.seconds(), self._kernel.addresses()
+        now, present = self._clock.seconds(), self._kernel.addresses()
         self._lifetimes.update_sharing(now)
         prepared = []
         for job in jobs:
             try:
-                self._prepare(job, now, there)
+                self._prepare(job, now, present)
             except HookFailed as error:
                 job.batch.end(job.place, error)
             else:
@@ -213,7 +256,7 @@ class AddressProvider:
         if prepared:
             self._kernel.apply(changes).addCallbacks(
                 lambda errors: self._applied(prepared, errors),
-                lambda failure: self._batch_failed(prepared, failure),
+                lambda failure: self._fail_all(prepared, f"address: {failure.getErrorMessage()}"),
             ).addErrback(
                 lambda failure: _log.failure(
                     "addresses: unexpected error while processing results", failure
@@ -232,11 +275,13 @@ class AddressProvider:
     def _is_gone(self, job: _Job) -> bool:
         if not self._kernel.links():  # not even the loopback: the dump never succeeded
             return job.point not in self._ours
-        there = self._kernel.addresses()
-        here = [address for address in job.assignment.addresses if address in there]
-        return not (any(self._is_ours(job, one, there) for one in here) or self._stale_copies(job))
+        present = self._kernel.addresses()
+        here = [address for address in job.assignment.addresses if address in present]
+        return not (
+            any(self._is_ours(job, one, present) for one in here) or self._stale_copies(job)
+        )
 
-    def _prepare(self, job: _Job, now: float, there: Collection[Address]) -> None:
+    def _prepare(self, job: _Job, now: float, present: Collection[Address]) -> None:
         """Compute the address changes for a job."""
         job.assignment = self._assignment(job.call)  # its interface may have been detected since
         addresses = job.assignment.addresses
@@ -244,7 +289,7 @@ class AddressProvider:
             valid = self._lifetimes.valid(job.point, now)
             job.ends = None if valid is None else now + valid
             if job.call.undo is not None:
-                job.before = [one for one in addresses if one in there]
+                job.before = [one for one in addresses if one in present]
             additions = job.assignment.additions(valid, *self._lifetimes.bounds(job.point))
             job.changes = [*self._labelled(job), *additions, *self._stale_copies(job)]
             self._ours.add(job.point)
@@ -253,14 +298,14 @@ class AddressProvider:
         # If this run never held the data point, its clients have already moved elsewhere.
         resets = job.assignment.resets and job.point in self._managed
         self._managed.forget(job.point)  # otherwise the removed addresses would be restored
-        ours = [RemoveAddress(one, resets) for one in addresses if self._is_ours(job, one, there)]
+        ours = [RemoveAddress(one, resets) for one in addresses if self._is_ours(job, one, present)]
         job.changes = [*ours, *self._stale_copies(job)]
 
-    def _is_ours(self, job: _Job, address: Address, there: Collection[Address]) -> bool:
+    def _is_ours(self, job: _Job, address: Address, present: Collection[Address]) -> bool:
         """Return whether flip added an address and no other data point holds it (R4)."""
         if self._managed.owner(address) is not None:
             return False
-        if job.point in self._ours or address not in there:
+        if job.point in self._ours or address not in present:
             return job.point in self._ours
         ours = self._is_marked(job, address)
         if not ours:
@@ -284,9 +329,9 @@ class AddressProvider:
 
     def _labelled(self, job: _Job) -> list[RemoveAddress]:
         """Return removals for addresses with an unwanted label, which Linux cannot take off."""
-        there, parsed = self._kernel.addresses(), job.assignment
+        present, parsed = self._kernel.addresses(), job.assignment
         unlabelled = parsed.addresses if parsed.label is None else ()
-        return [RemoveAddress(one) for one in unlabelled if one in there and there[one].label]
+        return [RemoveAddress(one) for one in unlabelled if one in present and present[one].label]
 
     def _stale_copies(self, job: _Job) -> list[RemoveAddress]:
         """Return removals for flip's stale copies of a job's addresses that no data point holds.
@@ -365,17 +410,9 @@ class AddressProvider:
 
     def _remove(self, addresses: Iterable[Address]) -> None:
         """Remove addresses as a rollback, independently of any job."""
-        undone = [RemoveAddress(address) for address in addresses]
-        self._added.difference_update(one.address for one in undone)
-        if undone:
-            self._kernel.apply(undone).addErrback(
-                lambda failure: _log.failure(
-                    "unexpected error while rolling back addresses", failure
-                )
-            )
-
-    def _batch_failed(self, jobs: list[_Job], failure: Failure) -> None:
-        self._fail_all(jobs, f"address: {failure.getErrorMessage()}")
+        undone = list(addresses)
+        self._added.difference_update(undone)
+        roll_back(self._kernel, undone)
 
     def _fail_all(self, jobs: list[_Job], reason: str) -> None:
         with self._journal_batch():

@@ -59,7 +59,7 @@ class RenewalScheduler:
             known = loops.pop(name) if name in loops else None
             self._loops[name] = known or repeating(self._clock, renew, title)
         for loop in loops.values():
-            _stop(loop)
+            loop.stop()
         if self._started:
             self.start()
 
@@ -69,14 +69,14 @@ class RenewalScheduler:
         for name, loop in self._loops.items():
             interval = self._lifetimes.interval(name)
             if not loop.running or loop.interval != interval:
-                _stop(loop)
+                loop.stop()
                 loop.start(interval, now=False)
 
     def stop(self) -> None:
         """Stop all renewals."""
         self._started = False
         for loop in self._loops.values():
-            _stop(loop)
+            loop.stop()
         self._timers.clear()
 
     def extend(self, points: Collection[Point]) -> None:
@@ -154,8 +154,3 @@ class RenewalScheduler:
         first = min((time for time in times if time is not None), default=None)
         if first is not None:
             self._timers.ensure(first - now, self._renew, system, EARLY)
-
-
-def _stop(loop: LoopingCall) -> None:
-    if loop.running:
-        loop.stop()

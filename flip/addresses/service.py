@@ -14,21 +14,20 @@ from twisted.python.failure import Failure
 from flip.addresses.announcer import Announcer, Reminders
 from flip.addresses.conflicts import ConditionLog, ConflictDetector
 from flip.addresses.detection import DetectionReport, InterfaceDetector
-from flip.addresses.dry_run import AddressDryRun
 from flip.addresses.duplicates import DuplicateWatch
 from flip.addresses.gate import AnnouncementGate
 from flip.addresses.host import HostAddresses, set_address_alarm
 from flip.addresses.lease_wait import LeaseWait
-from flip.addresses.links import LinkMonitor
+from flip.addresses.links import LinkMonitor, SharedLeaseCheck
 from flip.addresses.managed import ManagedAddresses, ManagedPoint
 from flip.addresses.peer_probes import PeerProbes
+from flip.addresses.provider import AddressDryRun
 from flip.addresses.repair import OrderRepair, Repair
 from flip.addresses.routes import Routes
-from flip.addresses.shared_lease import SharedLeaseCheck
 from flip.addresses.unmanaged import UnmanagedAddressCheck
+from flip.addresses.view import ViewHolder
 from flip.addresses.virtual_macs import VirtualMacRefresh
 from flip.alarms import AlarmCode, ReportAlarm
-from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.guard.interface import Point
 from flip.kernel.interface import Address
@@ -87,15 +86,16 @@ class AddressService:
         self._roster = roster
         self._set_alarm = partial(set_address_alarm, alarm)
         self._timers = Timers(clock)
+        self._view = view = ViewHolder(config, systems)
         self._left_muted: MutedVips | None = None
         self._wanted = wanted = _WantedPoints(reconciler, host.detector)
 
-        self.gate = gate = AnnouncementGate(clock, kernel, rng, reconciler.readiness.check_quorum)
-        gate.switch(config, systems)
+        has_quorum = reconciler.readiness.check_quorum
+        self.gate = gate = AnnouncementGate(clock, kernel, rng, has_quorum, view)
         self._announcer = announcer = Announcer(
             clock, gate, systems, lambda one: managed.is_valid(one, clock.seconds()), self._disputed
         )
-        self._reminders = Reminders(clock, announcer, managed, systems)
+        self._reminders = Reminders(clock, announcer, managed)
         self._virtual_macs = VirtualMacRefresh(clock, gate, managed, self._disputed)
 
         self._order = OrderRepair(clock, kernel, managed, host.maintainer)
@@ -106,7 +106,7 @@ class AddressService:
         self._routes = Routes(clock, kernel, systems, configs, note=events.warn, alarm=route_failed)
 
         unmanaged = partial(self._set_alarm, AlarmCode.ADDRESS_UNMANAGED)
-        self._unmanaged = UnmanagedAddressCheck(clock, kernel, systems, managed, unmanaged)
+        self._unmanaged = UnmanagedAddressCheck(clock, kernel, managed, unmanaged, view=view)
         self._shared_lease = SharedLeaseCheck(clock, kernel, host.lifetimes, alarm)
         self._detection = DetectionReport(eligibility, recovered, alarm)
         self._links = LinkMonitor(
@@ -123,8 +123,7 @@ class AddressService:
             kernel,
             roster,
             protocol,
-            config,
-            systems,
+            view,
             managed,
             configured=wanted.configured,
             serves=self._serves,
@@ -132,14 +131,15 @@ class AddressService:
         self._duplicates = DuplicateWatch(
             clock,
             kernel,
-            config,
-            systems,
             managed,
+            view=view,
             detector=self._conflicts,
             gate=gate,
             probes=self._probes,
             alarm=alarm,
         )
+        kernel.expect_vips(view.current.vips)
+        self._watch_vips()
 
     def start(self) -> None:
         """Connect to the kernel; provider calls are queued until that succeeds or fails."""
@@ -167,20 +167,19 @@ class AddressService:
             resources.
         """
         self._announcer.switch(systems)
-        self.gate.switch(config, systems)
+        self._view.set(config, systems)
         self._host.switch(systems)
         self._switch_interfaces()
         self._lease_wait.switch(config, systems)
         self._conflicts.switch(systems)
-        self._duplicates.switch(config, systems)
-        self._probes.switch(config, systems)
-        self._reminders.switch(systems)
+        self._watch_vips()
+        self._probes.prune()
 
     def switched(self) -> None:
         """Finish a configuration change, after the reconciler has added or re-created systems."""
         if self.provider.ready:
             self._begin()
-            self._reminders.start()
+            self._reminders.start(self._host.systems)
 
     @property
     def anchors(self) -> dict[str, str]:
@@ -309,7 +308,7 @@ class AddressService:
             self.gate.resume(self._left_muted)
         self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, None)
         self._host.renewals.start()
-        self._reminders.start()
+        self._reminders.start(self._host.systems)
         self.provider.open()
 
     def _refused(self, failure: Failure) -> None:
@@ -332,10 +331,16 @@ class AddressService:
         self.gate.evaluate()
         self._shared_lease.watch(self._host.systems)
 
+    def _watch_vips(self) -> None:
+        view = self._view.current
+        self._kernel.overhear(view.vips, self._duplicates.heard)
+        _ = view.cluster_vips  # built now, because peers ask for probes right after a failover
+
     def _switch_interfaces(self) -> None:
         """Give the systems, with their detected interfaces, to the components that need those."""
         systems = self._host.detector.systems
-        self._unmanaged.switch(systems)
+        self._view.set_detected(systems)
+        self._kernel.expect_vips(self._view.detected.listings.keys())  # builds that index too
         self._routes.switch(systems)
         self._links.switch(systems)
 
@@ -353,8 +358,7 @@ class AddressService:
         return self._reconciler.cluster_view.rivals(*held.point).served
 
     def _has_one_owner(self, point: Point) -> bool:
-        system = self._host.systems.get(point[0])
-        return system is not None and TOPOLOGIES[system.type].single_owner
+        return point[0] in self._view.current.single_owner
 
 
 class _WantedPoints(NamedTuple):

@@ -1,30 +1,89 @@
-"""Warns when this host answers for a VIP regardless of which node owns it."""
+"""Warns when this host answers for a VIP regardless of which node owns it.
+
+flip adds `192.0.2.10/32`, but the host's network configuration may have added `192.0.2.10/24`. The
+kernel treats these as two addresses, so the host keeps answering for the VIP.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
-from ipaddress import ip_address
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.managed import ManagedAddresses, default_label, placed
-from flip.allocation.topology import TOPOLOGIES
+from flip.addresses.view import ConfiguredVip, ViewHolder, data_of
+from flip.advice import command
 from flip.config import System
 from flip.errors import HookFailed
+from flip.kernel.addressing.scope import answers_for_other_interfaces
+from flip.kernel.addressing.sources import CUTOVER_LABEL
 from flip.kernel.blocking import listed
 from flip.kernel.capabilities import marks
-from flip.kernel.interface import Address, Assigned, Kernel, Link, is_copy
-from flip.kernel.unmanaged import complaint, is_strange
+from flip.kernel.interface import Address, Assigned, Kernel, Link, is_copy, is_macvlan
+from flip.log import few
 from flip.timers import Timers
 
 CHECK_DELAY = 1.0  # seconds before a new address is checked; by then flip has recorded its own
+CUTOVER_INTERFACE = "flip-cutover"  # has a copy of each VIP while `flip cutover` runs
+LISTED = 3  # addresses named in a message; the rest are counted
 
 
-ConfiguredVip = tuple[
-    System, str, str
-]  # a configured address: its system, data point and member string
+def is_unmanaged(address: Address, assigned: Assigned, interface: str, label: str | None) -> bool:
+    """Return whether a present address is not flip's, and this host answers neighbours for it.
+
+    :param interface: the interface on which flip would add the address, with this `label`.
+    """
+    if assigned.marked or (assigned.label is not None and assigned.label == label):
+        return False
+    if address.interface == CUTOVER_INTERFACE or is_macvlan(address.interface):
+        return False  # flip deletes these interfaces with all their addresses
+    if (address.interface, assigned.label) == ("lo", CUTOVER_LABEL):
+        return False
+    if address.interface == interface:
+        return True
+    if address.version == 6:
+        return address.interface != "lo"  # IPv6 only answers on the address's own interface
+    return answers_for_other_interfaces(interface)
+
+
+def unmanaged_warning(
+    addresses: Sequence[Address],
+    *,
+    identical: Container[Address] = (),
+    daemon: str | None = None,
+) -> str:
+    """Return the warning about unmanaged addresses: what flip does with them, and the remedy.
+
+    :param identical: those of them that are exactly as flip would add them.
+    :param daemon: a program on this host that probably serves them, such as keepalived.
+    """
+    adopted = [one for one in addresses if one in identical]
+    others = [one for one in addresses if one not in identical]
+    parts = []
+    if adopted:
+        parts.append(
+            f"{few(adopted, LISTED)}: not added by flip. If this node acquires it, flip adopts it"
+            " and removes it at the next handover; until then, this host answers for it even when"
+            " another node owns it."
+        )
+    if others:
+        parts.append(
+            f"{few(others, LISTED)}: not added by flip and left in place, so this host answers for"
+            " it even when another node owns it."
+        )
+    if daemon is not None:
+        parts.append(
+            f"{daemon} runs here and probably serves it: do not delete it, and do not start flip"
+            f" yourself. Switch with: flip cutover --from {daemon}"
+        )
+    else:
+        interface, ip, prefix = addresses[0]
+        parts.append(
+            "Unless another daemon serves it, delete it from the host's network configuration, then"
+            f" run: {command('ip', 'addr', 'del', f'{ip}/{prefix}', 'dev', interface)}"
+        )
+    return " ".join(parts)
 
 
 class AddressLocation(NamedTuple):
@@ -37,7 +96,6 @@ class AddressLocation(NamedTuple):
 class UnmanagedAddressCheck:
     """A `flip.kernel.interface.AddressObserver` that reports VIPs which flip did not add.
 
-    :param systems: the systems that use this provider, by name.
     :param alarm: called with a warning about unmanaged addresses, or None when there are none.
     :ivar points: the systems and data points to which those addresses belong.
     :ivar served_by_cohost: returns whether another node on this host serves a data point. Old
@@ -48,9 +106,10 @@ class UnmanagedAddressCheck:
         self,
         clock: IReactorTime,
         kernel: Kernel,
-        systems: Mapping[str, System],
         managed: ManagedAddresses,
         alarm: Callable[[str | None], None],
+        *,
+        view: ViewHolder,
     ) -> None:
         self.points: frozenset[tuple[str, str]] = frozenset()
         self.served_by_cohost: Callable[[str, str], bool] = lambda system, datum: False
@@ -59,16 +118,11 @@ class UnmanagedAddressCheck:
         self._alarm = alarm
         self._suspected: set[Address] = set()
         self._timers = Timers(clock)
-        self.switch(systems)
-
-    def switch(self, systems: Mapping[str, System]) -> None:
-        """Apply a new configuration; the caller must call `evaluate` afterwards."""
-        self._data = listings(systems.values())
-        self._kernel.expect_vips(self._data.keys())
-        self._suspected = {one for one in self._suspected if one.ip in self._data}
+        self._view = view
 
     def evaluate(self) -> None:
-        """Schedule a check of all addresses that are present."""
+        """Schedule a check of all addresses that are present; call whenever the view changes."""
+        self._suspected = {one for one in self._suspected if one.ip in self._view.detected.vips}
         for address, assigned in self._kernel.addresses().items():
             self.appeared(address, assigned)
 
@@ -78,7 +132,7 @@ class UnmanagedAddressCheck:
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
         """Schedule a check if a configured VIP appears without flip's mark."""
-        if address.ip in self._data and not assigned.marked:
+        if address.ip in self._view.detected.vips and not assigned.marked:
             self._suspected.add(address)
             self._timers.ensure(CHECK_DELAY, self._check)
 
@@ -91,45 +145,21 @@ class UnmanagedAddressCheck:
         """Ignore the link change; only addresses matter here."""
 
     def _check(self) -> None:
-        there = self._kernel.addresses()
-        self._suspected &= there.keys()
+        present, listings = self._kernel.addresses(), self._view.detected.listings
+        self._suspected = {one for one in self._suspected if one in present and one.ip in listings}
         unmanaged = {
             address: named
             for address in sorted(self._suspected)
             if self._managed.owner(address) is None
-            and (named := _answers_for(address, self._data[address.ip], self._kernel.links()))
-            and _is_unmanaged(address, there[address], place_of(named))
+            and (named := _answers_for(address, listings[address.ip], self._kernel.links()))
+            and _is_unmanaged(address, present[address], place_of(named))
             and not (
                 is_identical(address, named) and self.served_by_cohost(named[0].name, named[1])
             )
         }
         self.points = frozenset((system.name, datum) for system, datum, _ in unmanaged.values())
         identical = {one for one, named in unmanaged.items() if is_identical(one, named)}
-        self._alarm(complaint([*unmanaged], identical=identical) if unmanaged else None)
-
-
-def data_of(system: System) -> Iterator[tuple[str, ConfiguredVip]]:
-    """Yield the IPs of a single-owner system, with minimal parsing: there may be a million."""
-    if not TOPOLOGIES[system.type].single_owner:
-        return
-    for datum in system.data:
-        special = system.special.get(datum)
-        for member in (datum,) if special is None else special.members:
-            ip = member.partition("/")[0]
-            with suppress(ValueError):  # a hook's data point need not be an address
-                yield str(ip_address(ip)) if ":" in ip else ip, (system, datum, member)
-
-
-def listings(
-    systems: Iterable[System], wanted: Callable[[str], object] = bool
-) -> dict[str, list[ConfiguredVip]]:
-    """Return where each `wanted` IP is configured; a link-local one may be on several links."""
-    found: dict[str, list[ConfiguredVip]] = {}
-    for system in systems:
-        for ip, named in data_of(system):
-            if wanted(ip):
-                found.setdefault(ip, []).append(named)
-    return found
+        self._alarm(unmanaged_warning([*unmanaged], identical=identical) if unmanaged else None)
 
 
 def listed_as(
@@ -181,7 +211,9 @@ def _has_label(address: Address, named: ConfiguredVip) -> bool:
 
 
 def _is_unmanaged(address: Address, assigned: Assigned, place: AddressLocation | None) -> bool:
-    return place is not None and is_strange(address, assigned, place.address.interface, place.label)
+    return place is not None and is_unmanaged(
+        address, assigned, place.address.interface, place.label
+    )
 
 
 def unmanaged_here(system: System) -> list[Address]:

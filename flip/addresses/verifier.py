@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from ipaddress import ip_address
 
 from twisted.internet.defer import Deferred, DeferredList
 
 from flip.addresses.managed import assignment
 from flip.addresses.resolution import UNHEARD, is_on_link, source_for
-from flip.addresses.unmanaged import data_of
-from flip.allocation.topology import TOPOLOGIES
-from flip.config import Config, System
+from flip.addresses.view import ViewHolder, is_probed
 from flip.errors import HookFailed
 from flip.kernel.interface import Address, Kernel, Link, can_probe
 from flip.log import Logger
@@ -20,37 +18,9 @@ from flip.wire.messages import ProbeReport, ProbeRequest
 _log = Logger()
 
 
-def is_probed(system: System | None) -> bool:
-    """Return whether peers verify a system's VIPs."""
-    if system is None or system.addressing is None:
-        return False
-    return system.addressing.peer_probes and TOPOLOGIES[system.type].single_owner
-
-
-class OwnAddresses:
-    """The addresses of this host that are not VIPs, and so never move to a different host."""
-
-    def __init__(self, kernel: Kernel, config: Config) -> None:
-        self._kernel = kernel
-        self._vips = {ip for system in config.systems.values() for ip, _ in data_of(system)}
-
-    def on(self, interface: str) -> list[Address]:
-        """Return those that answer on an interface."""
-        return [
-            address
-            for address, assigned in self._kernel.addresses().items()
-            if not assigned.marked
-            and assigned.serving
-            and address.interface == interface
-            and address.ip not in self._vips
-            and not address.ip.startswith("127.")  # the anchor of a shared lease
-        ]
-
-
 class Verifier:
     """Handles a `ProbeRequest`, on the interface where this node would put the VIPs itself.
 
-    :param systems: the systems that use this provider, by name.
     :param configured: returns a data point's members, and its config with an interface.
     :param send: sends a message to a peer.
     """
@@ -58,15 +28,13 @@ class Verifier:
     def __init__(
         self,
         kernel: Kernel,
-        systems: Mapping[str, System],
+        view: ViewHolder,
         configured: Callable[[str, str], tuple[tuple[str, ...], str]],
-        own: OwnAddresses,
         send: Callable[[str, ProbeReport], None],
     ) -> None:
         self._kernel = kernel
-        self._systems = systems
+        self._view = view
         self._configured = configured
-        self._own = own
         self._send = send
 
     def requested(self, owner: str, request: ProbeRequest) -> None:
@@ -74,6 +42,18 @@ class Verifier:
         Deferred.fromCoroutine(self._probe(owner, request)).addErrback(
             lambda failure: _log.failure("unexpected error while verifying a VIP", failure)
         )
+
+    def own_addresses(self, interface: str) -> list[Address]:
+        """Return an interface's addresses that answer and are not VIPs, and so never move."""
+        return [
+            address
+            for address, assigned in self._kernel.addresses().items()
+            if not assigned.marked
+            and assigned.serving
+            and address.interface == interface
+            and address.ip not in self._view.current.cluster_vips
+            and not address.ip.startswith("127.")  # the anchor of a shared lease
+        ]
 
     async def _probe(self, owner: str, request: ProbeRequest) -> None:
         interface = self._interface(request)
@@ -103,13 +83,13 @@ class Verifier:
         """
         hears = (
             ":" not in ip
-            or is_on_link(ip, self._own.on(link.name))
+            or is_on_link(ip, self.own_addresses(link.name))
             or self._kernel.outgoing(ip) == link.number
         )
         return b"" if hears else UNHEARD
 
     def _interface(self, request: ProbeRequest) -> str:
-        system = self._systems.get(request.system)
+        system = self._view.current.systems.get(request.system)
         if system is None or not is_probed(system) or request.place >= len(system.data):
             return ""
         try:
@@ -124,7 +104,7 @@ class Verifier:
         packed = (*request.vips, request.control) if request.control else request.vips
         if any(len(one) not in (4, 16) for one in packed):
             return None
-        ips, own = [str(ip_address(one)) for one in packed], self._own.on(interface)
+        ips, own = [str(ip_address(one)) for one in packed], self.own_addresses(interface)
         source = source_for(ips[: len(request.vips)], own)
         # A control of the same IP version is asked for in exactly the same way.
         same = len(packed[0])

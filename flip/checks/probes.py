@@ -86,7 +86,7 @@ class Probes:
 
     def links(self) -> LinkSource:
         """Return a new source of link states."""
-        from flip.kernel.link_watch import LinkWatch
+        from flip.kernel.addressing.watch import LinkWatch
 
         return LinkWatch(self._reactor)
 

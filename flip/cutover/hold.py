@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterable
 from contextlib import ExitStack
 from typing import NamedTuple
 
+from flip.addresses.unmanaged import CUTOVER_INTERFACE
 from flip.cutover.firewall import bypass
 from flip.cutover.responder import NeighbourResponder
 from flip.cutover.routes import add_copies, remove_copies
@@ -39,7 +40,6 @@ from flip.kernel.netlink.rtnetlink import (
     set_up,
 )
 from flip.kernel.sockets import HostSockets
-from flip.kernel.unmanaged import CUTOVER_INTERFACE
 
 SET_INTERFACE, TUN = 0x400454CA, 0x0001  # TUNSETIFF, IFF_TUN
 OTHER_NAMESPACE = 37  # IFLA_LINK_NETNSID
@@ -76,7 +76,7 @@ def hold(addresses: Collection[Address], cleanup: ExitStack) -> Hold | None:
     links = {table.links[address.interface] for address in addresses}
     below = {link.name: by_number[parents.get(link.number, link.number)] for link in links}
     for number in {table.links[one.interface].number for one in addresses if one.prefix < 32}:
-        kernel.carry_out([promote_secondaries(number)])  # the host's address may be a secondary
+        kernel.execute([promote_secondaries(number)])  # the host's address may be a secondary
     for link in set(below.values()):
         _keep_ipv4(kernel, table, link, addresses, cleanup)
     cleanup.callback(remove_copies, kernel)
@@ -140,13 +140,13 @@ def _keep_ipv4(
     placeholder = Address(link.name, PLACEHOLDER, 32)
     here = {one for one in table.addresses if one.interface == link.name and one.version == 4}
     if all(one.ip.startswith("127.") for one in here.difference(leaving)):
-        cleanup.callback(kernel.carry_out, [delete_address(placeholder, link.number)])
+        cleanup.callback(kernel.execute, [delete_address(placeholder, link.number)])
         request = new_address(placeholder, link.number, None, None, HOST, marked=False)
         _change(kernel, request, f"add {placeholder}")
 
 
 def _change(kernel: BlockingRequests, request: Request, action: str) -> None:
-    (result,) = kernel.carry_out([request])
+    (result,) = kernel.execute([request])
     if result.errno:
         raise CutoverFailed(f"Cannot {action}: {result}.")
 

@@ -99,9 +99,9 @@ def keep_masqueraded(ips: Collection[str], attend: Callable[[], None], seconds: 
             pace()
             for one in _current(kernel, packed, key):
                 if one.kind not in rehearsed:
-                    rehearsed[one.kind] = kernel.carry_out(one.rehearsal)[0]
+                    rehearsed[one.kind] = kernel.execute(one.rehearsal)[0]
                 if not rehearsed[one.kind].errno:
-                    _, added = kernel.carry_out(one.requests)
+                    _, added = kernel.execute(one.requests)
                     if added.errno != errno.EEXIST:  # a packet may have been faster
                         _check(added)
     for result in rehearsed.values():

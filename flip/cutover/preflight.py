@@ -8,14 +8,14 @@ import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 
-from flip.addresses.unmanaged import listings
+from flip.addresses.unmanaged import CUTOVER_INTERFACE
+from flip.addresses.view import listings
 from flip.allocation.plan import plan
 from flip.config import Config
 from flip.errors import CutoverFailed
 from flip.guard.interface import Point
 from flip.kernel.blocking import listed
 from flip.kernel.interface import Address, Link, is_copy
-from flip.kernel.unmanaged import CUTOVER_INTERFACE
 from flip.log import few
 from flip.programs.hooks import Hook
 

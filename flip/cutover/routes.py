@@ -73,7 +73,7 @@ def add_copies(
         for header, found in _rules(kernel, DAEMONS)
     ]
     for request in requests:
-        (result,) = kernel.carry_out([request])
+        (result,) = kernel.execute([request])
         if result.errno not in (0, errno.EEXIST):
             raise AddressError(f"Cannot copy a route or rule: {result}.", result.errno)
 
@@ -83,7 +83,7 @@ def remove_copies(kernel: BlockingRequests) -> None:
     requests = [Request(DELETE_RULE, ACK, _payload(*rule)) for rule in _rules(kernel, (COPY,))]
     requests += [Request(DELETE_ROUTE, ACK, _payload(*route)) for route in _routes(kernel, COPY)]
     for request in requests:
-        kernel.carry_out([request])  # it fails if the entry has just vanished with its interface
+        kernel.execute([request])  # it fails if the entry has just vanished with its interface
 
 
 def _copy(header: tuple[int, ...], found: dict[int, bytes], parents: Mapping[int, int]) -> bytes:

@@ -72,7 +72,7 @@ class LoopbackCopy:
         if copy and copy in table.addresses and table.addresses[copy].label != CUTOVER_LABEL:
             self._copy = None  # the host's own, as on an LVS real server
         if self._copy is not None:
-            cleanup.callback(kernel.carry_out, [delete_address(self._copy, LOOPBACK)])
+            cleanup.callback(kernel.execute, [delete_address(self._copy, LOOPBACK)])
 
     def renew(self) -> None:
         """Add the copy, or extend its lifetime if that is due.
@@ -81,7 +81,7 @@ class LoopbackCopy:
         """
         if self._copy is not None and time.monotonic() >= self._due:
             request = new_address(self._copy, LOOPBACK, LIFETIME, CUTOVER_LABEL, marked=False)
-            (result,) = self._kernel.carry_out([request])
+            (result,) = self._kernel.execute([request])
             if result.errno and not self._due:
                 raise CutoverFailed(f"Cannot add {self._copy}: {result}.")
             self._due = time.monotonic() + RENEWAL

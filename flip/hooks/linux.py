@@ -157,7 +157,7 @@ def _announce(address: Address, table: Table) -> bool:
         host = HostSockets()
         sock = host.packets()
         sock.settimeout(SENT_WITHIN)
-        sockets = FrameSockets(sock, host.headless)
+        sockets = FrameSockets(sock, host.cooked)
         try:
             for frame in frames:
                 sockets.send(*frame)

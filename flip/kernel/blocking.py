@@ -5,7 +5,6 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from types import TracebackType
 from typing import TypeVar
 
 from flip.errors import AddressError, MalformedMessage
@@ -64,12 +63,7 @@ class BlockingRequests:
     def __enter__(self) -> BlockingRequests:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *exception: object) -> None:
         self._sock.close()
 
     def listing(self, request: Request, read: Callable[[Message], T | None]) -> list[T]:
@@ -86,7 +80,7 @@ class BlockingRequests:
                 break
         return answer.entries
 
-    def carry_out(self, requests: Sequence[Request]) -> list[RequestResult]:
+    def execute(self, requests: Sequence[Request]) -> list[RequestResult]:
         """Execute requests in order, and return the result of each."""
         ended: dict[int, RequestResult] = {}
         batch = Batch({self._next(): at for at in range(len(requests))}, ended)
@@ -122,7 +116,7 @@ class BlockingRequests:
         if emptied([change], table) and not self._has_other(link, address.ip):
             saved = self.listing(routes_through(link.number), partial(read_route, link.number))
         planned = plan(change, table, answers_for_host)
-        results = self.carry_out([*planned.requests, *restoring(saved)])
+        results = self.execute([*planned.requests, *restoring(saved)])
         return planned.ended(results[: len(planned.requests)])
 
     def _has_other(self, link: LinkMessage, ip: str) -> bool:

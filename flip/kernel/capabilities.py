@@ -70,10 +70,10 @@ def no_interface(address: Address, here: Iterable[str]) -> AddressError:
     return AddressError(f"{address}: no such interface (available: {names}).", errno.ENODEV)
 
 
-def other_prefix(address: Address, there: Address) -> AddressError:
+def other_prefix(address: Address, existing: Address) -> AddressError:
     """Return the error for an IPv6 address that its interface has with a different prefix."""
     return AddressError(
-        f"{address}: conflicts with {there}; remove that address, or use its prefix length in"
+        f"{address}: conflicts with {existing}; remove that address, or use its prefix length in"
         " 'data'.",
         errno.EEXIST,
     )

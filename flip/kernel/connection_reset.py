@@ -88,7 +88,7 @@ class ConnectionResetter:
         requests = [
             one for address in stopping for one in self._stop_receiving_requests(address, batch)
         ]
-        await self._exchange.carry_out_all(requests)
+        await self._exchange.execute_all(requests)
 
     def _leaving(self, changes: Sequence[AddAddress | RemoveAddress]) -> list[Address]:
         """Return the addresses to reset: those present, whose connections no other one serves."""

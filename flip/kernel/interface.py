@@ -155,18 +155,18 @@ class Renewal(Sequence[AddAddress]):
     `Kernel.apply` accepts it like any sequence of changes. When it gets the same object again and
     nothing else has changed, it reuses the packed messages.
 
-    :ivar valid: the lifetime of all addresses. Like `by`, it overrides the value in `puts`, and may
-        change between renewals.
+    :ivar valid: the lifetime of all addresses. Like `by`, it overrides the value in
+        `additions`, and may change between renewals.
     :ivar packed: the kernel implementation's cache of packed messages, by lifetime.
     """
 
-    def __init__(self, puts: Iterable[AddAddress]) -> None:
-        self.puts = tuple(puts)
-        self.valid, self.by = self.puts[0].valid, self.puts[0].by
+    def __init__(self, additions: Iterable[AddAddress]) -> None:
+        self.additions = tuple(additions)
+        self.valid, self.by = self.additions[0].valid, self.additions[0].by
         self.packed: dict[int | None, object] = {}
 
     def __len__(self) -> int:
-        return len(self.puts)
+        return len(self.additions)
 
     @overload
     def __getitem__(self, at: int) -> AddAddress: ...
@@ -174,13 +174,13 @@ class Renewal(Sequence[AddAddress]):
     def __getitem__(self, at: slice) -> list[AddAddress]: ...
     def __getitem__(self, at: int | slice) -> AddAddress | list[AddAddress]:
         if isinstance(at, slice):
-            return list(map(self._renewed, self.puts[at]))
-        return self._renewed(self.puts[at])
+            return list(map(self._renewed, self.additions[at]))
+        return self._renewed(self.additions[at])
 
-    def _renewed(self, put: AddAddress) -> AddAddress:
-        if put.valid == self.valid and put.by == self.by:
-            return put
-        return put._replace(valid=self.valid, by=self.by)
+    def _renewed(self, addition: AddAddress) -> AddAddress:
+        if addition.valid == self.valid and addition.by == self.by:
+            return addition
+        return addition._replace(valid=self.valid, by=self.by)
 
 
 class Link(NamedTuple):
@@ -287,7 +287,7 @@ class Kernel(Protocol):
         """Return the interfaces by name, as a view that must not be stored."""
 
     def announce(
-        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
+        self, addresses: Iterable[Address], kind: AnnouncementKind | None = None
     ) -> Deferred[None]:
         """Announce addresses to all neighbours, once and immediately.
 

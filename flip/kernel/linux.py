@@ -18,7 +18,7 @@ from flip.kernel.addressing.scope import answers_for_host, is_promoting, sysctl
 from flip.kernel.addressing.table import Table
 from flip.kernel.addressing.watch import ChangeNotifier, KernelWatch
 from flip.kernel.arp_ndp.announcement import Gateways, announcement
-from flip.kernel.arp_ndp.frames import ETHERNET, SIZES, reverse_request
+from flip.kernel.arp_ndp.frames import reverse_request
 from flip.kernel.arp_ndp.muting import Muting, close_prolonged
 from flip.kernel.arp_ndp.neighbours import cached_ips, cached_on
 from flip.kernel.arp_ndp.packets import Packets
@@ -40,6 +40,7 @@ from flip.kernel.interface import (
     Macvlan,
     RemoveAddress,
     Renewal,
+    can_probe,
     parent_of,
 )
 from flip.kernel.macvlan.deletion import MacvlanDeleter
@@ -49,7 +50,6 @@ from flip.kernel.readers import Reader, TimeSlicer
 from flip.kernel.sockets import HostSockets, Sockets, socket_error
 from flip.timers import Timers
 
-PROBED = SIZES[ETHERNET]  # hardware address length of links that can be probed
 PROBE_LIMIT = 0.2  # seconds; a neighbour on the same Ethernet answers within a few milliseconds
 
 
@@ -160,11 +160,11 @@ class LinuxKernel:
         return self._table.links
 
     def announce(
-        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
+        self, addresses: Iterable[Address], kind: AnnouncementKind | None = None
     ) -> Deferred[None]:
         """Announce addresses to all neighbours once."""
-        notices = AnnouncementKind if notice is None else (notice,)
-        frames = announcement(addresses, self._table.links, notices, self._gateways)
+        kinds = AnnouncementKind if kind is None else (kind,)
+        frames = announcement(addresses, self._table.links, kinds, self._gateways)
         return Deferred.fromCoroutine(self._packets.send(frames))
 
     def refresh(self, macvlan: Macvlan) -> Deferred[None]:
@@ -188,7 +188,7 @@ class LinuxKernel:
         self, address: Address, source: str | None, *, replies: bool = False
     ) -> str | None:
         link = self._table.links.get(address.interface)
-        if link is None or not link.up or not link.announces or len(link.mac) != PROBED:
+        if link is None or not (link.up and can_probe(link)):
             return None
         frame = question(address, link.mac, source)
         answered = self._probes.wait(address, replies=replies)
@@ -307,7 +307,7 @@ class LinuxKernel:
 
     def _open_packets(self) -> None:
         try:
-            self._packets.open(self._sockets.packets(), self._sockets.headless)
+            self._packets.open(self._sockets.packets(), self._sockets.cooked)
             arp = ArpReader(self._reactor, self._sockets.arp(), self._probes)
             self._readers.append(arp)
         except OSError as error:

@@ -14,15 +14,19 @@ from flip.kernel.host_settings import obstacle
 from flip.kernel.interface import AddAddress, Address, InterfaceVips, Macvlan
 
 
-def obstacles(puts: Iterable[AddAddress], table: Table, ours: Container[str]) -> dict[Address, str]:
+def obstacles(
+    additions: Iterable[AddAddress], table: Table, ours: Container[str]
+) -> dict[Address, str]:
     """Return the reason for each address that would not work on an interface that exists.
 
     :param ours: the IPs that flip removes before it adds them with a different prefix length.
     """
     places: dict[tuple[str, Macvlan | None, int], list[Address]] = {}
-    for put in puts:
-        name = put.address.interface if put.macvlan is None else put.macvlan.parent
-        places.setdefault((name, put.macvlan, put.address.version), []).append(put.address)
+    for addition in additions:
+        name = addition.address.interface if addition.macvlan is None else addition.macvlan.parent
+        places.setdefault((name, addition.macvlan, addition.address.version), []).append(
+            addition.address
+        )
     found = {}
     for (name, macvlan, _), addresses in places.items():
         common = _of_interface(table, InterfaceVips(name, macvlan, addresses))

@@ -67,7 +67,7 @@ class Sockets(Protocol):
     def packets(self) -> Sock:
         """Open a send-only packet socket for Ethernet frames."""
 
-    def headless(self) -> Sock:
+    def cooked(self) -> Sock:
         """Open a send-only packet socket for which the kernel builds the link-layer header."""
 
     def arp(self) -> Sock:
@@ -114,7 +114,7 @@ class HostSockets:
     def packets(self) -> socket.socket:
         return self._sending(socket.SOCK_RAW)
 
-    def headless(self) -> socket.socket:
+    def cooked(self) -> socket.socket:
         return self._sending(socket.SOCK_DGRAM)
 
     def _sending(self, kind: int) -> socket.socket:
@@ -148,7 +148,7 @@ class FrameSockets:
     def __init__(self, sock: Sock, opened: Callable[[], Sock]) -> None:
         self._sock = sock
         self._opened = opened
-        self._headless: Sock | None = None
+        self._cooked: Sock | None = None
 
     def send(self, interface: str, frame: bytes) -> None:
         """Send one frame.
@@ -158,16 +158,16 @@ class FrameSockets:
         if isinstance(frame, frames.CookedFrame):
             from flip.kernel import cooked_socket
 
-            self._headless = self._headless or self._opened()
-            cooked_socket.send(self._headless.fileno(), interface, *frame.parts)
+            self._cooked = self._cooked or self._opened()
+            cooked_socket.send(self._cooked.fileno(), interface, *frame.parts)
         else:
             self._sock.sendto(frame, (interface, 0))
 
     def close(self) -> None:
         """Close the sockets."""
         self._sock.close()
-        if self._headless is not None:
-            self._headless.close()
+        if self._cooked is not None:
+            self._cooked.close()
 
 
 def socket_error(failure: str, error: OSError) -> AddressError:

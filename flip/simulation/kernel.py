@@ -239,9 +239,9 @@ class SimulatedKernel(StackClient):
         return super().start()
 
     def announce(
-        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
+        self, addresses: Iterable[Address], kind: AnnouncementKind | None = None
     ) -> Deferred[None]:
-        if notice not in (None, AnnouncementKind.REQUEST):
+        if kind not in (None, AnnouncementKind.REQUEST):
             return succeed(None)  # simulated neighbours act only on the first kind
         for address in addresses:
             link = self._stack.links.get(address.interface)

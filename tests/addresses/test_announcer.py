@@ -48,7 +48,9 @@ class AnnouncerTests(SynchronousTestCase):
         self.announcer.begin([on("10.0.0.1")], (0.0, 1.0, 5.0))
         self.clock.pump([0.5] * 20)
         assert_that(self.times(), equal_to([0.0, 1.0, 5.0]))
-        assert_that(self.kernel.notices, equal_to([None, *AnnouncementKind, *AnnouncementKind]))
+        assert_that(
+            self.kernel.announced_kinds, equal_to([None, *AnnouncementKind, *AnnouncementKind])
+        )
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_changed_schedule_counts_from_the_acquisition(self) -> None:
@@ -79,25 +81,27 @@ class AnnouncerTests(SynchronousTestCase):
         for at in range(0, len(many), LARGE):
             self.announcer.begin(many[at : at + LARGE], (0.0,))
             self.clock.advance(0.6 * NEXT_BATCH)
-        assert_that(self.kernel.notices, equal_to([AnnouncementKind.REQUEST] * len(many)))
+        assert_that(self.kernel.announced_kinds, equal_to([AnnouncementKind.REQUEST] * len(many)))
         self.clock.advance(NEXT_BATCH)
         expected = [notice for notice in AnnouncementKind for _ in many]
-        assert_that(self.kernel.notices == expected)
+        assert_that(self.kernel.announced_kinds == expected)
 
     def test_repeats_of_many_addresses_are_shuffled_and_rate_limited(self) -> None:
         """The first round is sent at once; later ones are slow enough for a strict switch."""
         many = self.keep(400)
         self.announcer.begin(many, (0.0, 1.0, 5.0, 30.0))
         self.clock.advance(NEXT_BATCH)
-        assert_that([*dict.fromkeys(self.kernel.notices)], equal_to([*AnnouncementKind]))
+        assert_that([*dict.fromkeys(self.kernel.announced_kinds)], equal_to([*AnnouncementKind]))
         assert_that({some for _, some in self.kernel.announced}, equal_to({tuple(many)}))
         del self.kernel.announced[1:]
         heard: set[Address] = set()
         orders: list[list[Address]] = [[], []]
         for second in range(60):
-            before = len(self.kernel.notices)
+            before = len(self.kernel.announced_kinds)
             self.clock.pump([0.1] * 10)
-            assert_that(len(self.kernel.notices) - before <= 50, f"too many in second {second}")
+            assert_that(
+                len(self.kernel.announced_kinds) - before <= 50, f"too many in second {second}"
+            )
             if second == 10:
                 for _, some in self.kernel.announced[1:]:
                     heard.update(some)
@@ -129,9 +133,9 @@ class AnnouncerTests(SynchronousTestCase):
         self.announcer.begin(many, (1.0,))
         self.clock.advance(1)
         self.kept.clear()
-        before = len(self.kernel.notices)
+        before = len(self.kernel.announced_kinds)
         self.clock.pump([0.1] * 100)
-        assert_that(len(self.kernel.notices), equal_to(before))
+        assert_that(len(self.kernel.announced_kinds), equal_to(before))
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_new_series_replaces_the_old_one(self) -> None:

@@ -15,6 +15,7 @@ from hamcrest import (
 from flip.addresses.conflicts import ConflictDetector
 from flip.addresses.duplicates import DuplicateWatch
 from flip.addresses.managed import Assignment, ManagedAddresses, ManagedPoint
+from flip.addresses.view import ViewHolder
 from flip.kernel.arp_ndp.probe import RANGES, covering
 from tests.addresses.case import addresses
 from tests.addresses.test_conflicts import RosterCase
@@ -33,6 +34,7 @@ class DuplicateTests(RosterCase):
         self.kernel, self.managed = FakeKernel(self.clock), ManagedAddresses()
         self.alarms, self.reclaimed, self.notes = {}, [], []
         systems = {"ip": self.system}
+        view = ViewHolder(self.config, systems)
         self.conflicts = ConflictDetector(
             self.clock,
             self.kernel,
@@ -57,14 +59,14 @@ class DuplicateTests(RosterCase):
         self.watch = DuplicateWatch(
             self.clock,
             self.kernel,
-            self.config,
-            systems,
             self.managed,
+            view=view,
             detector=self.conflicts,
             gate=SimpleNamespace(heard=lambda interface, ip, claimed: None),
             probes=SimpleNamespace(sweep=lambda: None, expects=lambda ip: ip == IPS[1]),
             alarm=lambda code, message, subject: self.alarms.update({subject: message}),
         )
+        self.kernel.overhear(view.current.vips, self.watch.heard)
         self.conflicts.on_duplicates(self.watch.report)
         self.conflicts.ready = True
         self.roster.subscribe(self.conflicts.learn)

@@ -11,6 +11,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.gate import LISTED, AnnouncementGate
+from flip.addresses.view import ViewHolder
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Macvlan
 from tests.addresses.case import addresses
@@ -40,8 +41,8 @@ class Host(FakeKernel):
         self.vips = [on(ip, interface=macvlan.name if macvlan else "eth0") for ip in ips]
         self.apply([AddAddress(one, macvlan=macvlan) for one in self.vips])
         system = addresses(ips, **settings)
-        self.gate = AnnouncementGate(clock, self, Random(seed), lambda: self.quorum)
-        self.gate.switch(config(system), {"ip": system})
+        self.view = ViewHolder(config(system), {"ip": system})
+        self.gate = AnnouncementGate(clock, self, Random(seed), lambda: self.quorum, self.view)
         self.gate.evaluate()
 
     def answers(self, ip):
@@ -61,7 +62,7 @@ class Host(FakeKernel):
         )
         return result
 
-    def announce(self, addresses, notice=None):
+    def announce(self, addresses, kind=None):
         self.sent += [(self.clock.seconds(), address.ip) for address in addresses]
         return succeed(None)
 
@@ -145,9 +146,7 @@ class RestartTests(GateCase):
         host.gate.stop()
         before, ended = host.prolonged[left.descriptor], []
         host.end_muting = lambda descriptor: ended.append((host.muted, host.muted_requests))
-        host.gate = AnnouncementGate(self.clock, host, Random(0), lambda: host.quorum)
-        system = addresses([one.ip for one in host.vips])
-        host.gate.switch(config(system), {"ip": system})
+        host.gate = AnnouncementGate(self.clock, host, Random(0), lambda: host.quorum, host.view)
         host.gate.resume(left)
         assert_that(ended, has_length(1))
         return left, before, ended[0]

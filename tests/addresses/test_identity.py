@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.addresses.gate import AnnouncementGate
 from flip.addresses.managed import ManagedAddresses
 from flip.addresses.unmanaged import UnmanagedAddressCheck
+from flip.addresses.view import ViewHolder
 from flip.cutover import preflight
 from flip.kernel.interface import Assigned, is_copy
 from tests.addresses.case import ProviderCase, addresses
@@ -80,9 +81,9 @@ class ObserverTests(SynchronousTestCase):
             self.kernel.add(address)
 
     def unmanaged(self, *systems, cohost=False):
-        by_name = {one.name: one for one in systems}
+        view = ViewHolder(config(self.one), {one.name: one for one in systems})
         check = UnmanagedAddressCheck(
-            self.clock, self.kernel, by_name, ManagedAddresses(), lambda text: None
+            self.clock, self.kernel, ManagedAddresses(), lambda text: None, view=view
         )
         check.served_by_cohost = lambda system, datum: cohost
         check.evaluate()
@@ -98,9 +99,9 @@ class ObserverTests(SynchronousTestCase):
         assert_that(self.unmanaged(self.one, cohost=True), empty())
 
     def muted(self, *systems, contested=("eth0", "eth1"), left=None):
-        gate = AnnouncementGate(self.clock, self.kernel, Random(0), lambda: False)
+        view = ViewHolder(config(self.one), {one.name: one for one in systems})
+        gate = AnnouncementGate(self.clock, self.kernel, Random(0), lambda: False, view)
         self.addCleanup(gate.stop)
-        gate.switch(config(self.one), {one.name: one for one in systems})
         gate.evaluate()
         if left is not None:
             gate.resume(left)

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 
-from flip.addresses.guard import KernelGuard
+from flip.addresses.host import KernelGuard
 from flip.addresses.lifetimes import Lifetimes
 from flip.config.kernel_expiry import LATENESS
 from flip.errors import AddressError, HookFailed

@@ -8,6 +8,7 @@ from flip.addresses.links import LinkMonitor
 from flip.addresses.maintainer import AddressMaintainer
 from flip.addresses.repair import Repair
 from flip.addresses.service import AddressService
+from flip.addresses.unmanaged import UnmanagedAddressCheck
 from tests.addresses.case import ProviderCase, addresses
 from tests.addresses.test_service import AddressesCase
 from tests.configuration import config
@@ -85,6 +86,14 @@ class PartTests(ProviderCase):
         assert_that([one.point for one in restored], equal_to([("ip", ONE)]))
         assert_that(vanished, equal_to([("ip", ONE)]))
 
+    def test_unmanaged_address_is_reported_once_it_is_configured(self):
+        self.kernel.add(on(ONE, 24))
+        check = UnmanagedAddressCheck(self.clock, self.kernel, {}, self.managed, ignore)
+        check.switch({"ip": addresses()})
+        check.evaluate()
+        self.pass_time(2)
+        assert_that(check.points, equal_to({("ip", ONE)}))
+
     def test_duplicate_raises_an_alarm(self):
         alarms, systems, settings = [], {"ip": addresses()}, config(addresses())
         watch = DuplicateWatch(
@@ -112,6 +121,7 @@ class PartTests(ProviderCase):
             duplicated=watch.report,
         )
         conflicts.ready = True
+        watch.switch(settings, systems)
         self.run_call("alive", ONE)
         self.kernel.neighbours[ONE] = MAC
         watch.sweep_soon()

@@ -168,6 +168,10 @@ class LifecycleTests(AddressesCase):
         (mine,) = self.claims()
         assert_that([self.claims(), self.kernel.ips()], equal_to([{mine: "HELD"}, [mine]]))
 
+    def test_kernel_learns_the_vips(self) -> None:
+        self.build()
+        assert_that(self.kernel.expected_vips, equal_to({ONE, TWO, THREE}))
+
     def test_failover_adds_all_addresses_in_one_batch(self) -> None:
         self.build()
         self.others.publish("flip1", {"ip": dict.fromkeys((ONE, TWO, THREE), Phase.HELD)})

@@ -9,12 +9,14 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses import unmanaged
+from flip.addresses import unmanaged as rules
 from flip.addresses.managed import Assignment, ManagedAddresses, ManagedPoint
 from flip.addresses.unmanaged import UnmanagedAddressCheck, unmanaged_here
-from flip.kernel import unmanaged as rules
+from flip.addresses.view import ViewHolder
 from flip.kernel.addressing.table import Table
 from flip.kernel.interface import Address, Assigned, RemoveAddress
 from tests.addresses.case import SUCCESS, ProviderCase, addresses
+from tests.configuration import config
 from tests.kernel.fake import FakeKernel, on
 from tests.matchers import all_of
 
@@ -30,16 +32,25 @@ class UnmanagedAddressTests(SynchronousTestCase):
         self.kernel = FakeKernel(self.clock)
         self.managed = ManagedAddresses()
         self.problems: list[str | None] = []
-        self.answers_elsewhere = True
-        self.patch(rules, "answers_elsewhere", lambda interface: self.answers_elsewhere)
+        self.answers_for_other_interfaces = True
+        self.patch(
+            rules,
+            "answers_for_other_interfaces",
+            lambda interface: self.answers_for_other_interfaces,
+        )
         self.build()
 
     def build(self, **settings: object) -> None:
         system = addresses(DATA, **settings)
+        view = ViewHolder(config(system), {"ip": system})
         self.check = UnmanagedAddressCheck(
-            self.clock, self.kernel, {"ip": system}, self.managed, self.problems.append
+            self.clock, self.kernel, self.managed, self.problems.append, view=view
         )
         self.kernel.observe(self.check)
+
+    def test_vips_are_indexed_by_ip(self) -> None:
+        vips = ViewHolder(config(addresses()), {"ip": addresses(DATA)}).current.vips
+        assert_that(vips, equal_to({"10.0.0.1", "10.0.0.2", "fd00::1"}))
 
     def alarm(self) -> str | None:
         """Wait for the check, and return the current alarm message."""
@@ -53,9 +64,6 @@ class UnmanagedAddressTests(SynchronousTestCase):
         assert_that(self.alarm(), all_of(contains_string("10.0.0.1/24 on eth0"), remedy))
         self.kernel.remove(on("10.0.0.1", 24))
         assert_that(self.alarm(), none())
-
-    def test_kernel_learns_the_vips(self) -> None:
-        assert_that(self.kernel.expected_vips, equal_to({"10.0.0.1", "10.0.0.2", "fd00::1"}))
 
     def test_alarm_says_that_an_identical_address_will_be_adopted(self) -> None:
         self.kernel.add(on("10.0.0.1"))
@@ -82,7 +90,7 @@ class UnmanagedAddressTests(SynchronousTestCase):
         self.kernel.add(on("fd00::1", interface="lo"))
         self.kernel.add(on("10.0.0.1", interface="lo"))
         assert_that(self.alarm(), contains_string("10.0.0.1/32 on lo:"))
-        self.answers_elsewhere = False
+        self.answers_for_other_interfaces = False
         self.check.evaluate()
         assert_that(self.alarm(), none())
 
@@ -104,7 +112,7 @@ class CheckTests(SynchronousTestCase):
         table = Table(lambda: 0.0, lambda what: None)
         table._names.update({1: "lo", 2: "eth0"})
         for address, assigned in places:
-            table.put(2 if address.interface == "eth0" else 1, *address[1:], assigned)
+            table.assign(2 if address.interface == "eth0" else 1, *address[1:], assigned)
         self.patch(unmanaged, "listed", lambda: table)
         system = addresses(DATA, config={"interface": "eth0", **config})
         return unmanaged_here(replace(system, provider=None) if hooks else system)

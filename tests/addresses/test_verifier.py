@@ -6,7 +6,8 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.resolution import RoundOutcome, outcome
-from flip.addresses.verifier import OwnAddresses, Verifier
+from flip.addresses.verifier import Verifier
+from flip.addresses.view import ViewHolder
 from flip.kernel.interface import Assigned
 from flip.kernel.netlink.rtnetlink import pack
 from flip.wire.messages import ProbeRequest
@@ -22,14 +23,12 @@ class VerifierTests(SynchronousTestCase):
         self.kernel, self.present = FakeKernel(Clock()), {}
         self.kernel.addresses = lambda: self.present
         self.system = addresses((VIP, SIX))
-        self.own = OwnAddresses(self.kernel, config(self.system))
 
     def verifier(self, send):
         return Verifier(
             self.kernel,
-            {"ip": self.system},
+            ViewHolder(config(self.system), {"ip": self.system}),
             lambda name, datum: ((datum,), '{"interface": "eth0"}'),
-            self.own,
             send,
         )
 
@@ -42,7 +41,7 @@ class VerifierTests(SynchronousTestCase):
             on("10.0.0.3", 24, "eth1"): Assigned(),
             on("10.0.0.2", 24): Assigned(),
         }
-        assert_that(self.own.on("eth0"), equal_to([on("10.0.0.2", 24)]))
+        assert_that(self.verifier(None).own_addresses("eth0"), equal_to([on("10.0.0.2", 24)]))
 
     def test_no_solicitation_is_sent_without_a_source_address(self):
         verifier = self.verifier(lambda peer, report: None)

@@ -61,7 +61,7 @@ class Conntrack:
         results = (read(Message(ct.NEW, 0, 0, memoryview(one))) for one in found)
         return [one for one in results if one is not None]
 
-    def carry_out(self, requests):
+    def execute(self, requests):
         return [RequestResult(self._apply(one)) for one in requests]
 
     def _apply(self, request):

@@ -39,7 +39,7 @@ class Kernel:
     def __init__(self, errno=0):
         self.errno, self.kinds = errno, []
 
-    def carry_out(self, requests):
+    def execute(self, requests):
         self.kinds += [one.kind for one in requests]
         return [RequestResult(self.errno)]
 

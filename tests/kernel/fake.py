@@ -104,7 +104,7 @@ class FakeKernel(StackClient):
 
     :ivar batches: the changes of each `apply` call.
     :ivar announced: the time and the addresses of each announcement's first kind of packet.
-    :ivar notices: the kind of each announcement, per address.
+    :ivar announced_kinds: the kind of each announcement, per address.
     :ivar probed: the probed addresses.
     :ivar refused: see `FaultyStack`.
     :ivar slow: seconds that a batch takes.
@@ -117,7 +117,7 @@ class FakeKernel(StackClient):
     def __init__(self, clock: Clock) -> None:
         self.batches: list[list[AddAddress | RemoveAddress]] = []
         self.announced: list[tuple[float, tuple[Address, ...]]] = []
-        self.notices: list[AnnouncementKind | None] = []
+        self.announced_kinds: list[AnnouncementKind | None] = []
         self.resolved: list[tuple[Address, str | None]] = []
         self.probed: list[Address] = []
         self.refreshed: list[Macvlan] = []
@@ -171,12 +171,12 @@ class FakeKernel(StackClient):
         return done
 
     def announce(
-        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
+        self, addresses: Iterable[Address], kind: AnnouncementKind | None = None
     ) -> Deferred[None]:
         addresses = tuple(addresses)
-        if notice in (None, AnnouncementKind.REQUEST):
+        if kind in (None, AnnouncementKind.REQUEST):
             self.announced.append((self._clock.seconds(), addresses))
-        self.notices += [notice] * len(addresses)
+        self.announced_kinds += [kind] * len(addresses)
         return succeed(None)
 
     def refresh(self, macvlan: Macvlan) -> Deferred[None]:
@@ -258,7 +258,7 @@ class FakeKernel(StackClient):
         return sorted(address.ip for address in self.stack.dump())
 
     def add(self, address: Address, assigned: Assigned | None = None) -> None:
-        """Add an address as another process would; `stack.assign` does so without a notice yet."""
+        """Add an address as another process would; `stack.assign` does so without a kind yet."""
         self.stack.assign(address, assigned or Assigned())
         self._notifications.advance(0)
 

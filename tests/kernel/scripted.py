@@ -136,8 +136,8 @@ class ScriptedKernel:
     def packets(self) -> FakeSocket:
         return self._open("packets")
 
-    def headless(self) -> FakeSocket:
-        return self._open("headless")
+    def cooked(self) -> FakeSocket:
+        return self._open("cooked")
 
     def arp(self) -> FakeSocket:
         return self._open("arp")
@@ -245,7 +245,7 @@ class ScriptedKernel:
             payload, data = data[16:length], data[length + -length % 4 :]
             self.requests.append((kind, flags, payload))
             messages = [list(one.queue) for one in self.opened.get("notifications", [])]
-            answers = self._carry_out(kind, flags, payload, sequence)
+            answers = self._execute(kind, flags, payload, sequence)
             self.working()
             if sequence == REPEATED:  # the notification socket's filter drops these
                 for one, queue in zip(self.opened["notifications"], messages, strict=True):
@@ -254,7 +254,7 @@ class ScriptedKernel:
                 for answer in self.answers(datagram):
                     sock.queue.append((answer, (0, 0)))
 
-    def _carry_out(self, kind: int, flags: int, payload: bytes, sequence: int) -> list[bytes]:
+    def _execute(self, kind: int, flags: int, payload: bytes, sequence: int) -> list[bytes]:
         if kind == GET_LINK and (asked := parse(payload[16:])).keys() & {3, 53}:
             name = asked.get(3, asked.get(53, b"")).rstrip(b"\0").decode()
             names = {link.name: n for n, link in self.links.items()} | self.alternative_names

@@ -169,7 +169,7 @@ class MacvlanTests(SynchronousTestCase):
         self.routes.add(next(routes_of(wide)))
         self.put(wide)
         self.requests.clear()
-        self.kernel._exchange.carry_out = lambda batch: self.record(*batch())
+        self.kernel._exchange.execute = lambda batch: self.record(*batch())
         self.elapse(20)
         link = self.kernel.links()[MACVLAN.name]
         assert_that(set(self.requests), equal_to({restore_route(wide, link, None)}))

@@ -355,11 +355,11 @@ def _rest(now: Situation) -> Situation:
         step = decide(now)
         if step is Step.REST:
             return now
-        now = _carry_out(step, now)
+        now = _execute(step, now)
     raise AssertionError(f"never converges: {now}")
 
 
-def _carry_out(step: Step, now: Situation) -> Situation:
+def _execute(step: Step, now: Situation) -> Situation:
     """Return the situation after a successful step."""
     if step is Step.CLAIM:
         return replace(now, phase=Phase.TAKING, started=False, begun=False)

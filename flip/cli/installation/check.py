@@ -183,9 +183,9 @@ def _vip_problems(config: Config) -> Iterator[ValidationIssue]:
 
 def _unmanaged_addresses(system: System) -> Iterator[ValidationIssue]:
     """Yield a warning for configured VIPs that are on this host but were not added by flip."""
-    from flip.addresses.unmanaged import data_of, is_identical, unmanaged_here
+    from flip.addresses.unmanaged import is_identical, unmanaged_here, unmanaged_warning
+    from flip.addresses.view import data_of
     from flip.cutover.daemons import PROGRAMS, runs_here
-    from flip.kernel.unmanaged import complaint
 
     try:
         unmanaged = unmanaged_here(system)
@@ -195,7 +195,7 @@ def _unmanaged_addresses(system: System) -> Iterator[ValidationIssue]:
         named = dict(data_of(system))
         identical = {one for one in unmanaged if is_identical(one, named[one.ip])}
         daemon = next(filter(runs_here, PROGRAMS), None)
-        message = complaint(unmanaged, identical=identical, daemon=daemon)
+        message = unmanaged_warning(unmanaged, identical=identical, daemon=daemon)
         yield ValidationIssue(("cluster", "system", system.name, "data"), message)
 
 

@@ -12,7 +12,6 @@ from functools import partial
 from twisted.internet.defer import Deferred
 
 from flip.errors import AddressError
-from flip.kernel.addressing.bulk import FEWEST, Bulk, alike, bulk
 from flip.kernel.addressing.device_routes import (
     SavedRoute,
     emptied,
@@ -21,7 +20,7 @@ from flip.kernel.addressing.device_routes import (
     routes_through,
 )
 from flip.kernel.addressing.plans import Plan, planner
-from flip.kernel.addressing.renewing import SEND_WITHIN, BulkRenewer
+from flip.kernel.addressing.renewing import FEWEST, SEND_WITHIN, Bulk, BulkRenewer, alike, bulk
 from flip.kernel.addressing.table import Table
 from flip.kernel.addressing.watch import KernelWatch
 from flip.kernel.capabilities import refusal, too_late
@@ -132,7 +131,7 @@ class Changes:
         while requests:
             some, requests = requests[: self._exchange.batch], requests[self._exchange.batch :]
             with suppress(AddressError):  # netlink is down
-                await self._exchange.carry_out(partial(tuple, some))
+                await self._exchange.execute(partial(tuple, some))
 
     async def _next(self, changes: Sequence[AddAddress | RemoveAddress], at: int) -> _Results:
         """Apply the next batch of changes, starting at index `at`."""
@@ -199,7 +198,7 @@ class Changes:
                         (anchorings[made.number, made.anchor],) = made.anchoring
             return [*anchorings.values(), *requests]
 
-        outcomes = iter(await self._exchange.carry_out(build))
+        outcomes = iter(await self._exchange.execute(build))
         anchored = {anchor: next(outcomes) for anchor in anchorings}
         results: _Results = []
         for made in plans:
@@ -238,7 +237,7 @@ class Changes:
         until = None if change.valid is None else self._now() + change.valid
         label = change.label if change.address.version == 4 else None
         assigned = Assigned(until, label, marked=True)
-        self._watch.change(partial(table.put_all, plan.number, addresses, assigned, plan.anchor))
+        self._watch.change(partial(table.assign_all, plan.number, addresses, assigned, plan.anchor))
         if until is not None and change.by is not None and until > change.by + SEND_WITHIN:
             # This process stalled between computing the lifetime and sending the request.
             return [*map(too_late, addresses)]

@@ -1,4 +1,7 @@
-"""Fast path for periodic lifetime renewals: messages are packed once and reused while valid."""
+"""Fast paths for many addresses: bulk changes, and renewals whose packed messages are reused.
+
+In a bulk change of IPv4 addresses, the first is planned, and its request is copied for the rest.
+"""
 
 from __future__ import annotations
 
@@ -6,21 +9,91 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from typing import NamedTuple
 
 from flip.errors import AddressError
-from flip.kernel.addressing.bulk import alike, bulk
 from flip.kernel.addressing.plans import Plan, planner
 from flip.kernel.addressing.scope import promotes
 from flip.kernel.addressing.table import Table
 from flip.kernel.addressing.watch import KernelWatch
-from flip.kernel.interface import Address, Renewal
+from flip.kernel.interface import AddAddress, Address, RemoveAddress, Renewal
 from flip.kernel.netlink.exchange import KernelRequests
-from flip.kernel.netlink.rtnetlink import DELETE_ADDRESS, repeated
+from flip.kernel.netlink.rtnetlink import (
+    ADDRESS_HEADER,
+    ATTRIBUTE,
+    DELETE_ADDRESS,
+    HEADER,
+    Request,
+    pack,
+    repeated,
+)
 from flip.kernel.readers import TimeSlicer
 
 SEND_WITHIN = 0.1  # seconds allowed between reading the clock and sending the request
 AT_ONCE = 100  # addresses packed between checks of the time slice
 LIFETIMES = 6  # lifetimes cached per renewal: the time left on grants varies by a second or so
+
+
+FEWEST = 8  # the smallest number of changes for which a bulk change pays off
+# Offsets of the local and the peer address in an IPv4 address message.
+OWN = HEADER.size + ADDRESS_HEADER.size + ATTRIBUTE.size
+PEER = OWN + 4 + ATTRIBUTE.size
+
+
+class Bulk(NamedTuple):
+    """The messages of a bulk change, which produce no ACKs and no notifications, only errors.
+
+    :ivar plan: the plan for the first address.
+    """
+
+    plan: Plan
+    addresses: list[Address]
+    messages: list[bytes]
+
+
+def alike(changes: Sequence[AddAddress | RemoveAddress]) -> int:
+    """Return how many leading changes differ only in their IPv4 address.
+
+    Only /32 addresses qualify, because changing an address with a shorter prefix can affect the
+    rest of its subnet.
+    """
+    interface, rest = changes[0].address.interface, changes[0][1:]
+    for count, change in enumerate(changes):
+        name, ip, prefix = change[0]
+        if prefix != 32 or name != interface or ":" in ip or change[1:] != rest:
+            return count
+    return len(changes)
+
+
+def bulk(
+    changes: Sequence[AddAddress | RemoveAddress],
+    table: Table,
+    planned: Callable[[AddAddress | RemoveAddress], Plan],
+) -> Bulk | None:
+    """Pack changes that are `alike`, or return None if any of them needs its own plan.
+
+    :raises AddressError: the first change cannot be planned.
+    """
+    addresses, first = [change[0] for change in changes], planned(changes[0])
+    if len(first.requests) != 1 or not table.treats_alike(first.number, addresses):
+        return None
+    if isinstance(first.change, RemoveAddress) and addresses[0] not in table.addresses:
+        return None  # the kernel would reject every deletion
+    if isinstance(first.change, AddAddress) and any(
+        table.order.is_misplaced(first.number, address.ip, first.scope) for address in addresses
+    ):
+        return None
+    messages = _copies(first.requests[0], [address[1] for address in addresses])
+    return Bulk(first, addresses, [*map(repeated, first.anchoring), *messages])
+
+
+def _copies(request: Request, ips: Sequence[str]) -> list[bytes]:
+    whole = repeated(request)
+    around = [whole[:OWN], whole[OWN + 4 :]]
+    # without an anchor, the peer is the address itself
+    if whole[OWN : OWN + 4] == whole[PEER : PEER + 4]:
+        around[1:] = whole[OWN + 4 : PEER], whole[PEER + 4 :]
+    return [pack(ip).join(around) for ip in ips]
 
 
 @dataclass(slots=True)
@@ -103,14 +176,18 @@ class BulkRenewer:
         packed, planned = _Packed(table.revision, table.losses), planner(table)
         for at in range(0, len(renewal), AT_ONCE):
             await self._pace.checkpoint()
-            puts = renewal[at : at + AT_ONCE]
-            names = {put.address.interface for put in puts if put.anchor or put.address.prefix < 32}
+            additions = renewal[at : at + AT_ONCE]
+            names = {
+                addition.address.interface
+                for addition in additions
+                if addition.anchor or addition.address.prefix < 32
+            }
             packed.promoting |= {one: promotes(one) for one in names - packed.promoting.keys()}
-            many = bulk(puts, table, planned) if alike(puts) == len(puts) else None
-            plans = [many.plan] if many else [planned(put) for put in puts]
+            many = bulk(additions, table, planned) if alike(additions) == len(additions) else None
+            plans = [many.plan] if many else [planned(addition) for addition in additions]
             if not all(map(self._only_renews, plans)):
                 return None
-            packed.addresses += [put.address for put in puts]
+            packed.addresses += [addition.address for addition in additions]
             if many and not many.plan.anchoring:
                 packed.messages += many.messages
             else:

@@ -53,7 +53,7 @@ def sysctl(version: int, interface: str, name: str) -> int | None:
         return None
 
 
-def answers_elsewhere(interface: str) -> bool:
+def answers_for_other_interfaces(interface: str) -> bool:
     """Return whether an interface answers ARP for addresses on other interfaces.
 
     LVS real servers disable this (arp_ignore 1), because they have the service address on `lo`.

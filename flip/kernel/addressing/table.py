@@ -175,7 +175,7 @@ class Table:
         label = message.label.partition(":")[2] or None  # the default label is the interface name
         if message.prefix == 32 and (message.anchor or self.anchor_index):
             self._record_anchor(message)
-        self.put(
+        self.assign(
             message.number,
             message.ip,
             message.prefix,
@@ -229,7 +229,7 @@ class Table:
         """Return whether all of these addresses are present."""
         return all(map(self._addresses.__contains__, addresses))
 
-    def put(self, number: int, ip: str, prefix: int, assigned: Assigned) -> None:
+    def assign(self, number: int, ip: str, prefix: int, assigned: Assigned) -> None:
         """Record an address by interface index; hold it back while that interface is unknown."""
         name = self._names.get(number)
         if name is None:
@@ -248,7 +248,7 @@ class Table:
         else:
             self._drop(Address(name, ip, prefix))
 
-    def put_all(
+    def assign_all(
         self, number: int, addresses: Iterable[Address], assigned: Assigned, anchor: str | None
     ) -> None:
         """Record added addresses with this anchor only; an existing address keeps its label."""
@@ -265,7 +265,7 @@ class Table:
             if address.interface == name:
                 self._set(address, how)
             else:
-                self.put(number, address.ip, address.prefix, how)
+                self.assign(number, address.ip, address.prefix, how)
 
     def remove_all(self, number: int, addresses: Iterable[Address]) -> None:
         """Record that flip has removed these addresses."""

@@ -76,7 +76,7 @@ class Gateways:
 def announcement(
     addresses: Iterable[Address],
     links: Mapping[str, Link],
-    notices: Iterable[AnnouncementKind],
+    kinds: Iterable[AnnouncementKind],
     known: Gateways,
 ) -> Iterator[Frame]:
     """Yield the announcement frames, kind by kind, for addresses on links with neighbours.
@@ -86,19 +86,19 @@ def announcement(
     places: dict[tuple[str, int], list[bytes]] = {}
     for address in addresses:
         places.setdefault((address.interface, address.version), []).append(pack(address.ip))
-    for notice in notices:
+    for kind in kinds:
         for (interface, version), packed in places.items():
             link = links.get(interface)
             if link is not None and link.up and link.announces:
                 gateways, routing = known.of(interface, version, link)
                 if (parent := parent_of(interface, links)) != interface:  # it has the routes
                     gateways = [*gateways, *known.of(parent, version, links[parent])[0]]
-                built = _frames(notice, version, packed, link, [*dict.fromkeys(gateways)], routing)
+                built = _frames(kind, version, packed, link, [*dict.fromkeys(gateways)], routing)
                 yield from zip(repeat(interface), built)
 
 
 def _frames(
-    notice: AnnouncementKind,
+    kind: AnnouncementKind,
     version: int,
     packed: Sequence[bytes],
     link: Link,
@@ -106,15 +106,15 @@ def _frames(
     routing: bool,
 ) -> Iterable[bytes]:
     mac, broadcast = link.mac, link.broadcast
-    if notice is AnnouncementKind.QUESTION:
+    if kind is AnnouncementKind.QUESTION:
         ask = frames.request_to if version == 4 else frames.solicitation_to
         return (ask(mac, own, gateway, broadcast) for own in packed for gateway in gateways)
     if version == 6:
-        if notice is AnnouncementKind.REPLY:
+        if kind is AnnouncementKind.REPLY:
             return ()
         return (frames.unsolicited_advertisement(mac, own, routing, broadcast) for own in packed)
     build = (
-        frames.gratuitous_request if notice is AnnouncementKind.REQUEST else frames.gratuitous_reply
+        frames.gratuitous_request if kind is AnnouncementKind.REQUEST else frames.gratuitous_reply
     )
     return frames.for_each(build(mac, packed[0], broadcast), mac, packed)
 

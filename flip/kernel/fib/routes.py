@@ -113,7 +113,7 @@ class LinuxRouting:
         names = {link.number: name for name, link in self._links.items()}
         installed = await self._list(GET_ROUTE, PROTOCOL, partial(_read_route, names))
         rules = await self._list(GET_RULE, 0, _read_rule)
-        probes = await self._exchange.carry_out_all([_probe(route) for route in routes])
+        probes = await self._exchange.execute_all([_probe(route) for route in routes])
         return RoutingState(
             [*installed, *(rule for rule, _ in rules if rule is not None)],
             {one for one, probe in zip(routes, probes, strict=True) if probe.errno == errno.EEXIST},
@@ -134,9 +134,7 @@ class LinuxRouting:
 
     async def _change(self, changes: Sequence[Reroute]) -> list[bool | AddressError]:
         try:
-            ended = await self._exchange.carry_out_all(
-                [self._request(change) for change in changes]
-            )
+            ended = await self._exchange.execute_all([self._request(change) for change in changes])
         except AddressError as error:  # netlink is unavailable
             return [error] * len(changes)
         return list(map(_result, changes, ended))

@@ -93,7 +93,7 @@ class DamageCheck:
                 elif subnet and subnet[0] not in routes:
                     unrouted.setdefault(subnet[0], one)
         if unrouted:  # a failure is retried after the next listing
-            await self._exchange.carry_out(lambda: [*self._restorations(link, unrouted.values())])
+            await self._exchange.execute(lambda: [*self._restorations(link, unrouted.values())])
         return missing
 
     def _restorations(self, link: Link, vips: Collection[Address]) -> Iterator[Request]:

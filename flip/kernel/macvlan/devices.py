@@ -87,17 +87,18 @@ class Macvlans:
         self, changes: Sequence[AddAddress | RemoveAddress]
     ) -> dict[str, AddressError]:
         """Create or repair the macvlans that changes need; return the errors by interface name."""
-        puts = {
+        additions = {
             one.address: one.macvlan
             for one in changes
             if isinstance(one, AddAddress) and one.macvlan is not None
         }
-        if not puts:
+        if not additions:
             return {}
-        extended = {puts[address] for address in puts.keys() - self._added}
-        self._added.update(puts)
-        errors, with_ipv6 = {}, {puts[address] for address in puts if address.version == 6}
-        macvlans = dict.fromkeys(puts.values())
+        extended = {additions[address] for address in additions.keys() - self._added}
+        self._added.update(additions)
+        errors = {}
+        with_ipv6 = {additions[address] for address in additions if address.version == 6}
+        macvlans = dict.fromkeys(additions.values())
         for macvlan in macvlans:
             await self._deleter.keep(macvlan.name)
         self._watch.drain()
@@ -324,7 +325,7 @@ class Macvlans:
                 raise AddressError(f"cannot {action}: {result}{hint}.", result.errno)
 
     async def _send(self, *batch: Request) -> list[RequestResult]:
-        results = await self._exchange.carry_out(lambda: batch)
+        results = await self._exchange.execute(lambda: batch)
         self._watch.drain()
         return results
 

@@ -73,7 +73,7 @@ class KernelRequests:
         self._drop()
         self._lost()
 
-    async def carry_out(self, ask: Callable[[], Sequence[Request]]) -> list[RequestResult]:
+    async def execute(self, ask: Callable[[], Sequence[Request]]) -> list[RequestResult]:
         """Execute requests in order as one batch, and return the result of each.
 
         :param ask: builds the requests; called just before they are sent.
@@ -83,16 +83,16 @@ class KernelRequests:
             await self._pace.checkpoint()
             began = self._reactor.seconds()
             requests = ask()
-            results = await self._carry_out(requests)
+            results = await self._execute(requests)
             seconds = self._reactor.seconds() - began
             self.batch = _next_batch_size(self.batch, BATCH, len(requests), seconds)
         return results
 
-    async def carry_out_all(self, requests: Sequence[Request]) -> list[RequestResult]:
-        """Like `carry_out`, for any number of requests, in as many batches as necessary."""
+    async def execute_all(self, requests: Sequence[Request]) -> list[RequestResult]:
+        """Like `execute`, for any number of requests, in as many batches as necessary."""
         results: list[RequestResult] = []
         while some := requests[len(results) : len(results) + self.batch]:
-            results += await self.carry_out(partial(tuple, some))
+            results += await self.execute(partial(tuple, some))
         return results
 
     async def repeat(self, ask: Callable[[], Sequence[bytes]]) -> bool:
@@ -136,7 +136,7 @@ class KernelRequests:
         )
         return task.entries
 
-    async def _carry_out(self, requests: Sequence[Request]) -> list[RequestResult]:
+    async def _execute(self, requests: Sequence[Request]) -> list[RequestResult]:
         results: dict[int, RequestResult] = {}
         missing = list(range(len(requests)))
         for _ in range(ATTEMPTS if requests else 0):
