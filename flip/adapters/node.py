@@ -63,7 +63,7 @@ class _NoChecks:
         return succeed(None)
 
     def links(self) -> LinkSource:
-        from flip.kernel.link_watch import LinkWatch
+        from flip.kernel.addressing.watch import LinkWatch
 
         return LinkWatch(self._reactor)
 
