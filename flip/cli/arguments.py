@@ -145,3 +145,9 @@ def or_exit(load: Callable[[], T]) -> T:
     except ConfigError as error:
         print(error, file=sys.stderr)
         raise SystemExit(BAD_CONFIGURATION) from None
+
+
+def invalid(command: str, problem: object) -> int:
+    """Print what is wrong with the input of a command, and return the exit status."""
+    print(f"flip {command}: {problem}", file=sys.stderr)
+    return BAD_CONFIGURATION

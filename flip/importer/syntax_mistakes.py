@@ -10,8 +10,9 @@ import unicodedata
 from collections.abc import Callable, Iterator
 
 from flip.importer.source import UNDECODABLE, ImportRefused, Location
-from flip.importer.syntax_loops import NAME
 from flip.importer.syntax_scripts import SCRIPT_KEYWORD
+
+NAME = r"[A-Za-z_][A-Za-z0-9_]*"  # of a variable
 
 _RENDER = "fill it in, or import the file that the daemon runs with"
 

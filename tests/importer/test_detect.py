@@ -1,8 +1,8 @@
-"""Tests for `flip.importer.detect`."""
+"""Tests for the recognition of formats in `flip.importer.source`."""
 
 from hamcrest import assert_that, contains_exactly, contains_string, equal_to
 
-from flip.importer.detect import FileFormat, detect, importable_format
+from flip.importer.source import FileFormat, detect, importable_format
 from tests.importer.files import FileTestCase
 
 SAMPLES = {

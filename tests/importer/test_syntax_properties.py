@@ -6,8 +6,7 @@ from hamcrest import assert_that, equal_to, less_than_or_equal_to
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from flip.importer.detect import importable_format
-from flip.importer.source import ImportRefused, Location
+from flip.importer.source import ImportRefused, Location, importable_format
 from flip.importer.syntax import parse
 from flip.importer.syntax_scripts import split_script
 from flip.importer.vippy_syntax import parse_literal

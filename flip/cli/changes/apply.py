@@ -7,11 +7,11 @@ import json
 import sys
 from typing import Any
 
-from flip.cli.arguments import add_node, control_socket, load_json
+from flip.cli.arguments import add_node, control_socket, invalid, load_json
 from flip.cli.help_text import add_command
 from flip.cli.page import when
 from flip.control import client
-from flip.errors import BAD_CONFIGURATION, ControlUnavailable
+from flip.errors import ControlUnavailable
 from flip.escaping import escape_line
 
 REFUSED, UNKNOWN, OVERTAKEN = 1, 3, 4
@@ -97,8 +97,7 @@ def run(args: argparse.Namespace) -> int:
     changed = args.file or args.config
     if changed is None:
         example = f"flip {args.command} changed.json"
-        print(f"flip {args.command}: specify a configuration file: {example}", file=sys.stderr)
-        return BAD_CONFIGURATION
+        return invalid(args.command, f"specify a configuration file: {example}")
     file = {name: value for name, value in load_json(changed).items() if name != "key_file"}
     if args.config is None and args.socket is None and ("id" in file or "control" in file):
         args.config = changed  # the file identifies the node to contact

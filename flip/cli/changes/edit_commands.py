@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Collection
 from typing import Any
 
-from flip.cli.arguments import add_node, control_socket
+from flip.cli.arguments import add_node, control_socket, invalid
 from flip.cli.changes.apply import OVERTAKEN, add_answers, earlier, propose
 from flip.cli.help_text import add_command
 from flip.config.locations import meant, shown
@@ -113,8 +113,7 @@ def _run(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> int:
     file: File = copy.deepcopy(answer["file"])
     problem = _revert(args, file, answer["former"]) if amend is None else amend(args, file)
     if problem:
-        print(f"flip {args.command}: {problem}", file=sys.stderr)
-        return BAD_CONFIGURATION
+        return invalid(args.command, problem)
     status = propose(args, file, answer.get("seen"), last=last)
     if amend is with_server and status == 0 and not (args.dry_run or args.json):
         print(f"'flip invite {args.server}' prints what it needs to start.")

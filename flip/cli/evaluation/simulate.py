@@ -11,10 +11,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from flip.cli.arguments import add_placement, or_exit
+from flip.cli.arguments import add_placement, invalid, or_exit
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page
-from flip.errors import BAD_CONFIGURATION, BadFault, BadSchedule, UnusableOption
+from flip.errors import BadFault, BadSchedule, UnusableOption
 
 if TYPE_CHECKING:
     from flip.cli.evaluation.simulation_input import SimulationInput
@@ -125,8 +125,7 @@ def run(args: argparse.Namespace) -> int:
     try:
         asked = or_exit(lambda: read_input(args))
     except (BadFault, BadSchedule, UnusableOption) as error:
-        print(f"flip simulate: {error}", file=sys.stderr)
-        return BAD_CONFIGURATION
+        return invalid("simulate", error)
     if asked.source and not args.json:
         Page().paragraph(Cell("Placement:"), f"{asked.source}.")
     return _run_once(args, asked) if args.repeat is None else _run_often(args, asked)

@@ -6,11 +6,12 @@ import argparse
 import sys
 from typing import Any
 
+from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
 from flip.cli.installation import init
 from flip.cli.installation.keygen import new_key
 from flip.config import paths
-from flip.errors import BAD_CONFIGURATION, UnusableOption
+from flip.errors import UnusableOption
 
 REPORT = "import-report.txt"
 NARROWEST = 60  # columns of the report on a terminal
@@ -78,11 +79,9 @@ def run(args: argparse.Namespace) -> int:
     try:
         cluster = convert(args, file)
     except UnusableOption as error:
-        print(f"flip import: {error.details}", file=sys.stderr)
-        return BAD_CONFIGURATION
+        return invalid("import", error.details)
     except ImportRefused as error:
-        print(f"flip import: {error}", file=sys.stderr)
-        return BAD_CONFIGURATION
+        return invalid("import", error)
     text = commented(cluster.settings, cluster.comments)
     if args.dry_run:
         print(text, report.full(cluster.conversion), sep="\n", end="")

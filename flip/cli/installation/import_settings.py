@@ -28,9 +28,8 @@ from flip.config.sections.routes import unknown_tables
 from flip.config.settings import PORT
 from flip.errors import ConfigError, HookNotFound, UnusableOption
 from flip.importer import vippy
-from flip.importer.detect import FileFormat, importable_format
 from flip.importer.model import Conversion, ImportOptions, ReportNote
-from flip.importer.source import ImportRefused, Location, Obstacle
+from flip.importer.source import FileFormat, ImportRefused, Location, Obstacle, importable_format
 from flip.kernel.fib.table_names import table_number
 from flip.programs.hooks import find_hook
 

@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
 from flip.cli.installation import invitation, private_files
 from flip.cli.installation.keygen import new_key
@@ -103,8 +104,7 @@ def run(args: argparse.Namespace) -> int:
         _check_interfaces(config, imported is not None)
         find_hooks(config, os.environ.get("PATH", os.defpath))
     except UnusableOption as error:
-        print(f"flip init: {error.details}", file=sys.stderr)
-        return BAD_CONFIGURATION
+        return invalid("init", error.details)
     except ConfigError as error:
         for problem in error.problems:
             print(f"flip init: the configuration would be invalid: {problem}", file=sys.stderr)

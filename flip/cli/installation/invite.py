@@ -8,14 +8,14 @@ import sys
 from contextlib import redirect_stdout, suppress
 from typing import Any
 
-from flip.cli.arguments import add_node, control_socket
+from flip.cli.arguments import add_node, control_socket, invalid
 from flip.cli.changes.apply import PATIENCE, propose
 from flip.cli.changes.edit_commands import add_server, with_server
 from flip.cli.help_text import add_command
 from flip.cli.installation import invitation
 from flip.config.locations import shown
 from flip.control import client
-from flip.errors import BAD_CONFIGURATION, FlipError
+from flip.errors import FlipError
 
 MOST_SERVERS = 20  # peers listed in an invitation; terminals limit a line to 4,095 characters
 
@@ -49,8 +49,7 @@ def run(args: argparse.Namespace) -> int:
     elif args.server not in file["servers"]:
         problem = f"there is no server {shown(args.server)} yet; specify its IP address too"
     if problem:
-        print(f"flip invite: {problem}", file=sys.stderr)
-        return BAD_CONFIGURATION
+        return invalid("invite", problem)
     # Inviting an existing server changes nothing, and must work while the quorum depends on it.
     if file != answer["file"]:
         with redirect_stdout(sys.stderr):  # stdout may be piped to `flip join`
@@ -62,12 +61,11 @@ def run(args: argparse.Namespace) -> int:
         with suppress(FlipError):  # a node that joins can fetch only a revision
             answer["revision"] = client.request(path, "first-revision", timeout=PATIENCE)
     if not answer["revision"]:
-        print(
-            f"flip invite: the cluster has no revision yet, and {args.server} is already in this"
-            " node's configuration file; copy that file to the new host instead",
-            file=sys.stderr,
+        return invalid(
+            "invite",
+            f"the cluster has no revision yet, and {args.server} is already in this node's"
+            " configuration file; copy that file to the new host instead",
         )
-        return BAD_CONFIGURATION
     print(f"Invitation for 'flip join' on {args.server} (contains the key):", file=sys.stderr)
     file["key"] = answer["file"]["key"]
     print(invitation.write(_needed(args.server, file, client.request(path, "status")["witness"])))

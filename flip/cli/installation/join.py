@@ -10,11 +10,12 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
 from flip.cli.installation import invitation, private_files
 from flip.cli.installation.init import start_advice
 from flip.config import paths
-from flip.errors import BAD_CONFIGURATION, FlipError
+from flip.errors import FlipError
 
 FAILED = 1
 
@@ -54,8 +55,7 @@ def run(args: argparse.Namespace) -> int:
         if "id" not in needed:
             raise ValueError("this invitation is for a new cluster; use 'flip init --from -'")
     except ValueError as error:
-        print(f"flip join: {error}", file=sys.stderr)
-        return BAD_CONFIGURATION
+        return invalid("join", error)
     try:
         private_files.create({path: json.dumps(needed, indent=2, ensure_ascii=False) + "\n"})
     except FileExistsError:
