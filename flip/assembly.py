@@ -105,7 +105,7 @@ class ReconfigurableNode(Node):
             prober=env.prober(loaded),
             echo=env.echo() if loaded.config.witness else None,
             ciphers=env.ciphers,
-            agreed=None if store is None else (store, reload),
+            consensus_state=None if store is None else (store, reload),
             ticket=ticket,
             is_local=env.host.has_address,
         )

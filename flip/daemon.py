@@ -78,7 +78,7 @@ class Daemon(MultiService):
         reactor: Any,
         hooks: Mapping[str, Mapping[str, Hook]],
         output: Output | None = None,
-        agreed: tuple[ActiveConfig, AcceptorState] | None = None,
+        consensus_state: tuple[ActiveConfig, AcceptorState] | None = None,
         *,
         systemd: SystemdLink | None = None,
         ticket: RestartTicket | None = None,
@@ -88,8 +88,8 @@ class Daemon(MultiService):
         """Build the services without starting them.
 
         :param output: the log pipeline.
-        :param agreed: the result of `flip.consensus.active_config.start`. Without it, the node does
-            not take part in the consensus on the configuration.
+        :param consensus_state: the result of `flip.consensus.active_config.start`. Without it, the
+            node does not take part in the consensus on the configuration.
         :param systemd: receives the node's state, and has the process's original environment.
         :param ticket: from the previous run, after ``flip restart``.
         :param no_restart: why this process cannot replace itself, or None.
@@ -112,7 +112,7 @@ class Daemon(MultiService):
         )
         environ = os.environ | {"FLIP_GATE": self._hooked.name}
         self._runner = runner = HookRunner(reactor, environ, running_hooks=running_hooks)
-        loaded, stored = agreed or (
+        loaded, stored = consensus_state or (
             ActiveConfig(config, hooks, tuple(map(stretch, config.keys)), {}, {}),
             None,
         )
@@ -184,8 +184,8 @@ class Daemon(MultiService):
         self._signals.listen()
         start_reaping(self._reactor)
         _log.info("starting flip {version}", version=flip.__version__)
-        for doubt in self.node.config.warnings:  # Twisted reserves the event key "warning"
-            _log.warn("configuration warning: {doubt}", doubt=doubt)
+        for warning in self.node.config.warnings:  # Twisted reserves the event key "warning"
+            _log.warn("configuration warning: {doubt}", doubt=warning)
         try:
             self.node.setServiceParent(self)
             self.control.setServiceParent(self)

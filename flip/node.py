@@ -70,8 +70,8 @@ class Node(OrderedService):
     :param failed: called when this node must exit, after it has released its resources.
     :param echo: pings the witnesses; required if the configuration names any.
     :param ciphers: see `Seal`.
-    :param agreed: the stored consensus state, and the object that applies revisions. Without it,
-        the node takes no part in consensus.
+    :param consensus_state: the stored consensus state, and the object that applies revisions.
+        Without it, the node takes no part in consensus.
     :param ticket: from the previous run, if it ended in a graceful restart.
     :param is_local: returns whether this host has an IP address.
     :ivar restart: prepares a graceful restart; available once the node has started.
@@ -96,7 +96,7 @@ class Node(OrderedService):
         prober: Prober,
         echo: Echo | None = None,
         ciphers: Ciphers = Cipher,
-        agreed: tuple[AcceptorStore, Configurable] | None = None,
+        consensus_state: tuple[AcceptorStore, Configurable] | None = None,
         ticket: RestartTicket | None = None,
         is_local: Callable[[str], bool] = lambda ip: False,
     ) -> None:
@@ -113,7 +113,7 @@ class Node(OrderedService):
         self._failed = failed
         self._echo = echo
         self._ciphers = ciphers
-        self._agreed = agreed
+        self._consensus_state = consensus_state
         self._guard = guard
         self._prober = prober
         self._kernel, self._is_local = kernel, is_local
@@ -302,8 +302,8 @@ class Node(OrderedService):
         log = MembershipLogger(self._config, membership, journal)
         self._alarms = AlarmRegistry(reactor, journal, lambda: derived_alarms(self.parts))
         consensus = None
-        if self._agreed is not None:
-            store, host = self._agreed
+        if self._consensus_state is not None:
+            store, host = self._consensus_state
             consensus = ConsensusService(
                 config.id, boot, reactor, rng, store, membership, host, log.warn
             )

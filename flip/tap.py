@@ -22,7 +22,7 @@ from flip.process.output import Output, print_error
 from flip.process.reactor import daemon_reactor
 from flip.process.systemd import SystemdLink
 
-GIVE_WAY = 0.001  # seconds for which a busy thread can block the reactor; Python's default is 5 ms
+SWITCH_INTERVAL = 0.001  # seconds for which a busy thread can block the reactor; Python has 5 ms
 TWISTD_PIDFILE = "twistd.pid"  # twistd's default
 RELEASE = ("-P", "-m", "flip.failed_start")  # if a run cannot take over what its predecessor kept
 
@@ -82,7 +82,7 @@ def makeService(options: Mapping[str, Any]) -> IService:
         from flip.reconfiguration.file_watch import summary
         from flip.reconfiguration.restart_command import decode_ticket
 
-    sys.setswitchinterval(GIVE_WAY)
+    sys.setswitchinterval(SWITCH_INTERVAL)
     reactor.installNameResolver(ThreadedResolver(reactor))
     ticket, fallback = decode_ticket(reexec.inherited_state()), reexec.Fallback()
     if ticket is not None and ticket.keeps and ticket.state_dir:
@@ -90,7 +90,7 @@ def makeService(options: Mapping[str, Any]) -> IService:
     systemd = SystemdLink(os.environ)
     try:
         fresh, former = partial(secrets.token_hex, 8), options.get("former_state_dir")
-        loaded, page = start(options["config"], options["id"], fresh, former)
+        loaded, stored = start(options["config"], options["id"], fresh, former)
     except FlipError as error:
         print_error(str(error))
         systemd.notify(STATUS=summary(error))
@@ -110,7 +110,7 @@ def makeService(options: Mapping[str, Any]) -> IService:
         reactor,
         loaded.hooks,
         output,
-        (loaded, page),
+        (loaded, stored),
         systemd=systemd,
         ticket=ticket,
         started=fallback.started,

@@ -9,7 +9,7 @@ from flip.errors import NoExitStatus
 from flip.subprocesses import run_command
 
 NEXT = "0.2.0"  # the version of the next release
-PATIENCE = 5  # timeout for git, in seconds
+GIT_TIMEOUT = 5  # timeout for git, in seconds
 
 
 @cache
@@ -42,7 +42,7 @@ def _of_checkout(root: Path) -> str:
     git = ["git", "--no-optional-locks", f"--git-dir={root / '.git'}", f"--work-tree={root}"]
     try:
         last, changes = (
-            run_command([*git, *words], timeout=PATIENCE)
+            run_command([*git, *words], timeout=GIT_TIMEOUT)
             for words in (
                 ["log", "-1", "--format=%cd+g%H", "--date=format:%Y%m%d"],
                 ["status", "--porcelain", "--untracked-files=no"],

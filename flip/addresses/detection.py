@@ -89,21 +89,21 @@ def with_interfaces(system: System, interfaces: Mapping[str, str]) -> System:
         point = system.points[datum]
         special[datum] = replace(point, config={**point.config, "interface": name})
     usable = (one for one in _companions(system, interfaces) if one.words.get("dev") != UNDETECTED)
-    addressing = replace(system.addressing, companions=tuple(usable))
+    addressing = replace(system.addressing, routes_and_rules=tuple(usable))
     return replace(system, special=special, addressing=addressing)
 
 
 def _companions(system: System, interfaces: Mapping[str, str]) -> Iterator[values.RouteOrRule]:
     """Yield a system's routes and rules; a route keeps `UNDETECTED` if its device is unclear."""
-    if system.addressing is None or not system.addressing.companions:
+    if system.addressing is None or not system.addressing.routes_and_rules:
         return
     by_ip = {_ip(one): name for id, name in interfaces.items() for one in system.points[id].members}
-    for one in system.addressing.companions:
-        spots = frozenset((name or by_ip.get(ip, UNDETECTED), ip) for name, ip in one.spots)
-        words, names = one.words, {name for name, _ in spots}
+    for one in system.addressing.routes_and_rules:
+        addresses = frozenset((name or by_ip.get(ip, UNDETECTED), ip) for name, ip in one.addresses)
+        words, names = one.words, {name for name, _ in addresses}
         if words.get("dev") == UNDETECTED and len(names) == 1:
             words = {**words, "dev": names.pop()}
-        yield one._replace(words=words, spots=spots)
+        yield one._replace(words=words, addresses=addresses)
 
 
 def _ip(member: str) -> str:

@@ -83,7 +83,7 @@ class Routes:
             one
             for _, system in sorted(systems.items())
             if system.addressing is not None
-            for one in system.addressing.companions
+            for one in system.addressing.routes_and_rules
         ]
         self._index()
 
@@ -93,8 +93,8 @@ class Routes:
         for one in (*self._configured, *self._former):
             if (entry := _entry(one, self._tables, self._macvlans)) is not None:
                 self._owned.update(variants(entry))
-                if one.spots:
-                    spots[entry] = spots[entry] | one.spots if entry in spots else one.spots
+                if one.addresses:
+                    spots[entry] = spots[entry] | one.addresses if entry in spots else one.addresses
         # The first rule wins, but the last route, as with `ip rule add` and `ip route prepend`.
         routes = [one for one in reversed(spots) if isinstance(one, Route)]
         routes.sort(key=lambda route: route.metric)
@@ -305,28 +305,28 @@ class Routes:
             )
 
 
-def _table_names(companions: Iterable[RouteOrRule]) -> set[str]:
-    return {table for one in companions if isinstance(table := one.words["table"], str)}
+def _table_names(routes_and_rules: Iterable[RouteOrRule]) -> set[str]:
+    return {table for one in routes_and_rules if isinstance(table := one.words["table"], str)}
 
 
-def _hop(companion: RouteOrRule) -> Spot:
+def _hop(declared: RouteOrRule) -> Spot:
     """Return the device and the gateway of a route, or else "" and the unspecified address."""
-    words = companion.words
+    words = declared.words
     return words.get("dev") or "", words.get("via") or (
         "::" if ":" in str(words.get("to")) else "0.0.0.0"
     )
 
 
 def _entry(
-    companion: RouteOrRule, tables: Mapping[str, int], macvlans: Mapping[Spot, str]
+    declared: RouteOrRule, tables: Mapping[str, int], macvlans: Mapping[Spot, str]
 ) -> Entry | None:
     """Return the kernel's form of a configured entry, or None if its table name is unknown."""
-    words = dict(companion.words)
+    words = dict(declared.words)
     words["table"] = tables.get(words["table"], words["table"])
     if isinstance(words["table"], str):
         return None
-    if _hop(companion) in macvlans:
-        words["dev"] = macvlans[_hop(companion)]
-    if companion.setting == "routes":
+    if _hop(declared) in macvlans:
+        words["dev"] = macvlans[_hop(declared)]
+    if declared.setting == "routes":
         return Route(**words).normalized()
     return Rule(words.pop("from", None), words.pop("to", None), **words).normalized()

@@ -12,7 +12,7 @@ from typing import NoReturn
 
 import flip
 from flip.cli.help_text import command_list, wrapped
-from flip.cli.streams import escaped_output
+from flip.cli.page import escaped_output
 from flip.errors import FlipError
 from flip.escaping import escape_text
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from flip.cli.local_nodes import files_here
 from flip.config import Config
-from flip.config.build import agreed, layout
+from flip.config.build import layout, with_revision
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.merge import merge
 from flip.config.loading import OWNERS_ONLY, assemble, locate, read_document
@@ -77,7 +77,7 @@ def _cluster(path: str, file: Values, revision: Revision, source: str) -> Placed
     # A witness is node-local, but decides the quorum.
     settings |= {name: value for name, value in local(file).items() if name == "witness"}
     config = assemble(path, settings, id=next(iter(settings["servers"])))
-    return PlacedCluster(agreed(config, revision.number, revision.homes), settings, source)
+    return PlacedCluster(with_revision(config, revision.number, revision.homes), settings, source)
 
 
 def _local_nodes(path: str, file: Values) -> Iterator[tuple[str, AcceptorState, bool]]:

@@ -12,8 +12,8 @@ from flip.config import paths
 from flip.control import client
 from flip.errors import ControlUnavailable, FlipError
 
-PATIENCE = 2.0  # seconds to wait for each node's status
-WAYS = "-c FILE, optionally with --id ID, or --socket PATH"
+STATUS_TIMEOUT = 2.0  # seconds to wait for each node's status
+OPTIONS = "-c FILE, optionally with --id ID, or --socket PATH"
 SEE_SERVICE = "Run 'systemctl status flip' for details."
 UNNAMED = 2  # exit status of a usage error
 
@@ -34,14 +34,14 @@ def find(id: str | None) -> Path:
     named = [control for control, (name, _) in nodes.items() if name == id]
     if id and len(named) == 1:
         return named[0]
-    meant = [control for control in silent if not id or control.stem == id]
-    if len(meant) == 1 and not named and (id or not answering):
-        return meant[0]  # the caller's request fails with a specific error
+    candidates = [control for control in silent if not id or control.stem == id]
+    if len(candidates) == 1 and not named and (id or not answering):
+        return candidates[0]  # the caller's request fails with a specific error
     if not answering and not silent and _all_readable(places) and _is_configured():
         print(f"flip is not running on this host. {SEE_SERVICE}", file=sys.stderr)
         raise SystemExit(UNNAMED)
     if not answering:
-        print(f"{_no_node_message(silent, user)} Select a node with {WAYS}.", file=sys.stderr)
+        print(f"{_no_node_message(silent, user)} Select a node with {OPTIONS}.", file=sys.stderr)
         raise SystemExit(UNNAMED)
     absent = id and not named
     problem = f"{id} is not running" if absent else "Several nodes are running"
@@ -49,8 +49,8 @@ def find(id: str | None) -> Path:
     ids = [name for name, _ in nodes.values()]
     for control, (name, file) in nodes.items():
         unique = name and ids.count(name) == 1
-        way = f"--id {shlex.quote(name)}" if unique else f"--socket {shlex.quote(str(control))}"
-        print(f"  {way}    ({file})", file=sys.stderr)
+        option = f"--id {shlex.quote(name)}" if unique else f"--socket {shlex.quote(str(control))}"
+        print(f"  {option}    ({file})", file=sys.stderr)
     raise SystemExit(UNNAMED)
 
 
@@ -96,7 +96,7 @@ def files_here() -> dict[str, str]:
 def _identify(control: Path) -> tuple[str, str]:
     """Return the ID and configuration path of a running node."""
     try:
-        answer = client.request(control, "status", timeout=PATIENCE)
+        answer = client.request(control, "status", timeout=STATUS_TIMEOUT)
         return str(answer["id"]), str(answer["config"]["path"])
     except (FlipError, LookupError, TypeError):
         return "", "status unavailable"

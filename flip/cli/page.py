@@ -1,4 +1,4 @@
-"""Command output: text and tables that fit the terminal, in colour where supported."""
+"""Command output: escaped text and tables that fit the terminal, in colour where supported."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ import os
 import shutil
 import sys
 import textwrap
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from datetime import datetime
-from typing import NamedTuple, TextIO
+from typing import Any, NamedTuple, TextIO, cast
 
-from flip.cli.streams import unescaped
-from flip.escaping import escape_line
+from flip.escaping import escape_line, escape_text
 
 NARROWEST = 8  # minimum width of a truncated table column
 GAP = "  "
@@ -107,7 +107,7 @@ class Page:
                 if cell.data:
                     text = cell.lead + listed(cell.data, width - len(cell.lead))
                 style = "bold" if header and number == 0 else cell.style
-                cells += [Cell(_cut(text, width).ljust(width), style), Cell(GAP)]
+                cells += [Cell(_truncate(text, width).ljust(width), style), Cell(GAP)]
             self.line(*cells)
 
 
@@ -127,7 +127,7 @@ def _printable(cell: Cell | str) -> Cell:
     return cell if cell.text.isprintable() else cell._replace(text=escape_line(cell.text))
 
 
-def _cut(text: str, width: int) -> str:
+def _truncate(text: str, width: int) -> str:
     return text if len(text) <= width else text[: width - 3] + "..."
 
 
@@ -166,3 +166,34 @@ def lasted(seconds: float) -> str:
         if seconds < 100 * length:
             return f"{seconds / length:.0f} {unit}"
     return f"{seconds / 86400:.0f} d"
+
+
+class _EscapingStream:
+    """A proxy for a text stream that escapes what is written to it."""
+
+    def __init__(self, stream: TextIO) -> None:
+        self.stream = stream
+
+    def write(self, text: str) -> int:
+        self.stream.write(escape_text(text))
+        return len(text)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.stream, name)
+
+
+@contextmanager
+def escaped_output() -> Iterator[None]:
+    """Escape control characters in everything that is printed within the block."""
+    with redirect_stdout(_escaping(sys.stdout)), redirect_stderr(_escaping(sys.stderr)):
+        yield
+
+
+def unescaped(stream: TextIO) -> TextIO:
+    """Return the underlying stream, for callers that draw on the terminal and escape their text."""
+    return stream.stream if isinstance(stream, _EscapingStream) else stream
+
+
+def _escaping(stream: TextIO | None) -> TextIO | None:
+    # A stream that the shell has closed (`>&-`) is None.
+    return None if stream is None else cast(TextIO, _EscapingStream(stream))

@@ -168,7 +168,7 @@ def _overridden(system: System, server: Server) -> System:
     )
 
 
-def agreed(
+def with_revision(
     config: Config,
     revision: int,
     homes: Mapping[str, Mapping[str, str]],

@@ -14,7 +14,7 @@ from typing import Any
 
 from flip.config import build, schema
 from flip.config.identity import UnidentifiedHost, identify
-from flip.config.locations import JsonPath, ValidationIssue, is_text, meant, shown
+from flip.config.locations import JsonPath, ValidationIssue, is_text, shown, suggestion
 from flip.config.parsing.document import Document, UnparsableDocument, read
 from flip.config.paths import Paths
 from flip.config.sections import (
@@ -269,7 +269,7 @@ def _own_id(
         if candidate in known:
             return candidate
         if known:
-            hint = meant(candidate, known)
+            hint = suggestion(candidate, known)
             message = f"unknown server {shown(candidate)} (from {source}){hint}"
             faults.append(ValidationIssue(("id",), message))
         return None

@@ -77,15 +77,15 @@ def is_text(value: str) -> bool:
     return True
 
 
-def closest(name: str, known: Iterable[str], *, alike: float = 0.6) -> str | None:
+def closest(name: str, known: Iterable[str], *, similarity: float = 0.6) -> str | None:
     """Return the known name that is most similar to `name`, or None.
 
-    :param alike: the minimum similarity, from 0 to 1.
+    :param similarity: the minimum similarity, from 0 to 1.
     """
     import difflib  # imported only when there is an error
 
     by_letters = {_letters(candidate): candidate for candidate in known}
-    close = difflib.get_close_matches(_letters(name), by_letters, n=1, cutoff=alike)
+    close = difflib.get_close_matches(_letters(name), by_letters, n=1, cutoff=similarity)
     return by_letters[close[0]] if close else None
 
 
@@ -94,7 +94,7 @@ def _letters(name: str) -> str:
     return normalize("NFKC", name).lower()
 
 
-def meant(name: str, known: Iterable[str]) -> str:
+def suggestion(name: str, known: Iterable[str]) -> str:
     """Return a message suffix that suggests a similar known name, or else lists the known names."""
     names = [*known]
     close = closest(name, names)
@@ -102,15 +102,15 @@ def meant(name: str, known: Iterable[str]) -> str:
         if _look_alike(name, close):
             # JSON escapes make the difference visible and can be pasted into the file.
             here, there = json.dumps(name), json.dumps(close)
-            alike = "It looks the same but uses different Unicode characters"
-            return f"; did you mean {shown(close)}? {alike}: {there}, not {here}"
+            note = "It looks the same but uses different Unicode characters"
+            return f"; did you mean {shown(close)}? {note}: {there}, not {here}"
         return f"; did you mean {shown(close)}?"
     more = f" and {len(names) - MOST_NAMES} more" if len(names) > MOST_NAMES else ""
     return f"; available: {printable(', '.join(names[:MOST_NAMES])) or 'none'}{more}"
 
 
 class Suggestions:
-    """A bounded cache of `meant` suggestions for unknown names.
+    """A bounded cache of `suggestion` suggestions for unknown names.
 
     Each suggestion scans all known names, so only the first `MOST_GUESSES` unknown names get one.
     That is enough to reveal a systematic mistake.
@@ -122,7 +122,7 @@ class Suggestions:
 
     def __getitem__(self, name: str) -> str:
         if name not in self._cache and len(self._cache) < MOST_GUESSES:
-            self._cache[name] = meant(name, self._known)
+            self._cache[name] = suggestion(name, self._known)
         return self._cache.get(name, "")
 
 

@@ -84,12 +84,12 @@ def origins(before: Resources, after: Resources) -> dict[str, list[str]]:
     lost = {name: set(before[name]).difference(after.get(name, ())) for name in sorted(before)}
     found = {}
     for name, resources in after.items():
-        givers = [one for one in lost if lost[one] and not lost[one].isdisjoint(resources)]
+        donors = [one for one in lost if lost[one] and not lost[one].isdisjoint(resources)]
         if name in before:
-            emptied = bool(givers) and lost[name] == set(before[name])
+            emptied = bool(donors) and lost[name] == set(before[name])
             passed_on = emptied and any(not lost[name].isdisjoint(one) for one in after.values())
-            givers = givers if passed_on else [name]
-        found[name] = givers
+            donors = donors if passed_on else [name]
+        found[name] = donors
     return found
 
 

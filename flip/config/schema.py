@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from flip.config.locations import JsonPath, ValidationIssue, closest, meant, place, shown
+from flip.config.locations import JsonPath, ValidationIssue, closest, place, shown, suggestion
 from flip.config.sections.checks import CHECK
 from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import POINT, SYSTEM
@@ -113,11 +113,11 @@ def _form(value: Any, schema: Any) -> int | None:
 
 def _hint(name: str, known: Any) -> str:
     """Return a hint for an unknown setting: a close match here, or the section it belongs in."""
-    if closest(name, known, alike=0.85) is None:
+    if closest(name, known, similarity=0.85) is None:
         for section, settings in _SECTIONS:
             if any(setting.name == name for setting in settings):
                 return f"; it belongs in {section}"
-    return meant(name, known)
+    return suggestion(name, known)
 
 
 def _repeated(path: JsonPath, value: list[Any]) -> Iterator[ValidationIssue]:

@@ -159,12 +159,12 @@ class RouteOrRule(NamedTuple):
 
     :ivar setting: "routes" or "rules".
     :ivar words: its attributes, by `ip route` or `ip rule` keyword.
-    :ivar spots: its addresses, as (interface, address) pairs.
+    :ivar addresses: its addresses, as (interface, address) pairs.
     """
 
     setting: str
     words: Mapping[str, Any]
-    spots: frozenset[tuple[str, str]]
+    addresses: frozenset[tuple[str, str]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,7 +176,7 @@ class Addressing:
     :ivar on_conflict: "take" or "wait".
     :ivar announcements: the times of the announcements, relative to adding the address.
     :ivar repeat: the interval between later announcements; 0 disables them.
-    :ivar companions: the routes and rules that move with the addresses.
+    :ivar routes_and_rules: the routes and rules that move with the addresses.
     :ivar shared_lease: whether the addresses share one lifetime where the kernel supports it.
     :ivar peer_probes: whether peers verify that the addresses answer.
     """
@@ -186,7 +186,7 @@ class Addressing:
     on_conflict: str
     announcements: tuple[float, ...]
     repeat: float
-    companions: tuple[RouteOrRule, ...] = ()
+    routes_and_rules: tuple[RouteOrRule, ...] = ()
     shared_lease: bool = False
     peer_probes: bool = True
 

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from flip.config import Config, Problem
-from flip.config.build import agreed, layout
+from flip.config.build import layout, with_revision
 from flip.config.changes.canonical import equivalent
 from flip.config.identity import is_local
 from flip.config.loading import OWNERS_ONLY, locate
@@ -78,7 +78,7 @@ def committed(host: HostAccess, id: str, file: Values, revision: Revision) -> Co
         # its own, vote them down and take their resources.
         settings = {name: value for name, value in settings.items() if name != "witness"}
     config = configure(host, settings, id)
-    return agreed(config, revision.number, revision.homes, revision.fenced)
+    return with_revision(config, revision.number, revision.homes, revision.fenced)
 
 
 def renumbered(
@@ -88,13 +88,13 @@ def renumbered(
 
     Otherwise a renumbered node could not start, and renumbered nodes would never find each other.
     """
-    agreed, written = settings["servers"], file.get("servers", {})
-    here, there = written.get(me, {}).get("ip"), agreed[me]["ip"]
+    with_revision, written = settings["servers"], file.get("servers", {})
+    here, there = written.get(me, {}).get("ip"), with_revision[me]["ip"]
     if "bind" in file or here in (None, there) or has_address(there) or not has_address(here):
         return settings
     servers = {
         id: {**server, **{name: written[id][name] for name in WHERE if name in written.get(id, {})}}
-        for id, server in agreed.items()
+        for id, server in with_revision.items()
     }
     return {**settings, "servers": servers}
 

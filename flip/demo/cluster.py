@@ -77,8 +77,8 @@ class Cluster:
     :ivar deaths: the times at which each node was killed, in wall-clock nanoseconds.
     """
 
-    def __init__(self, reactor: Any, workplace: Workspace) -> None:
-        self.workplace = workplace
+    def __init__(self, reactor: Any, workspace: Workspace) -> None:
+        self.workspace = workspace
         self.deaths: dict[str, list[int]] = {id: [] for id in IDS}
         self.links = {(a, b): Relay(reactor) for a in IDS for b in IDS if a != b}
         self._reactor = reactor
@@ -132,10 +132,10 @@ class Cluster:
             raise DemoFailed(f"{id} did not stop cleanly: {node.end}.")
         return float(self._reactor.seconds() - began)
 
-    def cut(self) -> None:
+    def partition(self) -> None:
         """Partition every node from all others."""
         for link in self.links.values():
-            link.cut()
+            link.partition()
 
     def heal(self) -> None:
         """Restore all links."""
@@ -152,7 +152,7 @@ class Cluster:
                 raise DemoFailed(f"{id} exited unexpectedly ({node.end}).")
         asked = gatherResults([self._ask(id) for id in IDS], consumeErrors=True)
         answers = await asked.addErrback(_first_error)
-        files = {id: self.workplace.files(id) for id in IDS}
+        files = {id: self.workspace.files(id) for id in IDS}
         return Observation(dict(zip(IDS, answers, strict=True)), files)
 
     async def close(self) -> None:
@@ -190,16 +190,16 @@ class Cluster:
             if receiver == id:
                 link.destination = port
         finds = {other: self.links[id, other].port for other in IDS if other != id}
-        self.workplace.configure(id, {id: port, **finds})
+        self.workspace.configure(id, {id: port, **finds})
 
     def _spawn(self, id: str) -> NodeProcess:
         node = NodeProcess()
-        directory = self.workplace.root / id
+        directory = self.workspace.root / id
         # -P: do not import modules from the user's working directory.
         arguments = ["-P", "-m", "flip.demo.supervised"]
         arguments += ["-n", "--pidfile=", f"--rundir={directory}"]
         arguments += ["flip", "-c", str(directory / "flip.json"), "--id", id]
-        log = os.open(self.workplace.log(id), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+        log = os.open(self.workspace.log(id), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
         try:
             self._reactor.spawnProcess(
                 node,
@@ -219,18 +219,18 @@ class Cluster:
             self._reactor,
             self._reactor.getThreadPool(),
             _status,
-            self.workplace.control(id) if node is not None and not node.end else None,
+            self.workspace.control(id) if node is not None and not node.end else None,
         )
         return answer
 
     def _log_size(self, id: str) -> int:
         try:
-            return self.workplace.log(id).stat().st_size
+            return self.workspace.log(id).stat().st_size
         except FileNotFoundError:
             return 0
 
     def _could_not_listen(self, id: str, since: int) -> bool:
-        logged = self.workplace.log(id).read_bytes()[since:].decode(errors="replace")
+        logged = self.workspace.log(id).read_bytes()[since:].decode(errors="replace")
         return (CannotListen.__doc__ or "").strip() in logged
 
 

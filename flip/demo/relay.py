@@ -31,7 +31,7 @@ class Relay:
         self.port = 0
         self.destination = 0
         self.passed = self.dropped = 0
-        self.is_cut = False
+        self.is_partitioned = False
         self.ends: set[_End] = set()
         self._reactor = reactor
         self._datagrams = _Datagrams(self)
@@ -58,14 +58,14 @@ class Relay:
                 self._ports = [tcp, udp]
                 return
 
-    def cut(self) -> None:
+    def partition(self) -> None:
         """Drop all traffic silently, leaving TCP connections open."""
-        self.is_cut = True
+        self.is_partitioned = True
 
     def heal(self) -> None:
         """Resume forwarding, and abort the open connections because they may have lost data."""
         self._abort()
-        self.is_cut = False
+        self.is_partitioned = False
 
     def close(self) -> Deferred[Any]:
         """Close the port and all connections."""
@@ -92,7 +92,7 @@ class _Datagrams(DatagramProtocol):
         self._link = link
 
     def datagramReceived(self, datagram: bytes, addr: Any) -> None:
-        if self._link.is_cut:
+        if self._link.is_partitioned:
             self._link.dropped += 1
             return
         self._link.passed += 1
@@ -116,7 +116,7 @@ class _End(Protocol):
         self._link.ends.add(self)
 
     def dataReceived(self, data: bytes) -> None:
-        if self.peer is not None and not self._link.is_cut:
+        if self.peer is not None and not self._link.is_partitioned:
             self.peer.transport.write(data)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
@@ -137,7 +137,7 @@ class _Incoming(_End):
         super().connectionMade()
         # Do not read until the outgoing connection is established.
         self.transport.pauseProducing()
-        if not self._link.is_cut:
+        if not self._link.is_partitioned:
             outgoing = _End(self._link, self)
             connecting = connectProtocol(self._link.endpoint(), outgoing)
             connecting.addCallbacks(self._connected, lambda _: self.transport.abortConnection())

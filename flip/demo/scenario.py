@@ -52,7 +52,7 @@ GOSSIP_INTERVAL = CONFIGURATION["gossip_interval"] / 1000  # seconds
 # exchange over TCP.
 LONGEST_PROBE = (1 + WORST) * PING_TIMEOUT  # seconds
 LONGEST_TIMEOUT = max(GOSSIP_INTERVAL + LONGEST_PROBE + PING_TIMEOUT, TIME_LIMIT)  # seconds
-CUT = LONGEST_TIMEOUT + 2  # seconds
+PARTITION_TIME = LONGEST_TIMEOUT + 2  # seconds
 
 # Display names for rows whose `name`, a value in the JSON output, is not shown as it is.
 LABELS = {"nobody can talk": "partitioned", "after the cut": "partition healed"}
@@ -167,4 +167,4 @@ def _row(name: str, flip: str, flip1: str | None, *, connected: bool = True) -> 
 ALL_ACTIVE = _row("all active", "192.168.0.1", "192.168.0.2")
 FLIP1_KILLED = _row("flip1 killed", "192.168.0.1 192.168.0.2", None)
 FLIP1_BACK = _row("flip1 back", "192.168.0.1", "192.168.0.2")
-ALL_CUT_OFF = _row("nobody can talk", "192.168.0.1", "192.168.0.2", connected=False)
+PARTITIONED = _row("nobody can talk", "192.168.0.1", "192.168.0.2", connected=False)

@@ -57,14 +57,14 @@ class DemoOutcome:
         }
 
 
-def perform(theatre: DemoDisplay, *, keep: bool) -> DemoOutcome:
+def perform(display: DemoDisplay, *, keep: bool) -> DemoOutcome:
     """Run the demo, then stop its processes and remove its files unless they are kept.
 
     This runs the reactor, which a process can do only once.
     """
     from twisted.internet import reactor
 
-    return _Session(reactor, theatre, keep).run()
+    return _Session(reactor, display, keep).run()
 
 
 class _Session:
@@ -80,27 +80,27 @@ class _Session:
     def run(self) -> DemoOutcome:
         began = time.monotonic()
         os.umask(0o077)  # the inherited umask might make the demo's own files unusable
-        workplace = Workspace.make()
+        workspace = Workspace.make()
         try:
             # Wall-clock jumps must not affect the timers.
             self._reactor.seconds = time.monotonic
-            self._reactor.callWhenRunning(self._begin, workplace)
+            self._reactor.callWhenRunning(self._begin, workspace)
             self._reactor.run()
-            self._conclude(workplace)
+            self._conclude(workspace)
         finally:
             if self._keep:
-                self._outcome.kept = str(workplace.root)
+                self._outcome.kept = str(workspace.root)
             else:
-                workplace.remove()
+                workspace.remove()
         self._outcome.seconds = time.monotonic() - began
         return self._outcome
 
-    def _begin(self, workplace: Workspace) -> None:
+    def _begin(self, workspace: Workspace) -> None:
         for number in STOPPED_BY:
             if signal.getsignal(number) is not signal.SIG_IGN:
                 signal.signal(number, self._interrupted)
         self._reactor.addSystemEventTrigger("before", "shutdown", self._shut_down)
-        self._scenario = Deferred.fromCoroutine(self._run_scenario(workplace))
+        self._scenario = Deferred.fromCoroutine(self._run_scenario(workspace))
         self._scenario.addErrback(self._failed).addBoth(self._ended)
 
     def _ended(self, _: object) -> None:
@@ -128,8 +128,8 @@ class _Session:
     def _failed(self, failure: Failure) -> None:
         self._failure = failure
 
-    async def _run_scenario(self, workplace: Workspace) -> None:
-        cluster = Cluster(self._reactor, workplace)
+    async def _run_scenario(self, workspace: Workspace) -> None:
+        cluster = Cluster(self._reactor, workspace)
         runner = ScenarioRunner(self._reactor, cluster, self._display)
         self._outcome.result = runner.result
         try:
@@ -137,15 +137,15 @@ class _Session:
                 cluster.open()
             except CannotListenError as error:
                 raise DemoFailed(f"Cannot open a local port: {error}") from error
-            self._display.opening(str(workplace.root))
+            self._display.opening(str(workspace.root))
             await runner.all()
         finally:
             await cluster.close()
         for id in IDS:
-            if workplace.has_traceback(id):
+            if workspace.has_traceback(id):
                 raise DemoFailed(f"{id} had an internal error; see its log.")
 
-    def _conclude(self, workplace: Workspace) -> None:
+    def _conclude(self, workspace: Workspace) -> None:
         failure, outcome = self._failure, self._outcome
         if failure is None or (outcome.status and isinstance(failure.value, CancelledError)):
             return
@@ -153,5 +153,5 @@ class _Session:
             failure.raiseException()
         outcome.status = 1
         outcome.error = str(failure.value)
-        outcome.logs = {id: workplace.last_lines(id) for id in IDS}
+        outcome.logs = {id: workspace.last_lines(id) for id in IDS}
         self._keep = True

@@ -80,11 +80,11 @@ def _plain(holds: Mapping[str, frozenset[str] | None]) -> dict[str, list[str] | 
 class ScenarioRunner:
     """A driver that takes the cluster through all steps of the scenario."""
 
-    def __init__(self, clock: IReactorTime, cluster: Cluster, audience: DemoReporter) -> None:
+    def __init__(self, clock: IReactorTime, cluster: Cluster, reporter: DemoReporter) -> None:
         self.result = Result()
         self._clock = clock
         self._cluster = cluster
-        self._reporter = audience
+        self._reporter = reporter
 
     async def all(self) -> None:
         """Run all steps in order.
@@ -94,7 +94,7 @@ class ScenarioRunner:
         await self.start()
         await self.kill()
         await self.restart()
-        await self.cut()
+        await self.partition()
         await self.stop()
         self._check_holders()
 
@@ -150,23 +150,25 @@ class ScenarioRunner:
         )
         self._report_handovers(began)
 
-    async def cut(self) -> None:
+    async def partition(self) -> None:
         """Partition all nodes, then heal the partition; verify that nothing moves."""
         self._reporter.step(
             "Partition the network",
-            f"All packets between the nodes are dropped for {scenario.CUT:g} s, which exceeds the"
-            f" longest timeout ({scenario.LONGEST_TIMEOUT:g} s). Each node reaches only 1 of 3"
-            " and the quorum is 2, so no node may take over.",
+            f"All packets between the nodes are dropped for {scenario.PARTITION_TIME:g} s, which"
+            f" exceeds the longest timeout ({scenario.LONGEST_TIMEOUT:g} s). Each node reaches only"
+            " 1 of 3 and the quorum is 2, so no node may take over.",
         )
         before = await self._quiet()
         dropped = self._dropped()
-        self._cluster.cut()
-        seen = await self._hold(scenario.ALL_CUT_OFF, scenario.CUT, "during the partition")
-        self._expect(scenario.ALL_CUT_OFF, seen)
-        runs = self._cluster.workplace.runs()
+        self._cluster.partition()
+        seen = await self._hold(
+            scenario.PARTITIONED, scenario.PARTITION_TIME, "during the partition"
+        )
+        self._expect(scenario.PARTITIONED, seen)
+        runs = self._cluster.workspace.runs()
         if len(runs) != before:
             raise DemoFailed(f"A hook ran during the partition: {_describe_runs(runs[before:])}.")
-        self._show(scenario.ALL_CUT_OFF, seen, None)
+        self._show(scenario.PARTITIONED, seen, None)
         self.result.datagrams_dropped = self._dropped() - dropped
         self._reporter.remark(
             f"Nothing moved, no hook ran; {self.result.datagrams_dropped} datagrams were dropped."
@@ -185,7 +187,7 @@ class ScenarioRunner:
         seconds = self._clock.seconds() - healed
         seen = await self._hold(scenario.FLIP1_BACK, CALM, "after the partition healed")
         self._expect(scenario.FLIP1_BACK, seen)
-        again = self._cluster.workplace.runs()[before:]
+        again = self._cluster.workspace.runs()[before:]
         moved = [
             run
             for run in again
@@ -214,16 +216,16 @@ class ScenarioRunner:
             " acquire them, they move immediately, without waiting for a timeout.",
         )
         for id in ("flip1", "flip", "flip2"):
-            began = self._cluster.workplace.runs()[-1].ended
+            began = self._cluster.workspace.runs()[-1].ended
             took = await self._cluster.stop(id)
             self.result.stops[id] = round(took, 3)
             self._reporter.remark(f"{id} left within {took:.1f} s.")
-            left = self._cluster.workplace.files(id)
+            left = self._cluster.workspace.files(id)
             if left:
                 raise DemoFailed(f"{id} stopped, but did not release {words(left)}.")
             self._report_handovers(began)
             if id == "flip1":
-                files = self._cluster.workplace.files("flip")
+                files = self._cluster.workspace.files("flip")
                 if files != frozenset(scenario.DATA):
                     raise DemoFailed(f"flip1 left, but flip holds {words(files)}.")
 
@@ -240,7 +242,7 @@ class ScenarioRunner:
         asked = self._clock.seconds()
         while True:
             seen = await self._cluster.observe()
-            runs = [run for run in self._cluster.workplace.runs() if run.began >= began]
+            runs = [run for run in self._cluster.workspace.runs() if run.began >= began]
             taken = max((run.ended for run in runs if run.event == "alive"), default=None)
             # A restarted node's old files can match before its alive hook has run.
             if taken is not None and not row.differences(seen):
@@ -268,7 +270,7 @@ class ScenarioRunner:
         started = self._cluster.began(run.node)
         held = any(
             other.event == "alive" and (other.node, other.datum) == (run.node, run.datum)
-            for other in self._cluster.workplace.runs()
+            for other in self._cluster.workspace.runs()
             if started <= other.began < run.began
         )
         cleans = run.event == "down" and not held
@@ -297,10 +299,10 @@ class ScenarioRunner:
         :raises DemoFailed: hooks are still running after `ROW_LIMIT`.
         """
         began = since = self._clock.seconds()
-        count = len(self._cluster.workplace.runs())
+        count = len(self._cluster.workspace.runs())
         while self._clock.seconds() - since < QUIET:
             await deferLater(self._clock, POLL)
-            ran = len(self._cluster.workplace.runs())
+            ran = len(self._cluster.workspace.runs())
             if ran != count:
                 count, since = ran, self._clock.seconds()
             if since - began > ROW_LIMIT:
@@ -330,7 +332,7 @@ class ScenarioRunner:
 
     def _report_handovers(self, since: int) -> None:
         self._check_holders()
-        for handoff in handoffs(self._cluster.workplace.runs(), since):
+        for handoff in handoffs(self._cluster.workspace.runs(), since):
             self.result.handoffs.append(handoff._asdict())
             self._reporter.remark(
                 f"{handoff.datum} moved from {handoff.source} to {handoff.target}:"
@@ -342,7 +344,7 @@ class ScenarioRunner:
 
     def _check_holders(self) -> None:
         """Raise `DemoFailed` if a data point ever had two owners at once."""
-        found = overlaps(self._cluster.workplace.runs(), self._cluster.deaths)
+        found = overlaps(self._cluster.workspace.runs(), self._cluster.deaths)
         if found:
             raise DemoFailed("Two nodes held the same data point:\n" + "\n".join(found))
 

@@ -56,23 +56,23 @@ def settings(parts: Iterable[Scripts], servers: Iterable[str] = ()) -> dict[str,
     :param servers: the servers of the system, if `parts` may not name all of them.
     """
     parts = list(parts)
-    everyone = {*servers, *(node for part in parts for node in part.commands)}
-    entries = [entry for part in parts for entry in _entries(part, everyone)]
+    all_nodes = {*servers, *(node for part in parts for node in part.commands)}
+    entries = [entry for part in parts for entry in _entries(part, all_nodes)]
     return {SETTING: entries} if entries else {}
 
 
-def _entries(part: Scripts, everyone: set[str]) -> Iterator[dict[str, Any]]:
+def _entries(part: Scripts, all_nodes: set[str]) -> Iterator[dict[str, Any]]:
     """Yield one entry for each set of nodes that have the same scripts."""
-    alike: dict[tuple[tuple[str, tuple[str, ...]], ...], list[str]] = {}
+    by_programs: dict[tuple[tuple[str, tuple[str, ...]], ...], list[str]] = {}
     for node, commands in part.commands.items():
         programs = tuple((name, tuple(commands[name])) for name in PROGRAMS if commands.get(name))
         if programs:
-            alike.setdefault(programs, []).append(node)
-    for programs, nodes in alike.items():
+            by_programs.setdefault(programs, []).append(node)
+    for programs, nodes in by_programs.items():
         entry: dict[str, Any] = {"name": part.name}
         if part.group:
             entry["type"] = "group"
-        if set(nodes) != everyone:
+        if set(nodes) != all_nodes:
             entry["servers"] = nodes
         priorities = {node: part.priorities[node] for node in nodes if node in part.priorities}
         if priorities and not part.group and "notify" in dict(programs):

@@ -164,7 +164,7 @@ class Preprocessor:
             )
         elif mistakes := list(line_mistakes(text, self._is_defined)):
             for mistake in mistakes:
-                self._object(location, mistake)
+                self._refuse(location, mistake)
         elif include := _INCLUDE.fullmatch(text):
             yield from self._include(location, include, depth + 1)
         else:
@@ -211,7 +211,7 @@ class Preprocessor:
             loop = parse_loop(text, location, substitute)
         except ImportRefused as error:
             for obstacle in error.obstacles:
-                self._object(location, obstacle.message)
+                self._refuse(location, obstacle.message)
             return
         self._note(location, text[:4], "a loop, replaced by its lines")
         for values in loop.rounds:
@@ -232,7 +232,7 @@ class Preprocessor:
             return self._variables[name]
         if name == "_INSTANCE":
             if self._host is None:
-                self._object(location, "${_INSTANCE} is the name of the host; write that instead")
+                self._refuse(location, "${_INSTANCE} is the name of the host; write that instead")
             return self._host or "_"
         if name == "_PWD":
             value = self._finder.directory_on_host(location.file)
@@ -249,7 +249,7 @@ class Preprocessor:
             self._assume(location, include[0], "read, although keepalived 2.2 skips a quoted name")
         found = self._finder.find(pattern, location)
         for path in found.missing:
-            self._object(
+            self._refuse(
                 location,
                 f"{path} does not exist or is not accessible; copy it there from the keepalived "
                 "host, or remove the line if the host lacks it too",
@@ -257,14 +257,14 @@ class Preprocessor:
         for path in found.skipped:
             reason = f"{path} is executable or is not a regular file"
             if include["variant"]:
-                self._object(location, f"{reason}, which keepalived refuses; correct the pattern")
+                self._refuse(location, f"{reason}, which keepalived refuses; correct the pattern")
             else:
                 self._assume(location, include[0], f"{reason}, so keepalived skips it")
         if found.files:
             self._note(location, include[0], f"read {', '.join(found.files)}")
         elif not (found.missing or found.skipped):
             if include["variant"] in ("w", "a"):
-                self._object(location, "no file matches; copy the files from the keepalived host")
+                self._refuse(location, "no file matches; copy the files from the keepalived host")
             self._assume(location, include[0], "no file matches")
         for path in found.files:
             yield from self._file(path, location, depth)
@@ -292,7 +292,7 @@ class Preprocessor:
     def _assume(self, location: Location, text: str, outcome: str) -> None:
         self.consumed[ConsumedLine(location, text, outcome, assumed=True)] = None
 
-    def _object(self, location: Location, message: str) -> None:
+    def _refuse(self, location: Location, message: str) -> None:
         if len(self.obstacles) < MAX_OBSTACLES:
             self.obstacles[Obstacle(location, message)] = None
 

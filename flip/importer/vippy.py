@@ -365,7 +365,7 @@ class _Reader:
             if isinstance(node.value, str) and node.value:
                 names.append(node.value)
             else:
-                self._object(node, "expected a host name in quotes")
+                self._refuse(node, "expected a host name in quotes")
         return tuple(dict.fromkeys(names))
 
     def groups(self) -> tuple[VippyGroup, ...]:
@@ -377,7 +377,7 @@ class _Reader:
         for key in filter(self._keys.__contains__, _NUMBERS):
             number = _number(self._keys[key].value)
             if not 0 <= number < math.inf:
-                self._object(self._keys[key], f"{key} must be a number that is not negative")
+                self._refuse(self._keys[key], f"{key} must be a number that is not negative")
             elif number:
                 numbers[key] = number
         return numbers
@@ -386,7 +386,7 @@ class _Reader:
         found = self._keys.get(key, self._absent)
         if isinstance(found.value, list) and found.value:
             return found.value
-        self._object(found, f"{key} is missing or empty; it must be a list of {what}")
+        self._refuse(found, f"{key} is missing or empty; it must be a list of {what}")
         return []
 
     def _group(self, group: Located) -> VippyGroup | None:
@@ -395,30 +395,30 @@ class _Reader:
         if items and isinstance(items[0].value, str):
             preferred, items = items[0].value, items[1:]
         if not items:
-            self._object(group, f"expected a group with at least one address, such as [{_VIP}]")
+            self._refuse(group, f"expected a group with at least one address, such as [{_VIP}]")
             return None
         return VippyGroup(group.location, preferred, tuple(filter(None, map(self._address, items))))
 
     def _address(self, item: Located) -> VippyAddress | None:
         if not isinstance(item.value, dict) or "ip" not in item.value:
-            self._object(item, f"expected an address such as {_VIP}")
+            self._refuse(item, f"expected an address such as {_VIP}")
             return None
         ip, interface = item.value["ip"], item.value.get("interface", self._absent)
         try:
             address = IPv4Interface(str(ip.value))
         except ValueError:
-            self._object(ip, "ip must be an IPv4 address, such as 192.0.2.10/24; correct it")
+            self._refuse(ip, "ip must be an IPv4 address, such as 192.0.2.10/24; correct it")
             return None
         if str(address.ip) in self._first_seen:
             line = self._first_seen[str(address.ip)].line
-            self._object(ip, f"{address.ip} is already listed on line {line}; remove one")
+            self._refuse(ip, f"{address.ip} is already listed on line {line}; remove one")
         self._first_seen.setdefault(str(address.ip), ip.location)
         if not isinstance(interface.value, str | None):
-            self._object(interface, "interface must be a name in quotes")
+            self._refuse(interface, "interface must be a name in quotes")
             return None
         return VippyAddress(address, interface.value or None, item.value)
 
-    def _object(self, where: Located, message: str) -> None:
+    def _refuse(self, where: Located, message: str) -> None:
         self.obstacles.append(Obstacle(where.location, message))
 
 

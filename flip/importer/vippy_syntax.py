@@ -16,7 +16,7 @@ _TOKEN = re.compile(
     r"""|(?P<string>"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*')"""
     r"|(?P<number>[-+]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][-+]?[0-9]+)?)"
     r"|(?P<name>[A-Za-z_][\w-]*)"
-    r"|(?P<sign>/\*|.)"
+    r"|(?P<symbol>/\*|.)"
 )
 _ESCAPE = re.compile(r"\\(?:u([0-9a-fA-F]{4})|x([0-9a-fA-F]{2})|(.))")
 _ESCAPES = dict(zip("bfnrtv0", "\b\f\n\r\t\v\0", strict=True))
@@ -132,8 +132,8 @@ class _Parser:
         token, self._next = self._next, next(self._tokens)
         return token
 
-    def _accept(self, sign: str) -> bool:
-        return self._next.text == sign and bool(self._take())
+    def _accept(self, symbol: str) -> bool:
+        return self._next.text == symbol and bool(self._take())
 
     def _unexpected(self, expected: str) -> ImportRefused:
         location = self._next.location

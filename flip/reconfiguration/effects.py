@@ -129,7 +129,7 @@ def _rejected_servers(
     """
     ips = {id: ip_address(server.ip) for id, server in config.servers.items()}
     for name, system in config.systems.items():
-        entries = system.addressing.companions if system.addressing else ()
+        entries = system.addressing.routes_and_rules if system.addressing else ()
         if entries:
             owners = representatives((ips[id] for id in config.servers_of(name)), entries, subnets)
             for source, (id, target) in product(owners, ips.items()):

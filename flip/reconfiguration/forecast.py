@@ -92,7 +92,9 @@ def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
         released[name] = tuple(sorted(data))
     systems = [system for system, _ in new.values()]
     checks_links = any(check.kind == "link" for one in systems for check in one.checks)
-    routed = any(one.addressing and one.addressing.companions for one in after.systems.values())
+    routed = any(
+        one.addressing and one.addressing.routes_and_rules for one in after.systems.values()
+    )
     subnets = host.subnets(()) if routed else None
     return Findings(
         interface_faults(host, before, before),

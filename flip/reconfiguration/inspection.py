@@ -112,7 +112,7 @@ def interface_faults(host: HostAccess, before: Config, after: Config) -> list[In
             former is not None and any(one in links for one in interfaces_of(former))
         ):
             found += _link_faults(system, interfaces_of(after.systems[name]), links)
-        for route in system.addressing.companions if system.addressing is not None else ():
+        for route in system.addressing.routes_and_rules if system.addressing is not None else ():
             device = route.words.get("dev")
             if device and device not in links:
                 reason = f"a route's interface {shown(device)} {MISSING}"

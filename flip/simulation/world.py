@@ -14,7 +14,7 @@ from msgspec import structs
 from twisted.internet.defer import Deferred
 
 from flip.config import Config
-from flip.config.build import agreed, seen_by
+from flip.config.build import seen_by, with_revision
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.consensus.revision import encode, first, shared
 from flip.errors import ConfigError
@@ -187,7 +187,7 @@ class World(Environment[Machine]):
         for id, machine in self.machines.items():
             state = AcceptorState(id, revision.number, document, base=encode(file))
             machine.disk.saved[AGREEMENT] = serialized(state)
-            machine.adopt(agreed(machine.config, revision.number, homes))
+            machine.adopt(with_revision(machine.config, revision.number, homes))
 
     def change(self, method: Method, file: str | None = None) -> None:
         """Have the administrator make a change, with one of `files` if the method takes one."""

@@ -6,7 +6,7 @@ from hamcrest import all_of, assert_that, contains_string, empty, equal_to, has_
 
 from flip.addresses.detection import GRACE
 from flip.alarms import AlarmCode
-from flip.config.sections.routes import companions
+from flip.config.sections.routes import routes_and_rules
 from flip.journal.journal import Held
 from flip.kernel.interface import Assigned
 from flip.wire.claims import Phase
@@ -28,8 +28,8 @@ class DetectionTests(AddressesCase):
     def start(self, *present, data=(ONE,), left=(), routes=(), **settings):
         for address in present:
             self.kernel.add(address)
-        entries = companions({"data": data}, {"routes": routes})
-        system = addresses(data, config={}, type="failover", companions=entries, **settings)
+        entries = routes_and_rules({"data": data}, {"routes": routes})
+        system = addresses(data, config={}, type="failover", routes_and_rules=entries, **settings)
         self.build(system, left=left)
         self.settle(1)
 

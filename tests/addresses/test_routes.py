@@ -31,11 +31,11 @@ RULE = Rule(f"{ONE}/32", None, 100, 32765)
 
 def companion(entry: Route | Rule, *ips: str) -> RouteOrRule:
     """Return a route or rule that belongs to the given addresses, by default to all."""
-    spots = frozenset(("eth0", ip) for ip in ips) or EVERY
+    located = frozenset(("eth0", ip) for ip in ips) or EVERY
     if isinstance(entry, Route):
-        return RouteOrRule("routes", entry._asdict(), spots)
+        return RouteOrRule("routes", entry._asdict(), located)
     words = {"from": entry.source, "table": entry.table, "priority": entry.priority}
-    return RouteOrRule("rules", words, spots)
+    return RouteOrRule("rules", words, located)
 
 
 ALL = (companion(OWN, ONE), companion(OWN6, SIX), companion(SHARED), companion(RULE, ONE))
@@ -51,12 +51,12 @@ class RoutesCase(SynchronousTestCase):
         self.notes: list[str] = []
         self.problems: list[str | None] = []
 
-    def build(self, *companions: RouteOrRule, configs: tuple[str, ...] = ()) -> None:
+    def build(self, *routes_and_rules: RouteOrRule, configs: tuple[str, ...] = ()) -> None:
         """Start with the kernel's current state."""
         self.routes = Routes(
             self.clock,
             self.kernel,
-            {"ip": addresses(companions=companions)},
+            {"ip": addresses(routes_and_rules=routes_and_rules)},
             configs,
             note=lambda kind, text: self.notes.append(text),
             alarm=self.problems.append,
@@ -64,10 +64,10 @@ class RoutesCase(SynchronousTestCase):
         self.routes.evaluate()
         self.clock.advance(0)
 
-    def switch(self, *companions: RouteOrRule) -> list[Reroute]:
+    def switch(self, *routes_and_rules: RouteOrRule) -> list[Reroute]:
         """Apply a different configuration, and return the resulting kernel requests."""
         self.host.requests.clear()
-        self.routes.switch({"ip": addresses(companions=companions)})
+        self.routes.switch({"ip": addresses(routes_and_rules=routes_and_rules)})
         self.routes.evaluate()
         self.clock.advance(0)
         return self.host.requests

@@ -195,8 +195,8 @@ class LifecycleTests(AddressesCase):
 
     def test_route_is_installed_and_removed_with_its_address(self) -> None:
         route = Route("10.9.0.0/16", "eth0")
-        spots = frozenset(("eth0", ip) for ip in (ONE, TWO, THREE))
-        self.build(companions=(RouteOrRule("routes", route._asdict(), spots),))
+        located = frozenset(("eth0", ip) for ip in (ONE, TWO, THREE))
+        self.build(routes_and_rules=(RouteOrRule("routes", route._asdict(), located),))
         assert_that(self.kernel.routes.installed, equal_to([route._replace(metric=1)]))
         self.reconciler.release_all()
         self.settle()

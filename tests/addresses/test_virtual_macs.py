@@ -31,8 +31,10 @@ class VirtualMacTests(AddressesCase):
     def setUp(self) -> None:
         super().setUp()
         route = {"to": "10.9.0.0/16", "via": "10.0.0.254", "dev": "eth0", "table": 254, "metric": 0}
-        companions = (RouteOrRule("routes", route, frozenset({("eth0", ONE)})),)
-        system = addresses((ONE, TWO), type="failover", config=CONFIG, companions=companions)
+        routes_and_rules = (RouteOrRule("routes", route, frozenset({("eth0", ONE)})),)
+        system = addresses(
+            (ONE, TWO), type="failover", config=CONFIG, routes_and_rules=routes_and_rules
+        )
         self.build(replace(system, remove_on_start=False))
         assert_that(sorted(self.kernel.addresses()), equal_to(HELD))
         self.kernel.take_changes()

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config import locations
-from flip.config.locations import MOST_GUESSES, Suggestions, meant, place, shown
+from flip.config.locations import MOST_GUESSES, Suggestions, place, shown, suggestion
 from tests.matchers import is_not
 
 
@@ -44,17 +44,17 @@ class ShownTests(SynchronousTestCase):
 
 
 class MeantTests(SynchronousTestCase):
-    """`meant` suggests a known name."""
+    """`suggestion` suggests a known name."""
 
     def test_closest_name_is_suggested_regardless_of_case(self) -> None:
-        assert_that(meant("PROT", ["ip", "port"]), equal_to('; did you mean "port"?'))
+        assert_that(suggestion("PROT", ["ip", "port"]), equal_to('; did you mean "port"?'))
 
     def test_up_to_20_names_are_listed_if_none_is_close(self) -> None:
-        assert_that(meant("zzz", ["ip", "port"]), equal_to("; available: ip, port"))
-        assert_that(meant("zzz", []), equal_to("; available: none"))
+        assert_that(suggestion("zzz", ["ip", "port"]), equal_to("; available: ip, port"))
+        assert_that(suggestion("zzz", []), equal_to("; available: none"))
         many = [f"node{number}" for number in range(100)]
         expected = f"; available: {', '.join(many[:20])} and 80 more"
-        assert_that(meant("zzz", many), equal_to(expected))
+        assert_that(suggestion("zzz", many), equal_to(expected))
 
     def test_look_alike_names_are_shown_with_unicode_escapes(self) -> None:
         for name, close in (
@@ -66,8 +66,8 @@ class MeantTests(SynchronousTestCase):
             here, there = json.dumps(name), json.dumps(close)
             expected = f'; did you mean "{close}"? It looks the same but uses different Unicode'
             expected += f" characters: {there}, not {here}"
-            assert_that(meant(name, [close]), equal_to(expected))
-        longer = meant("gr\u00f6\u00dfen", ["gr\u00f6\u00dfe"])
+            assert_that(suggestion(name, [close]), equal_to(expected))
+        longer = suggestion("gr\u00f6\u00dfen", ["gr\u00f6\u00dfe"])
         assert_that(longer, is_not(contains_string("the same")))
 
     def test_suggestions_are_cached_and_limited_in_number(self) -> None:

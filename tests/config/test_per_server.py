@@ -80,7 +80,7 @@ class ProviderOverrideTests(ConfigurationCase):
         self.system["data"].append({"id": "192.168.0.3", "config": {"label": "x"}})
         self.server["config"] = {"interface": "ens3"}
         own = self.load("flip1").systems
-        assert_that(own["ip"].addressing.companions[0].words["dev"], equal_to("ens3"))
+        assert_that(own["ip"].addressing.routes_and_rules[0].words["dev"], equal_to("ens3"))
         assert_that(seen_by(self.load("flip"), "flip1").systems, equal_to(own))
 
     def test_cluster_wide_settings_cannot_be_overridden(self):

@@ -13,7 +13,7 @@ from flip.config import load
 from flip.config.reference import EXAMPLE, RULES, reference
 from flip.config.settings import SERVER, TOP
 from flip.config.system_settings import SYSTEM
-from flip.config.validation.warnings import DOUBTS
+from flip.config.validation import warnings
 from tests.matchers import only_contains
 
 PAGE = Path(flip.__file__).parent.parent / "docs" / "reference" / "configuration.md"
@@ -36,7 +36,7 @@ class ReferenceTests(SynchronousTestCase):
             assert_that({row.count("|") for row in rows}, only_contains(bars))
 
     def test_each_kind_of_warning_has_one_line(self) -> None:
-        assert_that(RULES.count("\n- "), equal_to(len(DOUBTS)))
+        assert_that(RULES.count("\n- "), equal_to(len(warnings.RULES)))
 
     def test_example_warns_only_about_its_key_and_interface(self) -> None:
         description = json.loads(EXAMPLE.split("```json\n")[1].split("```")[0])

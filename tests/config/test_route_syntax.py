@@ -89,6 +89,6 @@ class HostSourceTests(RouteCase):
         """The route belongs to no single VIP, and its source does not expire with a lease."""
         self.config["rules"] = ["fwmark 1 table 1"]
         self.config["routes"] = ["default src 192.0.2.2 table 1"]
-        route, rule = entries = self.addressing().companions
-        assert_that(route.spots, equal_to(rule.spots))
+        route, rule = entries = self.addressing().routes_and_rules
+        assert_that(route.addresses, equal_to(rule.addresses))
         assert_that([*outliving(entries)], empty())

@@ -24,7 +24,7 @@ class RouteCase(ProviderCase):
     def read(self, setting: str, text: str) -> RouteOrRule:
         """Return a valid route or rule as parsed."""
         self.config[setting] = [text]
-        (found,) = self.addressing().companions
+        (found,) = self.addressing().routes_and_rules
         return found
 
     def error(self, setting: str, text: str) -> str:
@@ -40,7 +40,7 @@ class ValidRouteTests(RouteCase):
     """Valid routes and rules."""
 
     def test_no_routes_or_rules_by_default(self) -> None:
-        assert_that(self.addressing().companions, empty())
+        assert_that(self.addressing().routes_and_rules, empty())
 
     def test_route_follows_its_source_vip_and_uses_its_interface(self) -> None:
         """Metric 0 gives it precedence over the host's own routes."""
@@ -60,14 +60,14 @@ class ValidRouteTests(RouteCase):
 
     def test_route_without_a_source_follows_all_vips(self) -> None:
         self.system["data"] = [*DATA, "10.0.0.1"]
-        assert_that(self.read("routes", "10.0.0.1").spots, has_length(4))
+        assert_that(self.read("routes", "10.0.0.1").addresses, has_length(4))
         self.system["data"] = DATA
         text = "to 10.0.0.0/8 via 10.9.9.9 dev eth7 table 1000 metric 5 onlink"
         found = self.read("routes", text)
         wanted = {"dev": "eth7", "table": 1000, "metric": 5, "onlink": True}
         assert_that(found.words, has_entries(wanted))
-        spots = {("eth0", "192.0.2.10"), ("eth0", "fd00::10"), ("eth1", "192.0.2.11")}
-        assert_that(found.spots, equal_to(spots))
+        located = {("eth0", "192.0.2.10"), ("eth0", "fd00::10"), ("eth1", "192.0.2.11")}
+        assert_that(found.addresses, equal_to(located))
 
     def test_ipv6_gateway_makes_the_default_route_ipv6(self) -> None:
         """The lowest IPv6 metric is 1."""
@@ -95,12 +95,12 @@ class ValidRouteTests(RouteCase):
             "from 192.0.2.10 table 1",
             "to 10.0.0.0/8 table 2",
         ]
-        assert_that(list(outliving(self.addressing().companions)), equal_to([2]))
+        assert_that(list(outliving(self.addressing().routes_and_rules)), equal_to([2]))
 
     def test_invalid_stored_routes_are_skipped(self) -> None:
         text = '{"interface": "eth0", "routes": ["default", "x"], "rules": ["from me"]}'
         (found,) = former(text)
-        assert_that([found.words["dev"], *found.spots], contains_exactly("eth0"))
+        assert_that([found.words["dev"], *found.addresses], contains_exactly("eth0"))
         assert_that([*former('{"interface": "eth0"}')], empty())
 
 

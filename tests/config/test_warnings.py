@@ -26,7 +26,7 @@ from hypothesis import strategies as st
 
 import flip
 from flip.config import loading
-from flip.config.validation.insecure_keys import everybody_knows
+from flip.config.validation.insecure_keys import why_insecure
 from tests.config.case import ConfigurationCase
 from tests.matchers import is_not
 
@@ -238,7 +238,7 @@ class KeyTests(ConfigurationCase):
     @given(st.binary(min_size=32, max_size=32).filter(lambda key: len(set(key)) > 20))
     def test_generated_keys_are_never_insecure(self, key: bytes) -> None:
         for each in (key, b"\xff" + key[1:]):  # the second begins with a slash, like a path
-            assert_that(everybody_knows(base64.b64encode(each).decode()), none())
+            assert_that(why_insecure(base64.b64encode(each).decode()), none())
 
     def test_ordinary_passphrases_are_not_insecure(self) -> None:
         for key in (

@@ -142,7 +142,7 @@ class RelayTests(SynchronousTestCase):
         assert_that((self.link.passed, self.link.dropped), equal_to((2, 0)))
 
     def test_datagrams_are_dropped_not_queued_during_a_partition(self) -> None:
-        self.link.cut()
+        self.link.partition()
         self.send(b"a")
         self.link.heal()
         self.send(b"b")
@@ -187,7 +187,7 @@ class RelayTests(SynchronousTestCase):
     def test_partitioned_connection_is_silent_and_is_reset_on_heal(self) -> None:
         """The reset is needed because data was lost."""
         sender, receiver = self.connect(), self.accept()
-        self.link.cut()
+        self.link.partition()
         sender.protocol.dataReceived(b"question")
         receiver.protocol.dataReceived(b"answer")
         assert_that((receiver.value(), sender.value()), equal_to((b"", b"")))
@@ -196,7 +196,7 @@ class RelayTests(SynchronousTestCase):
         assert_that((sender.disconnected, receiver.disconnected), equal_to((True, True)))
 
     def test_connection_made_during_a_partition_gets_no_answer(self) -> None:
-        self.link.cut()
+        self.link.partition()
         sender = self.connect()
         assert_that(self.reactor.tcpClients, empty())
         assert_that(sender.disconnected, is_(False))

@@ -57,7 +57,7 @@ class ConfigurationTests(SynchronousTestCase):
             scenario.ALL_ACTIVE,
             scenario.FLIP1_KILLED,
             scenario.FLIP1_BACK,
-            scenario.ALL_CUT_OFF,
+            scenario.PARTITIONED,
         )
         for row in rows:
             assert_that(tuple(row.holds), equal_to(IDS))
@@ -68,14 +68,14 @@ class ConfigurationTests(SynchronousTestCase):
     def test_partition_outlasts_every_timeout(self) -> None:
         """These are the longest probe, the wait for isolation and an exchange over TCP."""
         assert_that(scenario.LONGEST_PROBE, equal_to(6.0))
-        assert_that(scenario.CUT > scenario.LONGEST_TIMEOUT >= 10.0)
+        assert_that(scenario.PARTITION_TIME > scenario.LONGEST_TIMEOUT >= 10.0)
 
 
 class DifferencesTests(SynchronousTestCase):
     """`Row.differences`."""
 
     def test_matching_observation_has_no_differences(self) -> None:
-        for row in (scenario.ALL_ACTIVE, scenario.FLIP1_KILLED, scenario.ALL_CUT_OFF):
+        for row in (scenario.ALL_ACTIVE, scenario.FLIP1_KILLED, scenario.PARTITIONED):
             assert_that(row.differences(perfect(row)), empty())
 
     def test_wrong_reported_resources_are_a_difference(self) -> None:
@@ -105,8 +105,8 @@ class DifferencesTests(SynchronousTestCase):
 
     def test_unexpected_quorum_state_is_a_difference(self) -> None:
         seen = perfect(scenario.ALL_ACTIVE)
-        assert_that(len(scenario.ALL_CUT_OFF.differences(seen)), equal_to(3))
-        seen = perfect(scenario.ALL_CUT_OFF)
+        assert_that(len(scenario.PARTITIONED.differences(seen)), equal_to(3))
+        seen = perfect(scenario.PARTITIONED)
         assert_that(len(scenario.ALL_ACTIVE.differences(seen)), equal_to(3))
 
     def test_node_that_is_not_ready_is_a_difference(self) -> None:

@@ -61,7 +61,7 @@ class ScriptedCluster:
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
-        self.workplace = self
+        self.workspace = self
         self.links = {"all": Link()}
         self.deaths: dict[str, list[int]] = {id: [] for id in IDS}
         self.holds: dict[str, set[str]] = {id: set() for id in IDS}
@@ -116,8 +116,8 @@ class ScriptedCluster:
         self.hook("flip", "alive", "192.168.0.2")
         self.row = scenario.FLIP1_KILLED
 
-    def cut(self) -> None:
-        self.row = scenario.ALL_CUT_OFF
+    def partition(self) -> None:
+        self.row = scenario.PARTITIONED
         self.do("cut", lambda: None)
 
     def heal(self) -> None:
@@ -156,7 +156,7 @@ class ScenarioRunnerTests(SynchronousTestCase):
 
     def run_scenario(self) -> Deferred[None]:
         done = Deferred.fromCoroutine(self.runner.all())
-        for _ in range(int(10 * (2 * ROW_LIMIT + scenario.CUT))):
+        for _ in range(int(10 * (2 * ROW_LIMIT + scenario.PARTITION_TIME))):
             self.clock.advance(0.1)
         return done
 
@@ -304,7 +304,7 @@ class ScenarioRunnerTests(SynchronousTestCase):
         self.assert_fails("A resource moved after the partition healed: flip1: down 192.168.0.2")
 
     def test_nodes_that_never_regain_quorum_fail(self) -> None:
-        self.cluster.act["heal"] = lambda: setattr(self.cluster, "row", scenario.ALL_CUT_OFF)
+        self.cluster.act["heal"] = lambda: setattr(self.cluster, "row", scenario.PARTITIONED)
         self.assert_fails("must have quorum")
 
     def test_node_that_stops_without_releasing_fails(self) -> None:

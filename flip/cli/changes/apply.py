@@ -10,13 +10,14 @@ from typing import Any
 from flip.cli.arguments import add_node, control_socket, invalid, load_json
 from flip.cli.help_text import add_command
 from flip.cli.page import when
+from flip.config.locations import printable
 from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.escaping import escape_line
 
 REFUSED, UNKNOWN, OVERTAKEN = 1, 3, 4
 SUMMED_UP = 4  # changes listed per revision in the history
-PATIENCE = 120.0  # seconds; the node keeps retrying peers that do not respond
+REQUEST_TIMEOUT = 120.0  # seconds; the node keeps retrying peers that do not respond
 OUTCOMES = {
     "decided": "Committed revision {revision}. Offline nodes apply it when they return.",
     "in force": "This configuration is already committed.",
@@ -124,7 +125,7 @@ def propose(
     :param last: whether this is the final attempt; if not, the caller retries after a conflict.
     """
     path = control_socket(args)
-    ask = {"file": file, "force": args.force, "timeout": PATIENCE}
+    ask = {"file": file, "force": args.force, "timeout": REQUEST_TIMEOUT}
     answer = client.request(path, "apply", dry=True, seen=seen, **ask)
     if not args.json and answer["outcome"] in ("in force", "not asked"):
         _describe(answer)
@@ -147,7 +148,7 @@ def propose(
         if not args.json:
             print("Conflict with a concurrent change; retrying. Updated diff:")
         return OVERTAKEN
-    return told(args, answer)
+    return report_outcome(args, answer)
 
 
 def _refuse(args: argparse.Namespace, answer: dict[str, Any]) -> int:
@@ -160,7 +161,7 @@ def _refuse(args: argparse.Namespace, answer: dict[str, Any]) -> int:
     return REFUSED
 
 
-def told(args: argparse.Namespace, answer: dict[str, Any]) -> int:
+def report_outcome(args: argparse.Namespace, answer: dict[str, Any]) -> int:
     """Print the outcome of a change and return the exit status."""
     if args.json:
         print(json.dumps(answer, indent=2))
@@ -195,10 +196,8 @@ def _explain(answer: dict[str, Any]) -> None:
 
 
 def show(args: argparse.Namespace) -> int:
-    from flip.config.locations import printable
-
     if args.history:
-        return _list(client.request(control_socket(args), "revisions", timeout=PATIENCE))
+        return _list(client.request(control_socket(args), "revisions", timeout=REQUEST_TIMEOUT))
     if args.revision is not None:
         file = earlier(args, args.revision)
     else:
@@ -215,7 +214,9 @@ def show(args: argparse.Namespace) -> int:
 
 def earlier(args: argparse.Namespace, number: int) -> dict[str, Any]:
     """Return the configuration of revision `number` from the node's history."""
-    answer = client.request(control_socket(args), "revisions", number=number, timeout=PATIENCE)
+    answer = client.request(
+        control_socket(args), "revisions", number=number, timeout=REQUEST_TIMEOUT
+    )
     file: dict[str, Any] = answer["file"]
     return file
 

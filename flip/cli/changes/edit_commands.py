@@ -11,7 +11,8 @@ from typing import Any
 from flip.cli.arguments import add_node, control_socket, invalid
 from flip.cli.changes.apply import OVERTAKEN, add_answers, earlier, propose
 from flip.cli.help_text import add_command
-from flip.config.locations import meant, shown
+from flip.config.locations import shown, suggestion
+from flip.config.sections.points import id_of
 from flip.config.settings import PORT
 from flip.config.validation.partial import listed
 from flip.control import client
@@ -138,14 +139,12 @@ def _system(args: argparse.Namespace, file: File) -> tuple[list[Any], str | None
     """Return the ``data`` list of the selected system, and an error message if there is none."""
     systems = file.get("cluster", {}).get("system", {})
     if args.system not in systems:
-        return [], f"there is no system {shown(args.system)}{meant(args.system, systems)}"
+        return [], f"there is no system {shown(args.system)}{suggestion(args.system, systems)}"
     data: list[Any] = systems[args.system]["data"]
     return data, None
 
 
 def _add_data(args: argparse.Namespace, file: File) -> str | None:
-    from flip.config.sections.points import id_of
-
     data, problem = _system(args, file)
     known = set(map(id_of, data))
     data += [one for one in dict.fromkeys(args.data) if one not in known]
@@ -153,8 +152,6 @@ def _add_data(args: argparse.Namespace, file: File) -> str | None:
 
 
 def _remove_data(args: argparse.Namespace, file: File) -> str | None:
-    from flip.config.sections.points import id_of
-
     data, problem = _system(args, file)
     known = {*map(id_of, data)}
     for datum in args.data:
@@ -211,5 +208,5 @@ def _remove_server(args: argparse.Namespace, file: File) -> str | None:
 
 def _note_missing(args: argparse.Namespace, what: str, name: str, known: Collection[str]) -> None:
     """Warn about an unknown name, which may be a typo. Not an error: removal is idempotent."""
-    text = f"flip {args.command}: there is no {what} {shown(name)}{meant(name, known)}"
+    text = f"flip {args.command}: there is no {what} {shown(name)}{suggestion(name, known)}"
     print(text, file=sys.stderr)

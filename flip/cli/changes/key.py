@@ -7,7 +7,7 @@ import sys
 from typing import Any
 
 from flip.cli.arguments import add_node, control_socket
-from flip.cli.changes.apply import PATIENCE, add_answers, propose, told
+from flip.cli.changes.apply import REQUEST_TIMEOUT, add_answers, propose, report_outcome
 from flip.cli.help_text import add_command
 from flip.cli.installation.keygen import new_key
 from flip.control import client
@@ -56,7 +56,7 @@ def _rotate(args: argparse.Namespace) -> int:
 
 def _drop(args: argparse.Namespace) -> int:
     path = control_socket(args)
-    answer = client.request(path, "drop-key", dry=True, timeout=PATIENCE)
+    answer = client.request(path, "drop-key", dry=True, timeout=REQUEST_TIMEOUT)
     away = ", ".join(answer["away"])
     if away and not args.force:
         print(
@@ -66,5 +66,5 @@ def _drop(args: argparse.Namespace) -> int:
         )
         return 1
     if not args.dry_run and answer["outcome"] == "not asked":
-        answer = client.request(path, "drop-key", force=args.force, timeout=PATIENCE)
-    return told(args, answer)
+        answer = client.request(path, "drop-key", force=args.force, timeout=REQUEST_TIMEOUT)
+    return report_outcome(args, answer)

@@ -9,8 +9,7 @@ import sys
 from typing import TYPE_CHECKING, Any, TextIO
 
 from flip.cli.help_text import add_command
-from flip.cli.page import Cell, Page
-from flip.cli.streams import unescaped
+from flip.cli.page import Cell, Page, unescaped
 
 if TYPE_CHECKING:
     from flip.demo.scenario import Observation, Row

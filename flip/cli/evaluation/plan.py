@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from flip.cli.arguments import add_config, add_placement, load_placed, or_exit
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, listing
-from flip.config.locations import meant, shown
+from flip.config.locations import shown, suggestion
 from flip.errors import BAD_CONFIGURATION
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ def run(args: argparse.Namespace) -> int:
     first, later = _ids(args.down), _ids(args.then_down)
     unknown = sorted((first | later) - config.servers.keys())
     for name in unknown:
-        message = f"there is no server {shown(name)}{meant(name, config.servers)}"
+        message = f"there is no server {shown(name)}{suggestion(name, config.servers)}"
         print(f"flip plan: {message}", file=sys.stderr)
     if unknown:
         return BAD_CONFIGURATION
@@ -171,14 +171,16 @@ def _print_moves(page: Page, config: Config, before: PlanScenario, after: PlanSc
     page.line(Cell(f"From {before.label} to {after.label}:", "bold"))
     found = moves(before.plan, after.plan)
     for name, system in config.systems.items():
-        ways: dict[str, list[str]] = {}
+        by_direction: dict[str, list[str]] = {}
         for move in found:
             if move.system == name:
-                way = f"{move.source or '(none)'} -> {move.target or '(none)'}"
-                ways.setdefault(way, []).append(move.datum)
-        count = len({datum for data in ways.values() for datum in data})
+                direction = f"{move.source or '(none)'} -> {move.target or '(none)'}"
+                by_direction.setdefault(direction, []).append(move.datum)
+        count = len({datum for data in by_direction.values() for datum in data})
         page.line(f"{name} moves {count or 'none'} of {len(system.data)} data points")
-        _print_list(page, [[f"  {way}", listing(data)] for way, data in ways.items()])
+        _print_list(
+            page, [[f"  {direction}", listing(data)] for direction, data in by_direction.items()]
+        )
 
 
 def _print_list(page: Page, rows: Sequence[Row]) -> None:

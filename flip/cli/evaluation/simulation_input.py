@@ -12,7 +12,7 @@ from typing import Any
 
 from flip.cli.arguments import load_placed
 from flip.config import Config, load_cluster
-from flip.config.locations import meant, shown
+from flip.config.locations import shown, suggestion
 from flip.config.paths import default_file
 from flip.errors import BadFault, UnusableOption
 from flip.simulation.distributions import Distribution, Uniform
@@ -143,7 +143,7 @@ def _uplink(asked: str | None, config: Config) -> str | None:
         return uplink(config)
     known = interfaces(config)
     if asked not in (*known, NO_INTERFACE):
-        hint = meant(asked, [*known, NO_INTERFACE])
+        hint = suggestion(asked, [*known, NO_INTERFACE])
         raise UnusableOption(f"--gossip-interface: flip sets no address on {shown(asked)}{hint}")
     return asked if asked in known else None
 

@@ -8,8 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from flip.cli.page import Cell, Page, Row
-from flip.cli.streams import unescaped
+from flip.cli.page import Cell, Page, Row, unescaped
 from flip.simulation.observer import WorldObserver
 from flip.simulation.playback import RecordedRun
 from flip.simulation.repetition import AnswerDistribution, RepeatedRuns
@@ -40,7 +39,7 @@ TIMES: dict[str, Callable[[Ownership], Sequence[Interval]]] = {
 }
 
 
-PATIENCE = 1.0  # seconds before the bar appears
+BAR_DELAY = 1.0  # seconds before the bar appears
 PACE = 0.1  # seconds between updates of the bar
 STEPS = 64  # simulation steps between checks of the real clock
 
@@ -91,7 +90,7 @@ def _show_failures(page: Page, answers: Answers) -> None:
 
 def _show_data(page: Page, answers: Answers) -> None:
     several = len({point.system for point in answers.data}) > 1
-    worst = sorted(answers.data, key=_badness, reverse=True)[:MOST_POINTS]
+    worst = sorted(answers.data, key=_severity, reverse=True)[:MOST_POINTS]
     shown = [point for point in answers.data if point in worst]
     names = [f"{point.system} {point.datum}" if several else point.datum for point in shown]
     columns: list[Sequence[Cell | str]] = []
@@ -129,7 +128,7 @@ def _moves(point: Ownership) -> str:
     return f"{text} ({point.unnecessary} unnecessary)" if point.unnecessary else text
 
 
-def _badness(point: Ownership) -> tuple[bool, float, float, int]:
+def _severity(point: Ownership) -> tuple[bool, float, float, int]:
     both = total(point.together) + total(point.apart)
     return not (point.live_at_end or point.removed), total(point.gaps), both, point.moves
 
@@ -333,7 +332,7 @@ class _Follower(WorldObserver):
         self._bar = bar
         self._duration = duration
         self._steps = 0
-        self._next = time.monotonic() + PATIENCE
+        self._next = time.monotonic() + BAR_DELAY
 
     def stepped(self, now: float) -> None:
         """Update the bar, at most once per `PACE` seconds."""

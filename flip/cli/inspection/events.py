@@ -20,7 +20,7 @@ from flip.errors import ControlUnavailable
 UNITS = {"": 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 604800}
 SHOWN = 50  # events shown without --since
 WAIT = 30.0  # seconds after which a long poll returns empty
-PATIENCE = 5.0  # additional seconds before the request times out
+TIMEOUT_MARGIN = 5.0  # additional seconds before the request times out
 MILLISECONDS = 23  # length of a timestamp with milliseconds; strftime prints microseconds
 RETRY = 1.0  # seconds between attempts to reach a node that does not answer
 
@@ -76,7 +76,7 @@ def _read(socket: Path, age: float | None, *, follow: bool) -> Iterator[list[Eve
         wait = WAIT if follow else 0.0
         try:
             answer = client.request(
-                socket, "events", timeout=wait + PATIENCE, after=answer["after"], wait=wait
+                socket, "events", timeout=wait + TIMEOUT_MARGIN, after=answer["after"], wait=wait
             )
         except ControlUnavailable:
             if not follow:

@@ -122,10 +122,10 @@ def run(args: argparse.Namespace) -> int:
     count = f"{len(addresses)} of {len(scope.vips)} VIPs"
     with closing(peers.sock):
         if args.check:
-            _say(f"{config.id} has {count}, and is ready for the cutover to {new.name}.")
+            _report(f"{config.id} has {count}, and is ready for the cutover to {new.name}.")
             return 0
         cutover = Cutover(
-            scope, peers, old, new, addresses, first=first, timeout=args.timeout, say=_say
+            scope, peers, old, new, addresses, first=first, timeout=args.timeout, say=_report
         )
         for number in INTERRUPTING:
             signal.signal(number, lambda *_: setattr(cutover, "interrupted", True))
@@ -134,7 +134,7 @@ def run(args: argparse.Namespace) -> int:
         except RollbackFailed as error:
             print(f"flip cutover: {error}", file=sys.stderr)
             return NOT_ROLLED_BACK
-    _say(f"{new.name} has replaced {old.name} on {config.id}, and holds {count} here.")
+    _report(f"{new.name} has replaced {old.name} on {config.id}, and holds {count} here.")
     return _set_boot(old, new)
 
 
@@ -176,13 +176,13 @@ def _set_boot(old: ManagedDaemon, new: ManagedDaemon) -> int:
     for daemon in (new, old):
         if not daemon.uses_systemd:
             verb = "starts" if daemon is new else "does not start"
-            _say(f"Make sure that {daemon.name} {verb} at boot.")
+            _report(f"Make sure that {daemon.name} {verb} at boot.")
         elif (failure := daemon.set_enabled(daemon is new)) is not None:
             print(f"flip cutover: {failure}", file=sys.stderr)
             status = NOT_ENABLED
     return status
 
 
-def _say(line: str) -> None:
+def _report(line: str) -> None:
     with suppress(OSError):  # a lost terminal must not prevent the rollback
         print(line, flush=True)

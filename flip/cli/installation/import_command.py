@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shutil
 import sys
 from typing import Any
 
@@ -67,8 +68,6 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    import shutil
-
     from flip.cli.installation.import_settings import convert
     from flip.cli.installation.init_settings import KEY_FILE, commented
     from flip.importer import report

@@ -9,7 +9,7 @@ from contextlib import redirect_stdout, suppress
 from typing import Any
 
 from flip.cli.arguments import add_node, control_socket, invalid
-from flip.cli.changes.apply import PATIENCE, propose
+from flip.cli.changes.apply import REQUEST_TIMEOUT, propose
 from flip.cli.changes.edit_commands import add_server, with_server
 from flip.cli.help_text import add_command
 from flip.cli.installation import invitation
@@ -59,7 +59,7 @@ def run(args: argparse.Namespace) -> int:
     answer = client.request(path, "config")  # the key may have changed in the meantime
     if not answer["revision"]:
         with suppress(FlipError):  # a node that joins can fetch only a revision
-            answer["revision"] = client.request(path, "first-revision", timeout=PATIENCE)
+            answer["revision"] = client.request(path, "first-revision", timeout=REQUEST_TIMEOUT)
     if not answer["revision"]:
         return invalid(
             "invite",

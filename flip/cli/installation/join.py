@@ -15,6 +15,7 @@ from flip.cli.help_text import add_command
 from flip.cli.installation import invitation, private_files
 from flip.cli.installation.init import start_advice
 from flip.config import paths
+from flip.config.loading import load
 from flip.errors import FlipError
 
 FAILED = 1
@@ -79,14 +80,13 @@ def run(args: argparse.Namespace) -> int:
 
 def _set_aside_stale_state(path: Path, needed: dict[str, Any]) -> None:
     """Move the stored cluster configuration aside if it lacks the invitation's key."""
-    from flip.config.loading import load
     from flip.consensus.acceptor_store import AGREEMENT, read
     from flip.consensus.revision import decode
 
     try:
         known = load(path, id=needed["id"], environ=os.environ).state_dir / AGREEMENT
-        page = read(known.read_bytes(), str)
-        if page.number and needed["key"] not in decode(page.document).keys:
+        state = read(known.read_bytes(), str)
+        if state.number and needed["key"] not in decode(state.document).keys:
             known.replace(known.with_suffix(".former"))
             print(f"{known} has an outdated key; moved it to {known.with_suffix('.former')}.")
     except FileNotFoundError:

@@ -160,8 +160,8 @@ def _create_account(root: Path) -> int:
     """Create the service's user and group unless they exist, and return the group's ID."""
     if _account_id(root, "passwd") is None or _account_id(root, "group") is None:
         (root / "etc").mkdir(exist_ok=True)
-        elsewhere = [] if root == ROOT else [f"--root={root}"]
-        _call("systemd-sysusers", *elsewhere, "--inline", USER)
+        root_option = [] if root == ROOT else [f"--root={root}"]
+        _call("systemd-sysusers", *root_option, "--inline", USER)
         print(f"Created the user and group {ACCOUNT}.")
     group = _account_id(root, "group")
     if group is None:

@@ -24,8 +24,8 @@ class NodeCommand(NamedTuple):
 
     :ivar done: the success message; a format string that may refer to the arguments.
     :ivar lasts: whether the response says if the change was persisted.
-    :ivar told: formats the response for printing; replaces `done`.
-    :ivar patience: request timeout in seconds.
+    :ivar formatter: formats the response for printing; replaces `done`.
+    :ivar timeout: request timeout in seconds.
     :ivar examples: command lines for the help.
     """
 
@@ -34,8 +34,8 @@ class NodeCommand(NamedTuple):
     done: str
     arguments: Callable[[argparse.ArgumentParser], None]
     lasts: bool = False
-    told: Callable[[Any], str] | None = None
-    patience: float = 5.0
+    formatter: Callable[[Any], str] | None = None
+    timeout: float = 5.0
     examples: tuple[str, ...] = ()
 
 
@@ -73,8 +73,8 @@ ORDERS = {
         " conflict with a change made in the cluster, or would cause an outage, nothing changes.",
         "",
         _nothing,
-        told=_changes,
-        patience=120.0,
+        formatter=_changes,
+        timeout=120.0,
         examples=("flip reload",),
     ),
     "retry": NodeCommand(
@@ -134,8 +134,8 @@ def add(subparsers: Any) -> None:
 def run(name: str, args: argparse.Namespace) -> int:
     order, given = ORDERS[name], vars(args)
     arguments = {key: given[key] for key in REQUEST if given.get(key) is not None}
-    answer = client.request(control_socket(args), name, timeout=order.patience, **arguments)
-    print(order.told(answer) if order.told else order.done.format_map(given))
+    answer = client.request(control_socket(args), name, timeout=order.timeout, **arguments)
+    print(order.formatter(answer) if order.formatter else order.done.format_map(given))
     if order.lasts and not answer:
         print(FORGOTTEN, file=sys.stderr)
         return 1

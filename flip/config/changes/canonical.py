@@ -67,11 +67,8 @@ def _system(system: Section) -> dict[str, Any]:
 
 
 def _point(written: Written) -> Written:
-    return id_of(written) if not isinstance(written, str) and _is_plain(written) else written
-
-
-def _is_plain(written: list[str] | Section) -> bool:
-    return len(written) == 1  # ["x"] or {"id": "x"}
+    is_plain = not isinstance(written, str) and len(written) == 1  # ["x"] or {"id": "x"}
+    return id_of(written) if is_plain else written
 
 
 _encode = msgspec.json.Encoder(order="sorted").encode

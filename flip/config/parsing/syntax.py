@@ -23,7 +23,7 @@ _SECRET = re.compile(
 _BRACKET = re.compile(rf'(?>(?:[^"\[\]{{}}]++|{TEXT})*)([\[\]{{}}]|\Z)')
 _NUMBER = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?")
 _QUOTES = "\u00b4\u201a\u201e\u2032\u2033\u301d\u301e"  # in addition to Unicode's Pi and Pf
-_MEANT = {
+_JSON_WORDS = {
     **dict.fromkeys(("true", "yes", "on"), "true"),
     **dict.fromkeys(("false", "no", "off"), "false"),
     **dict.fromkeys(("null", "none", "nil", "undefined"), "null"),
@@ -43,7 +43,7 @@ class Position:
     """The context of a JSON syntax error.
 
     :ivar message: the parser's error message.
-    :ivar rest: the file from the error on; `sign` is its first character, empty at end of file.
+    :ivar rest: the file from the error on; `char` is its first character, empty at end of file.
     :ivar word: the word or number around the error.
     :ivar touching: the preceding character; `before` is the last one that is not whitespace.
     :ivar begins_line: whether only whitespace precedes the error on its line.
@@ -54,7 +54,7 @@ class Position:
         before = plain[:position]
         self.message = message
         self.rest = plain[position:]
-        self.sign = self.rest[:1]
+        self.char = self.rest[:1]
         self.touching = before[-1:]
         self.before = before.rstrip()[-1:]
         self.word = _word_at(before, self.rest)
@@ -112,12 +112,12 @@ def _cause(place: Position) -> str:
 
 def _quote_within(place: Position) -> Iterator[str]:
     """Detect a typographic quote that was meant to close a string."""
-    continued = place.touching == '"' and place.sign.isalnum()
+    continued = place.touching == '"' and place.char.isalnum()
     text = place.last if continued or not place.last.endswith('"') else ""
     if place.message.startswith("unterminated"):
         text = place.rest.partition("\n")[0]
-    for sign in filter(_is_quote, text[:_BEGINNING]):
-        yield f'a string here contains {_code(sign)}, which does not close it; write "'
+    for char in filter(_is_quote, text[:_BEGINNING]):
+        yield f'a string here contains {_code(char)}, which does not close it; write "'
 
 
 def _end(place: Position) -> Iterator[str]:
@@ -128,72 +128,72 @@ def _end(place: Position) -> Iterator[str]:
 
 
 def _within_text(place: Position) -> Iterator[str]:
-    if place.sign == "\n":
+    if place.char == "\n":
         yield "a string cannot span lines; is the closing quote missing?"
     elif place.message.startswith("invalid \\"):
         yield r"write a backslash in a string as \\"
-    elif place.sign == "\t":
+    elif place.char == "\t":
         yield r"write a tab in a string as \t"
 
 
 def _unexpected_character(place: Position) -> Iterator[str]:
-    if place.sign == "\0":
+    if place.char == "\0":
         yield "NUL bytes, probably after a crash or a full disk; restore the file"
-    elif unicodedata.category(place.sign) in ("Cc", "Cf"):
-        yield f"{_code(place.sign)} is invisible; remove it"
-    elif not place.sign.isascii():
-        meant = _meant(place.sign)
-        if meant:
-            yield f"{_code(place.sign)} only looks like {meant}; use the ASCII character"
+    elif unicodedata.category(place.char) in ("Cc", "Cf"):
+        yield f"{_code(place.char)} is invisible; remove it"
+    elif not place.char.isascii():
+        ascii_form = _ascii_form(place.char)
+        if ascii_form:
+            yield f"{_code(place.char)} only looks like {ascii_form}; use the ASCII character"
 
 
-def _is_quote(sign: str) -> bool:
-    return sign in _QUOTES or unicodedata.category(sign) in ("Pi", "Pf")
+def _is_quote(char: str) -> bool:
+    return char in _QUOTES or unicodedata.category(char) in ("Pi", "Pf")
 
 
-def _meant(sign: str) -> str:
+def _ascii_form(char: str) -> str:
     """Return the ASCII character that a non-ASCII one resembles, or "" if there is none."""
-    category = unicodedata.category(sign)
-    if _is_quote(sign):
+    category = unicodedata.category(char)
+    if _is_quote(char):
         return '"'
     if category in ("Zs", "Zl", "Zp"):
         return "a space"
-    if category == "Pd" or sign == "\N{MINUS SIGN}":
+    if category == "Pd" or char == "\N{MINUS SIGN}":
         return "-"
-    normal = unicodedata.normalize("NFKC", sign)
+    normal = unicodedata.normalize("NFKC", char)
     return normal if normal.isascii() else ""
 
 
 def _left_over(place: Position) -> Iterator[str]:
     """Detect merge conflict markers, template placeholders and HTML entities."""
-    braces = place.touching + place.sign
+    braces = place.touching + place.char
     if re.match(r"<{7}|={7}|>{7}", place.rest):
         yield "a git merge conflict marker; resolve the conflict"
     elif re.match(r"\$\W?\w|%\w+%|<\w", place.rest) or braces in ("{{", "{%"):
         yield "an unexpanded placeholder"
-    elif place.sign == "&":
+    elif place.char == "&":
         yield "probably an HTML entity; copy from the rendered page, not from its source"
 
 
 def _other_notation(place: Position) -> Iterator[str]:
     if place.rest.startswith("/*"):
         yield "this comment is not terminated; */ is missing"
-    elif place.rest.startswith(("--", "<!--", "!")) or (place.sign == ";" and place.begins_line):
+    elif place.rest.startswith(("--", "<!--", "!")) or (place.char == ";" and place.begins_line):
         yield "comments begin with // or #"
     elif place.rest.startswith("```"):
         yield "remove the lines with ```"
-    elif place.sign in ("'", "`"):
+    elif place.char in ("'", "`"):
         yield 'JSON uses double quotes: "..."'
-    elif place.sign == ";":
+    elif place.char == ";":
         yield "write a comma"
-    elif place.sign == "=":
+    elif place.char == "=":
         yield "write a colon"
 
 
 def _comma(place: Position) -> Iterator[str]:
-    if place.sign in (",", "]", "}") and place.before == ":":
+    if place.char in (",", "]", "}") and place.before == ":":
         yield "a value is missing before it"
-    elif place.sign == ",":
+    elif place.char == ",":
         yield "an extra comma; remove it"
 
 
@@ -215,24 +215,24 @@ def _word(place: Position) -> Iterator[str]:
         yield r"is a quote missing before it? Write a quote inside a string as \""
     elif place.message.startswith("expecting property"):
         yield _NAMES
-    elif place.word.lower() in _MEANT:
-        yield f"write {_MEANT[place.word.lower()]}"
+    elif place.word.lower() in _JSON_WORDS:
+        yield f"write {_JSON_WORDS[place.word.lower()]}"
     else:
         yield 'enclose strings in double quotes: "..."'
 
 
 def _between(place: Position) -> Iterator[str]:
     if place.message.startswith("extra data"):
-        if place.sign == ":":
+        if place.char == ":":
             yield "enclose the whole configuration in { and }"
         else:
             yield "the configuration ends before this point; is there an extra closing bracket?"
-    elif place.sign in ("]", "}") and place.open:
+    elif place.char in ("]", "}") and place.open:
         yield f"{place.open} must be closed first"
-    elif place.sign == ":" and place.open.startswith("the ["):
+    elif place.char == ":" and place.open.startswith("the ["):
         yield "keys belong in objects, {...}, not in lists, [...]"
-    elif place.sign not in '"[{' and not place.sign.isalnum():
-        yield f"{place.sign} is not allowed here"
+    elif place.char not in '"[{' and not place.char.isalnum():
+        yield f"{place.char} is not allowed here"
     elif place.message.startswith("expecting ','"):
         yield "a comma is missing before it"
     elif place.message.startswith("expecting ':'"):
@@ -269,8 +269,8 @@ def _word_at(before: str, rest: str) -> str:
     return begun + re.split(r"[^\w.+:/%-]", rest[:EXCERPT])[0].rstrip(":")
 
 
-def _code(sign: str) -> str:
-    return f"U+{ord(sign):04X} ({unicodedata.name(sign, 'a control character')})"
+def _code(char: str) -> str:
+    return f"U+{ord(char):04X} ({unicodedata.name(char, 'a control character')})"
 
 
 def _excerpt(text: str, position: int) -> str:

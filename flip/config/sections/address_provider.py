@@ -12,7 +12,7 @@ from typing import Any
 
 from flip.config.declarations import HOOK, ONE_OWNER, TYPES, Setting, value_of
 from flip.config.hosts import host, never_of_one
-from flip.config.locations import JsonPath, ValidationIssue, closest, meant, place, shown
+from flip.config.locations import JsonPath, ValidationIssue, closest, place, shown, suggestion
 from flip.config.sections import per_server, routes
 from flip.config.sections.address_settings import (
     ANNOUNCE,
@@ -56,7 +56,7 @@ def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
         on_conflict=config.get("on_conflict", "take"),
         announcements=(0.0, *accumulate(pauses)),
         repeat=repeat / 1000,
-        companions=routes.companions(system, config),
+        routes_and_rules=routes.routes_and_rules(system, config),
         shared_lease=bool(config.get("shared_lease")),
         peer_probes=bool(value_of(SHARED, config, "peer_probes")),
     )
@@ -93,7 +93,9 @@ def _server_settings(parts: PartialDocument) -> Iterator[ValidationIssue]:
             yield from _unknown_settings(layer, path, CONFIG)
         # Other names are parameters for programs, but a misspelled interface must not go unnoticed.
         if names and names == listed(server):
-            misspelled = [key for key in server.get("config", ()) if closest(key, known, alike=0.8)]
+            misspelled = [
+                key for key in server.get("config", ()) if closest(key, known, similarity=0.8)
+            ]
             yield from _unknown_settings(misspelled, ("servers", id, "config"), CONFIG)
 
 
@@ -131,7 +133,7 @@ def _unknown_settings(
     known = [setting.name for setting in settings]
     for key in config:
         if key not in known:
-            yield ValidationIssue((*path, key), f"unknown setting{meant(key, known)}")
+            yield ValidationIssue((*path, key), f"unknown setting{suggestion(key, known)}")
 
 
 def _invalid_values(

@@ -14,7 +14,7 @@ from flip.config.declarations import (
     ONE_OWNER,
     TYPES,
 )
-from flip.config.locations import ValidationIssue, meant, shown
+from flip.config.locations import ValidationIssue, shown, suggestion
 from flip.config.sections.address_settings import (
     KERNEL_DELAY,
     SHORTEST_EXCLUSIVE_LEASE,
@@ -105,7 +105,7 @@ def _voters(
         yield ValidationIssue((*path, "voters"), message)
     for at, id in enumerate(system.get("voters", ())):
         if known and id not in known:
-            message = f"unknown server {shown(id)}{meant(id, known)}"
+            message = f"unknown server {shown(id)}{suggestion(id, known)}"
             yield ValidationIssue((*path, "voters", at), message)
 
 

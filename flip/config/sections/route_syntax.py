@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any
 
-from flip.config.locations import meant, shown
+from flip.config.locations import shown, suggestion
 from flip.config.sections.address_settings import LONGEST_LABEL, PRIORITY
 
 MAIN, HIGHEST = 254, 0xFFFFFFFF  # RT_TABLE_MAIN; the maximum table, metric, priority or mark
@@ -152,7 +152,7 @@ def _terms(setting: str, text: str) -> Iterator[tuple[str, str, str]]:
                 raise ValueError(f"{one} requires a value")
             yield one, word, rest.popleft()
         else:
-            raise ValueError(f"unknown keyword {shown(one)}{meant(one, known)}")
+            raise ValueError(f"unknown keyword {shown(one)}{suggestion(one, known)}")
 
 
 def _flag(one: str) -> tuple[str, str, str]:
@@ -189,7 +189,7 @@ def _reject(words: Mapping[str, str], *excluded: str) -> str | None:
     """Return the type of an entry that discards packets, and None for one that routes them."""
     kind = words.get("type", "unicast")
     if kind not in TYPES:
-        raise ValueError(f"unknown type {shown(kind)}{meant(kind, TYPES)}")
+        raise ValueError(f"unknown type {shown(kind)}{suggestion(kind, TYPES)}")
     if kind not in REJECTS:
         return None
     for word in filter(words.__contains__, excluded):
@@ -234,7 +234,7 @@ def _table(text: str) -> int | str:
 
 def _scope(text: str, gateway: str | None) -> int:
     if text not in SCOPES and not _NUMERIC.fullmatch(text):
-        raise ValueError(f"unknown scope {shown(text)}{meant(text, SCOPES)}")
+        raise ValueError(f"unknown scope {shown(text)}{suggestion(text, SCOPES)}")
     scope = SCOPES[text] if text in SCOPES else _number("scope", text, 0, SCOPES["host"])
     if scope >= SCOPES["link"] and gateway not in (None, "0.0.0.0"):
         raise ValueError(f"a route with scope {text} cannot have a gateway; remove scope or via")

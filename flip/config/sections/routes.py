@@ -21,16 +21,16 @@ from flip.config.validation.partial import Section
 from flip.config.values import Config, RouteOrRule
 
 
-def companions(system: Section, config: Mapping[str, Any]) -> tuple[RouteOrRule, ...]:
+def routes_and_rules(system: Section, config: Mapping[str, Any]) -> tuple[RouteOrRule, ...]:
     """Return the routes and rules of a validated system.
 
     :param config: the system's `config`, merged with `cluster.config`.
     """
     if not any(config.get(setting) for setting in READERS):
         return ()
-    spots = _spots(system, config)
+    interfaces = _interfaces(system, config)
     return tuple(
-        _companion(setting, text, config, spots)
+        _parse_entry(setting, text, config, interfaces)
         for setting in READERS
         for text in config.get(setting, ())
     )
@@ -45,7 +45,7 @@ def former(config: str) -> Iterator[RouteOrRule]:
     for setting in READERS:
         for text in read.get(setting, ()):
             with suppress(ValueError):  # a newer version may have stored unknown keywords
-                yield _companion(setting, text, read, {})._replace(spots=frozenset())
+                yield _parse_entry(setting, text, read, {})._replace(addresses=frozenset())
 
 
 def outliving(entries: Sequence[RouteOrRule]) -> Iterator[int]:
@@ -54,7 +54,7 @@ def outliving(entries: Sequence[RouteOrRule]) -> Iterator[int]:
         one.words["table"]
         for one in entries
         if one.setting == "rules"
-        and _single(one.words.get("from", "")) not in {ip for _, ip in one.spots}
+        and _single(one.words.get("from", "")) not in {ip for _, ip in one.addresses}
     } - {MAIN}
     for at, one in enumerate(entries):
         source = one.words.get("src")
@@ -65,14 +65,14 @@ def outliving(entries: Sequence[RouteOrRule]) -> Iterator[int]:
 def host_source(entry: RouteOrRule) -> str | None:
     """Return a route's `src` if the host must provide that address, because it is not a VIP."""
     source: str | None = entry.words.get("src")
-    return None if any(ip == source for _, ip in entry.spots) else source
+    return None if any(ip == source for _, ip in entry.addresses) else source
 
 
 def local_entries(config: Config) -> Iterator[tuple[JsonPath, RouteOrRule]]:
     """Yield the routes and rules of this node, each with its JSON path."""
     for name in config.me.systems:
         addressing = config.systems[name].addressing
-        entries = addressing.companions if addressing is not None else ()
+        entries = addressing.routes_and_rules if addressing is not None else ()
         for setting in READERS:
             for at, one in enumerate(one for one in entries if one.setting == setting):
                 yield (*local_path(config, name, setting), at), one
@@ -113,7 +113,7 @@ def extensions(system: Section, config: Mapping[str, Any]) -> Iterator[tuple[str
 
     :param config: the system's merged `config`.
     """
-    entries = iter(companions(system, config))
+    entries = iter(routes_and_rules(system, config))
     for setting in READERS:
         for at, text in enumerate(config.get(setting, ())):
             source = host_source(next(entries))
@@ -131,12 +131,12 @@ def faults(
     """
     if not any(config.get(setting) for setting in READERS):
         return
-    spots, first = _spots(system, config), dict[tuple[Any, ...], JsonPath]()
+    interfaces, first = _interfaces(system, config), dict[tuple[Any, ...], JsonPath]()
     for setting in READERS:
         for at, text in enumerate(config.get(setting, ())):
             path = (*places[setting], at)
             try:
-                words = _companion(setting, text, config, spots).words
+                words = _parse_entry(setting, text, config, interfaces).words
             except ValueError as error:
                 yield ValidationIssue(path, f"{shown(text)}: {error}")
                 continue
@@ -147,30 +147,30 @@ def faults(
                     yield ValidationIssue(path, f"{shown(text)}: {message}; set a different metric")
 
 
-def _spots(system: Section, config: Mapping[str, Any]) -> dict[str, str]:
+def _interfaces(system: Section, config: Mapping[str, Any]) -> dict[str, str]:
     """Return the interface of each valid address in a system, by address."""
-    spots = {}
+    interfaces = {}
     for _, written in written_points(system):
         own = written.get("config", {}) if isinstance(written, Mapping) else {}
         interface = own.get("interface", config.get("interface", UNDETECTED))
         for _, member in members_at(written):
             ip = normal(member.partition("/")[0])
             if ip is not None and isinstance(interface, str):
-                spots[ip] = interface
-    return spots
+                interfaces[ip] = interface
+    return interfaces
 
 
-def _companion(
-    setting: str, text: str, config: Mapping[str, Any], spots: Mapping[str, str]
+def _parse_entry(
+    setting: str, text: str, config: Mapping[str, Any], interfaces: Mapping[str, str]
 ) -> RouteOrRule:
     words = READERS[setting](text)
     ends = (words[word] for word in ("from", "to") if word in words)
     named = (words.get("src"),) if setting == "routes" else map(_single, ends)
-    owner = next((ip for ip in named if ip in spots), None)
-    belongs = [(owner, spots[owner])] if owner is not None else spots.items()
+    owner = next((ip for ip in named if ip in interfaces), None)
+    belongs = [(owner, interfaces[owner])] if owner is not None else interfaces.items()
     if setting == "routes" and "dev" not in words:
-        detected = UNDETECTED if UNDETECTED in spots.values() else None
-        interface = config.get("interface", detected) if owner is None else spots[owner]
+        detected = UNDETECTED if UNDETECTED in interfaces.values() else None
+        interface = config.get("interface", detected) if owner is None else interfaces[owner]
         if not isinstance(interface, str):
             raise ValueError("the interface is missing; add dev NAME")
         words["dev"] = interface

@@ -38,17 +38,17 @@ def faults(config: Config) -> Iterator[ValidationIssue]:
                 non_ascii.append(((*path, at), member))
             elif (left := placeholder(member)) is not None:
                 yield ValidationIssue((*path, at), f"{shown(left)} is an unexpanded placeholder")
-        yield from alike(non_ascii)
-    yield from addresses.elsewhere(config)
+        yield from lookalikes(non_ascii)
+    yield from addresses.targets(config)
 
 
 def names(config: Config) -> Iterator[ValidationIssue]:
     """Yield warnings about server IDs and system names that look identical."""
-    yield from alike((("servers", id), id) for id in config.servers)
-    yield from alike((("cluster", "system", name), name) for name in config.systems)
+    yield from lookalikes((("servers", id), id) for id in config.servers)
+    yield from lookalikes((("cluster", "system", name), name) for name in config.systems)
 
 
-def alike(texts: Iterable[tuple[JsonPath, str]]) -> Iterator[ValidationIssue]:
+def lookalikes(texts: Iterable[tuple[JsonPath, str]]) -> Iterator[ValidationIssue]:
     """Yield a warning for each string that equals an earlier one after NFC normalization."""
     first: dict[str, tuple[JsonPath, str]] = {}
     for path, text in texts:
@@ -112,7 +112,7 @@ class _Addresses:
             message = f"{text} is the same address as {other} at {place((*path[:-1], before))}"
             yield ValidationIssue(path, f"{message}, so two nodes could hold it; remove one entry")
 
-    def elsewhere(self, config: Config) -> Iterator[ValidationIssue]:
+    def targets(self, config: Config) -> Iterator[ValidationIssue]:
         """Yield a warning for each health check or witness whose target is a VIP."""
         for system in config.systems.values():
             for check in system.checks:

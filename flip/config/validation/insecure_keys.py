@@ -23,7 +23,7 @@ _PLACEHOLDER_PHRASE = re.compile(
 )
 
 
-def everybody_knows(key: str) -> str | None:
+def why_insecure(key: str) -> str | None:
     """Return the reason why a key is not secret, or None. The reason never quotes the key."""
     if key in PUBLISHED:
         return "it appears in flip's documentation"

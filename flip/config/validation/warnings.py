@@ -23,10 +23,10 @@ from flip.config.sections.keepalived_notify import programs_of
 from flip.config.sections.per_server import local_path
 from flip.config.sections.routes import local_entries, outliving
 from flip.config.validation import data_warnings
-from flip.config.validation.insecure_keys import everybody_knows
+from flip.config.validation.insecure_keys import why_insecure
 from flip.config.values import Config, Problem, Program, System
 
-MOST_TOLD = 50  # maximum warnings reported per rule
+MAX_PER_RULE = 50  # maximum warnings reported per rule
 SHORT_KEY = 16  # characters; 32 bytes in base64 have 44
 RECORD_SIZE = 200  # bytes of a packet with one record, excluding five IDs and the system names
 SHORT_HOOK = 0.1  # seconds; starting Python alone takes 0.02
@@ -60,15 +60,15 @@ class Host:
     promoting: Collection[str] = ()
 
 
-Doubt = Callable[[Config, Host], Iterator[ValidationIssue]]
+WarningRule = Callable[[Config, Host], Iterator[ValidationIssue]]
 
 
 def warnings(config: Config, host: Host) -> tuple[Problem, ...]:
-    """Return the warnings for a configuration, at most `MOST_TOLD` per rule plus a count."""
+    """Return the warnings for a configuration, at most `MAX_PER_RULE` per rule plus a count."""
     reported: list[ValidationIssue] = []
-    for rule in DOUBTS:
+    for rule in RULES:
         faults = rule(config, host)
-        reported += islice(faults, MOST_TOLD)
+        reported += islice(faults, MAX_PER_RULE)
         left = sum(1 for _ in faults)
         if left:
             reported.append(
@@ -130,7 +130,7 @@ def voters(config: Config, host: Host) -> Iterator[ValidationIssue]:
 def key(config: Config, host: Host) -> Iterator[ValidationIssue]:
     weak = False
     for number, key in enumerate(config.keys):
-        reason = everybody_knows(key)
+        reason = why_insecure(key)
         message = f"this key is insecure: {reason}; generate one with 'flip keygen'"
         if reason is None:
             if len(key) >= SHORT_KEY:
@@ -170,7 +170,7 @@ def routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of routes and rules that name an interface which does not exist on this host."""
     for path, one in local_entries(config):
         for name in filter(None, map(one.words.get, ("dev", "iif", "oif"))):
-            if name not in (*host.interfaces, *(interface for interface, _ in one.spots)):
+            if name not in (*host.interfaces, *(interface for interface, _ in one.addresses)):
                 yield ValidationIssue(path, _no_interface(name, host))
 
 
@@ -179,7 +179,7 @@ def lasting_routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
     for name, system in config.systems.items():
         addressing = system.addressing
         if addressing is not None and (addressing.kernel_lease or system.exclusive):
-            for at in outliving(addressing.companions):
+            for at in outliving(addressing.routes_and_rules):
                 yield ValidationIssue(
                     ("cluster", "system", name, "config", "routes", at),
                     "Linux removes a route with its src address only from table main. If flip is"
@@ -201,7 +201,7 @@ def loopback(config: Config, host: Host) -> Iterator[ValidationIssue]:
             yield ValidationIssue(("servers", id, "ip"), f"{message} cannot reach")
 
 
-def lone_servers(config: Config, host: Host) -> Iterator[ValidationIssue]:
+def single_servers(config: Config, host: Host) -> Iterator[ValidationIssue]:
     if not (config.systems or config.joining):
         yield ValidationIssue(
             ("cluster", "system"), "no systems are defined, so this cluster manages no resources"
@@ -377,7 +377,7 @@ def _sharing_obstacle(system: System, host: Host) -> str | None:
     return None
 
 
-def heads(config: Config, host: Host) -> Iterator[ValidationIssue]:
+def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn if a node's record would not fit in a datagram when it is ineligible for all systems."""
     id = max(len(id.encode()) for id in config.servers)
     names = max(
@@ -410,7 +410,7 @@ def memory(config: Config, host: Host) -> Iterator[ValidationIssue]:
         yield ValidationIssue(("state_dir",), message)
 
 
-DOUBTS: tuple[Doubt, ...] = (
+RULES: tuple[WarningRule, ...] = (
     quorum,
     witness,
     voters,
@@ -419,7 +419,7 @@ DOUBTS: tuple[Doubt, ...] = (
     routes,
     lasting_routes,
     loopback,
-    lone_servers,
+    single_servers,
     lambda config, host: data_warnings.faults(config),
     lambda config, host: data_warnings.names(config),
     checks,
@@ -430,6 +430,6 @@ DOUBTS: tuple[Doubt, ...] = (
     preferences,
     timing,
     leases,
-    heads,
+    record_size,
     memory,
 )

@@ -7,7 +7,7 @@ from ipaddress import ip_address, ip_network
 from typing import Any
 
 from flip.importer.keepalived.ledger import Ledger
-from flip.importer.keepalived.plan import SystemPlan
+from flip.importer.keepalived.matching import SystemPlan
 from flip.importer.keepalived.reading import Instance
 from flip.importer.keepalived.resources import VirtualAddress
 from flip.importer.keepalived.routing import VirtualRoute

@@ -11,9 +11,8 @@ from flip.importer.keepalived import health, matching, reading, scripts
 from flip.importer.keepalived.addressing import add_addresses
 from flip.importer.keepalived.election import Ranking
 from flip.importer.keepalived.ledger import Ledger
-from flip.importer.keepalived.matching import Router
+from flip.importer.keepalived.matching import Router, SystemPlan
 from flip.importer.keepalived.nodes import Nodes
-from flip.importer.keepalived.plan import SystemPlan
 from flip.importer.keepalived.reading import Election, Instance, NodeFile
 from flip.importer.model import Conversion, ImportedSystem, ImportOptions, Program, unique_name
 from flip.importer.source import ImportRefused, Location, Obstacle

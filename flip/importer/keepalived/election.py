@@ -9,7 +9,7 @@ from itertools import combinations, product
 from typing import Any
 
 from flip.importer.keepalived.ledger import Ledger
-from flip.importer.keepalived.plan import SystemPlan
+from flip.importer.keepalived.matching import SystemPlan
 from flip.importer.keepalived.reading import DEFAULT_PRIORITY, OWNER, Instance
 from flip.importer.keepalived.trackers import Tracker
 
@@ -130,10 +130,10 @@ class Ranking:
                 " are.",
                 *self._plan.causes,
             )
-        if names and (reluctant := [id for id in self._known if self._elections[id].delay != 0]):
+        if names and (waiting := [id for id in self._known if self._elections[id].delay != 0]):
             self._ledger.difference(
                 AFTER_CHECK,
-                f"In flip, {' or '.join(reluctant)} takes over at once from an owner with a higher"
+                f"In flip, {' or '.join(waiting)} takes over at once from an owner with a higher"
                 " penalty. In keepalived, nopreempt prevents that and preempt_delay delays it.",
                 *self._plan.causes,
             )

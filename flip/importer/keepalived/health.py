@@ -10,7 +10,7 @@ from typing import Any
 
 from flip.importer.keepalived.election import Ranking
 from flip.importer.keepalived.ledger import Ledger
-from flip.importer.keepalived.plan import SystemPlan
+from flip.importer.keepalived.matching import SystemPlan
 from flip.importer.keepalived.trackers import SHELL, Tracker
 from flip.importer.model import unique_name
 
@@ -27,7 +27,7 @@ def tracked(ledger: Ledger, plan: SystemPlan) -> dict[str, Tracked]:
         own = _own_trackers(ledger, plan, node)
         for tracker in own:
             candidates = [
-                one for one in checks.values() if node not in one and _is_alike(one, tracker)
+                one for one in checks.values() if node not in one and _is_compatible(one, tracker)
             ]
             same = (one for one in candidates if _first(one).check == tracker.check)
             similar = (one for one in candidates if _is_counterpart(_first(one), tracker, own))
@@ -63,7 +63,7 @@ def _first(trackers: Tracked) -> Tracker:
     return next(iter(trackers.values()))
 
 
-def _is_alike(trackers: Tracked, new: Tracker) -> bool:
+def _is_compatible(trackers: Tracked, new: Tracker) -> bool:
     """Return whether one check can stand for both, apart from what it probes."""
     one, other = (
         (_timing(it.check), bool(it.weight), it.reverse) for it in (_first(trackers), new)

@@ -170,11 +170,11 @@ class Block:
                     self._ledger.skip(directive, *vocabulary[directive.keyword])
                 continue
             advice = "keepalived 2.2 does not know this keyword here and ignores it, as flip does."
-            meant = closest(directive.keyword, [*self._asked, *vocabulary])
+            similar = closest(directive.keyword, [*self._asked, *vocabulary])
             if directive.keyword in KEYWORDS:
                 advice += " If it should apply, move it to the right block and import again."
-            elif meant:
-                advice += f" If you meant {meant}, correct it and import again."
+            elif similar:
+                advice += f" If you meant {similar}, correct it and import again."
             self._ledger.skip(directive, Disposition.UNSUPPORTED, advice)
 
     def _is_setting(self, directive: Directive, values: int, options: Container[str] = ()) -> bool:

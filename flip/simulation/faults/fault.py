@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, ClassVar, Self
 
 from flip.config import Config
-from flip.config.locations import meant, shown
+from flip.config.locations import shown, suggestion
 from flip.errors import BadFault
 from flip.simulation.faults import notation
 from flip.simulation.faults.notation import Span
@@ -185,7 +185,7 @@ class Scoped(Fault):
             if not parts:
                 yield f"{shown(node)} {self.lacking}"
             elif self.name is not None and self.name not in parts:
-                hint = meant(self.name, parts)
+                hint = suggestion(self.name, parts)
                 yield f"{shown(node)} has no {self.part} {shown(self.name)}{hint}"
 
     def impose(self, world: World) -> None:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Self
 
 from flip.config import Config
-from flip.config.locations import meant, shown
+from flip.config.locations import shown, suggestion
 from flip.config.values import System
 from flip.errors import BadFault
 from flip.simulation.faults import notation
@@ -44,7 +44,7 @@ class _HookFault(Fault):
         if not slash:
             raise BadFault('the hook is missing: add "/alive" or "/down" after the nodes')
         if event not in EVENTS:
-            raise BadFault(f"{shown(event)} is not a hook{meant(event, EVENTS)}")
+            raise BadFault(f"{shown(event)} is not a hook{suggestion(event, EVENTS)}")
         return cls(span, notation.names(nodes), event, datum if more else None)
 
     @property
@@ -62,7 +62,7 @@ class _HookFault(Fault):
             if not data:
                 yield f"{shown(node)} has no data points that use hooks"
             elif self.datum is not None and self.datum not in data:
-                hint = meant(self.datum, data)
+                hint = suggestion(self.datum, data)
                 yield f"{shown(node)} cannot hold data point {shown(self.datum)}{hint}"
 
     def impose(self, world: World) -> None:

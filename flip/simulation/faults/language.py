@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from flip.config import Config
-from flip.config.locations import meant, shown
+from flip.config.locations import shown, suggestion
 from flip.errors import BadFault
 from flip.simulation.faults import (
     changes,
@@ -86,7 +86,7 @@ def parse(kind: str, text: str) -> Fault:
     :raises BadFault: the kind is unknown or its arguments are invalid.
     """
     if kind not in KINDS:
-        raise BadFault(f"unknown fault kind {shown(kind)}{meant(kind, KINDS)}")
+        raise BadFault(f"unknown fault kind {shown(kind)}{suggestion(kind, KINDS)}")
     expected = KINDS[kind]
     try:
         return expected.parse(text)
@@ -121,7 +121,7 @@ def check(
 def _problems(fault: Fault, config: Config, duration: float) -> Iterator[str]:
     unknown = [name for name in fault.named if name not in config.servers]
     for name in unknown:
-        yield f"there is no server {shown(name)}{meant(name, config.servers)}"
+        yield f"there is no server {shown(name)}{suggestion(name, config.servers)}"
     last = fault.span.last
     if last > duration:
         yield (

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Self
 
 from flip.config import Config
-from flip.config.locations import meant, shown
+from flip.config.locations import shown, suggestion
 from flip.simulation.faults import notation
 from flip.simulation.faults.fault import Fault, NodeFault, Scoped, SingleEvent
 
@@ -149,7 +149,8 @@ class Conflict(Fault):
 
         data = [d for system in config.systems.values() if provided(system) for d in system.data]
         if self.datum not in data:
-            yield f"flip does not manage the address {shown(self.datum)}{meant(self.datum, data)}"
+            hint = suggestion(self.datum, data)
+            yield f"flip does not manage the address {shown(self.datum)}{hint}"
 
     def impose(self, world: World) -> None:
         for ip in self._addresses(world):
