@@ -92,7 +92,8 @@ def call_problem(before, value):
     if (now := parameters(value)) is None:
         return "is not callable"
     is_class = inspect.isclass(value)
-    paths = getattr(value.__init__ if is_class else value, "released_paths", ())
+    called = (value.__new__, value.__init__) if is_class else (value,)
+    paths = [path for one in called for path in getattr(one, "released_paths", ())]
     keywords = {old: new for one in paths for old, new in ARGUMENTS.get(one, {}).items()}
     translated = renamed(before, keywords)
     problem = incompatibility(translated, now)

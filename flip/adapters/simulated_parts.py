@@ -13,7 +13,7 @@ from flip.adapters import assembly
 from flip.adapters.lease_guard import time_limits
 from flip.adapters.simulation import step_callback
 from flip.config import Config
-from flip.config.build import agreed
+from flip.config.build import with_revision
 from flip.consensus.revision import Revision, local, shared
 from flip.errors import ConfigError
 from flip.guard.daemon import RemoteGuard, longest_hook
@@ -306,7 +306,7 @@ class SimulatedFile:
 
     async def follow(self, revision: Revision) -> None:
         """Switch to a revision."""
-        self._adopt(agreed(self._config(revision), revision.number, revision.homes))
+        self._adopt(with_revision(self._config(revision), revision.number, revision.homes))
 
     def retire(self, *, retired: bool) -> None:
         """Release everything, or take part again."""
