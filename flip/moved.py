@@ -465,7 +465,6 @@ RENAMED = {
     "flip.cli.node_commands.NodeCommand.told": "formatter",
     "flip.cli.ownership.found": "lookup_status",
     "flip.cli.simulation_progress.PATIENCE": "BAR_DELAY",
-    "flip.cli.status.Status": "NodeStatus",
     "flip.config.build.agreed": "with_revision",
     "flip.config.data_warnings.alike": "lookalikes",
     "flip.config.insecure_keys.everybody_knows": "why_insecure",

@@ -9,17 +9,18 @@ import sys
 import time
 from collections.abc import Container, Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 import flip
-from flip.alarms import Severity
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, lasted, listing, when
 from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.monitoring.check_status import checks_of, title
-from flip.monitoring.status_types import NodeStatus, read
+
+if TYPE_CHECKING:
+    from flip.monitoring.status_types import NodeStatus
 
 STYLES = {"alive": "green", "probably_down": "yellow", "down": "red", "left": "dim"}
 MOST_LINES = 10  # per system and kind: failed and waiting data points, and address problems
@@ -28,6 +29,7 @@ INTERVAL = 2.0  # seconds between refreshes with --watch
 OUTSIDERS = {"/witness": "the witness", "/operator": "an operator"}  # voters that are not nodes
 # Display names for the JSON values that are not shown as they are.
 LABELS = {"probably_down": "probably down", "fit": "healthy", "unfit": "unhealthy"}
+Status: TypeAlias = "NodeStatus"
 
 
 MOST_POINTS = 20  # data points listed per system
@@ -92,6 +94,8 @@ def _ask(path: Path, what: str | None) -> Any:
 
 
 def _print_response(answer: Any, args: argparse.Namespace, page: Page) -> int:
+    from flip.monitoring.status_types import read
+
     if args.json:
         print(json.dumps(answer, indent=None if args.watch else 2))  # --watch: one object per line
     elif args.what is None:
@@ -101,7 +105,7 @@ def _print_response(answer: Any, args: argparse.Namespace, page: Page) -> int:
     return lookup_status(answer, args.what) if args.what is not None else 0
 
 
-def show(status: NodeStatus, page: Page, *, verbose: bool = False) -> None:
+def show(status: Status, page: Page, *, verbose: bool = False) -> None:
     """Print a human-readable status: the verdict first, then nodes, systems and events.
 
     :param verbose: also print the incarnation, boot ID and configuration digest.
@@ -119,8 +123,9 @@ def show(status: NodeStatus, page: Page, *, verbose: bool = False) -> None:
         page.paragraph(Cell(when(event["time"]), "dim"), event["text"])
 
 
-def _show_verdict(status: NodeStatus, page: Page) -> None:
+def _show_verdict(status: Status, page: Page) -> None:
     """Print that the cluster is healthy, or each problem with its remedy, worst first."""
+    from flip.alarms import Severity
     from flip.monitoring.problems import find_problems, headline
 
     found = find_problems(status)
@@ -133,7 +138,7 @@ def _show_verdict(status: NodeStatus, page: Page) -> None:
     page.line()
 
 
-def _show_node(status: NodeStatus, page: Page, *, verbose: bool) -> None:
+def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
     needed = f"(needs {status['quorum']} of {len(status['members'])})"
     quorum = Cell(f"has quorum {needed}", "green")
     if not status["in_touch"]:
@@ -166,7 +171,7 @@ def _show_node(status: NodeStatus, page: Page, *, verbose: bool) -> None:
     page.line()
 
 
-def _show_members(status: NodeStatus, silent: Container[str], page: Page) -> None:
+def _show_members(status: Status, silent: Container[str], page: Page) -> None:
     rows: list[Row] = [["NODE", "STATE", "VOTES", "LAST ACK", "HOLDS"]]
     problems: list[tuple[str, str]] = []
     systems = {name for member in status["members"].values() for name in member["systems"]}
@@ -242,7 +247,7 @@ def _member_problems(member: Mapping[str, Any]) -> list[str]:
     return problems
 
 
-def _show_systems(status: NodeStatus, page: Page) -> None:
+def _show_systems(status: Status, page: Page) -> None:
     if not status["systems"]:
         page.line("This node is an arbiter: it votes but has no systems.")
     else:
