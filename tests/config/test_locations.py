@@ -43,7 +43,7 @@ class ShownTests(SynchronousTestCase):
         assert_that(len(shown(value)), less_than(800))
 
 
-class MeantTests(SynchronousTestCase):
+class SuggestionTests(SynchronousTestCase):
     """`suggestion` suggests a known name."""
 
     def test_closest_name_is_suggested_regardless_of_case(self) -> None:
@@ -72,7 +72,7 @@ class MeantTests(SynchronousTestCase):
 
     def test_suggestions_are_cached_and_limited_in_number(self) -> None:
         compared: list[str] = []
-        self.patch(locations, "meant", lambda name, known: compared.append(name) or "; ?")
+        self.patch(locations, "suggestion", lambda name, known: compared.append(name) or "; ?")
         guesses = Suggestions(["a"])
         suggestions = [guesses[f"node{number}"] for _ in range(3) for number in range(1000)]
         assert_that(compared, equal_to([f"node{number}" for number in range(MOST_GUESSES)]))
