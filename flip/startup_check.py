@@ -25,8 +25,12 @@ def check(file: str, id: str, running: Predecessor | None) -> None:
     :raises FlipError: the start would fail for another reason.
     """
     options: dict[str, Any] = {"config": file, "id": id}
-    if running is not None:  # without --id, the next run finds out again which node it is
-        options |= {"id": running.option("--id"), "former_state_dir": Path(running.state_dir)}
+    if running is not None:
+        options["former_state_dir"] = Path(running.state_dir)
+        # Without --id, the plugin finds out again which node it is. An application that embeds the
+        # node chooses the ID in its own code.
+        if "flip" in running.argv:
+            options["id"] = running.option("--id")
     node = makeService(options).node  # type: ignore[attr-defined]
     if node.config.id != id:
         raise CannotRestart(f"It would start as {node.config.id}, and abandon what {id} holds.")

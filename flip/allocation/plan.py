@@ -25,7 +25,7 @@ def plan(config: Config, unavailable: Mapping[str, Collection[str]] | Collection
     for name, system in config.systems.items():
         out = unavailable.get(name, ()) if isinstance(unavailable, Mapping) else unavailable
         servers = config.servers_of(name)
-        eligible = set(servers).difference(out)
+        eligible = set(servers).difference((out,) if isinstance(out, str) else out)
         placement = TOPOLOGIES[system.type].place(
             system.data, servers, eligible, preferences_of(config, name)
         )

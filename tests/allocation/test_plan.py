@@ -55,6 +55,9 @@ class PlanTests(ClusterTestCase):
         assert_that(answer["ip"], equal_to({"flip1": ["2", "1"], "flip": [], "flip2": []}))
         assert_that(answer["job"], equal_to({"flip1": [], "flip": [], "flip2": []}))
 
+    def test_single_id_is_not_read_as_a_collection_of_characters(self) -> None:
+        assert_that(plan(self.config, "flip"), equal_to(plan(self.config, {"flip"})))
+
     def test_server_can_be_unavailable_for_one_system_only(self) -> None:
         answer = plan(self.config, {"ip": ["flip"]})
         assert_that(answer["ip"]["flip"], empty())

@@ -12,6 +12,7 @@ from hamcrest import assert_that, contains_exactly, equal_to, has_entries
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.control.client import request
+from flip.errors import ControlUnavailable
 from tests.launcher import BIN, FOREGROUND, Process, tail
 from tests.ports import free_ports
 from tests.waiting import LIMIT, wait_until
@@ -25,26 +26,39 @@ def example(language):
 
 
 class PythonApiTests(SynchronousTestCase):
-    def test_examples_print_what_the_page_shows(self):
+    def setUp(self):
         temporary = TemporaryDirectory()
         self.addCleanup(temporary.cleanup)
-        directory = Path(temporary.name)
-        control, log = directory / "control.sock", directory / "log"
+        self.directory = directory = Path(temporary.name)
+        self.control, self.log = directory / "control.sock", directory / "log"
         file = json.loads(example("json"))
-        file |= {"state_dir": str(directory / "state"), "control": str(control)}
+        file |= {"state_dir": str(directory / "state"), "control": str(self.control)}
         for server, port in zip(file["servers"].values(), free_ports("127.0.0.1", 3), strict=True):
             server["port"] = port
         (directory / "flip.json").write_text(json.dumps(file))
         (directory / "app.tac").write_text(example("python"))
-        node = Process([str(BIN / "twistd"), *FOREGROUND, "-y", "app.tac"], log)
-        self.addCleanup(node.close)
-        wait_until(lambda: control.exists() or not node.running, lambda: tail(log))
-        answer = request(control, "where", what="backup", timeout=LIMIT)
+        self.node = Process([str(BIN / "twistd"), *FOREGROUND, "-y", "app.tac"], self.log)
+        self.addCleanup(self.node.close)
+        wait_until(self.boot, lambda: tail(self.log))
+
+    def boot(self):
+        """Return the node's boot ID, or None while it does not answer."""
+        try:
+            return request(self.control, "status")["boot"]
+        except ControlUnavailable:
+            return None
+
+    def test_examples_print_what_the_page_shows(self):
+        doctest = [sys.executable, "-m", "doctest", "-v", str(PAGE)]
+        ran = subprocess.run(doctest, cwd=self.directory, capture_output=True, text=True)
+        assert_that(ran.returncode, equal_to(0), ran.stdout + tail(self.log))
+        assert_that(ran.stdout.count("\nok\n"), equal_to(PAGE.read_text().count(">>> ")))
+        answer = request(self.control, "where", what="backup", timeout=LIMIT)
         assert_that(answer["points"], contains_exactly(has_entries(system="jobs", datum="backup")))
 
-        doctest = [sys.executable, "-m", "doctest", "-v", str(PAGE)]
-        ran = subprocess.run(doctest, cwd=directory, capture_output=True, text=True, check=False)
-        assert_that(ran.returncode, equal_to(0), ran.stdout + tail(log))
-        assert_that(ran.stdout.count("\nok\n"), equal_to(PAGE.read_text().count(">>> ")))
-        node.send(signal.SIGTERM)
-        assert_that(node.wait(10), equal_to(-signal.SIGTERM), tail(log))
+    def test_embedded_node_restarts_with_its_id_and_stops_on_sigterm(self):
+        before = self.boot()
+        request(self.control, "restart", timeout=LIMIT)
+        wait_until(lambda: self.boot() not in (None, before), lambda: tail(self.log))
+        self.node.send(signal.SIGTERM)
+        assert_that(self.node.wait(10), equal_to(-signal.SIGTERM), tail(self.log))
