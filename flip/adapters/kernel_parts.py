@@ -56,4 +56,4 @@ def plain_changes(
 
 def open_packets(self: Packets, sock: Sock) -> None:
     """Start sending on `sock`."""
-    Packets.open(self, sock, HostSockets().headless)
+    Packets.open(self, sock, HostSockets().cooked)
