@@ -144,7 +144,7 @@ class Fitness(Eligibility):
         changed: Callable[[], None],
         recovered: Callable[[str, EligibilityState], None] = lambda system, before: None,
     ) -> None:
-        unpublished = collaborator(amend=lambda **fields: None)
+        unpublished = collaborator(own=collaborator(amend=lambda **fields: None))
         super().__init__(clock, Immediate(self._report), unpublished, systems)
         self._changed, self._recovered = changed, recovered
         self._reported: dict[str, EligibilityState] = {}

@@ -14,8 +14,7 @@ from flip.journal.grant_store import GrantStore, InThread
 from flip.journal.journal import Held
 from flip.membership.roster import Roster
 from flip.reconciler.cluster_view import ClusterView, Obstacle, RivalClaims
-from flip.reconciler.failback import Failback
-from flip.reconciler.failback_states import FailbackStage
+from flip.reconciler.failback import Failback, FailbackStage
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase

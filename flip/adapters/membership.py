@@ -7,7 +7,9 @@ from types import SimpleNamespace
 from typing import Any
 
 from flip.membership.detector import Detector
-from flip.membership.roster import Roster
+from flip.membership.roster import Claims, Roster
+from flip.membership.service import Membership
+from flip.wire.messages import Status
 
 
 def init_detector(
@@ -60,6 +62,27 @@ def _settings(interval: float, per_interval: int, timeout: float) -> Any:
         current=SimpleNamespace(
             gossip_interval=interval, ping_per_interval=per_interval, ping_timeout=timeout
         )
+    )
+
+
+def amend(
+    self: Membership,
+    *,
+    status: Status | None = None,
+    claims: Claims | None = None,
+    ineligible: tuple[str, ...] | None = None,
+    standings: bytes | None = None,
+    revision: int | None = None,
+    concerns: frozenset[str] = frozenset(),
+) -> None:
+    """Update this node's record, and push it to the members in `concerns` first."""
+    self.own.amend(
+        status=status,
+        claims=claims,
+        ineligible=ineligible,
+        standings=standings,
+        revision=revision,
+        concerns=concerns,
     )
 
 

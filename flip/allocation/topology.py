@@ -13,8 +13,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from flip.allocation.overflow import walk
-from flip.allocation.preferences import NO_PREFERENCES, PlacementPreferences, weighted_shard
+from flip.allocation.preferences import NO_PREFERENCES, PlacementPreferences, walk, weighted_shard
 
 Placement = dict[str, list[str]]
 

@@ -37,7 +37,7 @@ class AcceptorState(msgspec.Struct, frozen=True):
     :ivar promised: the highest ballot promised for the next revision.
     :ivar accepted: the ballot with which `proposal` was accepted as the next revision, if any.
     :ivar founders: before the first revision, the storage identity of each node that ran the file
-        with the fingerprint `founded`; see `flip.consensus.founders`. Afterwards, only this node.
+        with the fingerprint `founded`; see `flip.consensus.bootstrap`. Afterwards, only this node.
     :ivar precedence: before the first revision, the lowest `config_version` that the node uses.
     """
 

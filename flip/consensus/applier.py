@@ -151,7 +151,7 @@ class RevisionApplier:
                     document,
                     revision.number,
                 )
-                self._membership.amend(revision=revision.number + 1)
+                self._membership.own.amend(revision=revision.number + 1)
         finally:
             self._running = False
 

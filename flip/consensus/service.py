@@ -24,9 +24,8 @@ from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
 from flip.consensus.applier import Configurable, RevisionApplier
 from flip.consensus.base import base_of, carried_over, describe_divergence, has_diverged, reflected
-from flip.consensus.bootstrap import diagnose, first_acceptors, first_revision
+from flip.consensus.bootstrap import Founders, diagnose, first_acceptors, first_revision
 from flip.consensus.catch_up import RevisionCatchUp
-from flip.consensus.founders import Founders
 from flip.consensus.paxos import Paxos
 from flip.consensus.proposer import Decision, Members, Outcome, ignore_no_response
 from flip.consensus.revision import (
@@ -205,7 +204,7 @@ class ConsensusService:
     def start(self) -> None:
         """Start answering consensus requests and running the periodic maintenance."""
         self._membership.sync.answers = self._answer
-        self._membership.amend(revision=self.acceptor_set.active + 1)
+        self._membership.own.amend(revision=self.acceptor_set.active + 1)
         self._membership.roster.subscribe(self._heard)
         self._loop.start(TICK * self._rng.uniform(0.8, 1.2), now=False)
         self._applier.start()

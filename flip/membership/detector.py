@@ -20,11 +20,10 @@ from flip.log import Logger
 from flip.membership.dissemination import SMALL
 from flip.membership.health import Health
 from flip.membership.member import WITNESS
-from flip.membership.passive import PassiveMonitor
 from flip.membership.probe import PROMPT, TRIES, Probe, Verdict
 from flip.membership.quorum import OTHERS, QuorumTracker
 from flip.membership.roster import Change, Roster, State
-from flip.membership.rounds import Rotation, RoundTimer
+from flip.membership.rounds import PassiveMonitor, Rotation, RoundTimer
 from flip.membership.triggered_probes import ProbeRateLimiter, Sweep
 from flip.timers import Timers
 from flip.wire.messages import RESTART_GRACE, RestartState, Status

@@ -1,6 +1,6 @@
 """The membership service: the facade over failure detection, gossip and anti-entropy.
 
-Higher layers read `roster`, `has_quorum` and `ready`, publish with `amend`, and observe changes.
+Higher layers read `roster`, `has_quorum` and `ready`, publish through `own`, and observe changes.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from flip.membership.own_record import OwnRecord
 from flip.membership.port import NodeSockets
 from flip.membership.quorum import QuorumTracker
 from flip.membership.refusals import Refusals
-from flip.membership.roster import Change, Claims, Roster
+from flip.membership.roster import Change, Roster
 from flip.membership.sync import Sync
 from flip.membership.triggered_probes import PeerSearch
 from flip.membership.witness import Echo, Witnesses
@@ -267,26 +267,6 @@ class Membership(Service):
     def on_duplicate(self, observer: Callable[[bool], None]) -> None:
         """Call `observer` on a duplicate node ID, with whether this process started later."""
         self._duplicate_observers.append(observer)
-
-    def amend(
-        self,
-        *,
-        status: Status | None = None,
-        claims: Claims | None = None,
-        ineligible: tuple[str, ...] | None = None,
-        standings: bytes | None = None,
-        revision: int | None = None,
-        concerns: frozenset[str] = frozenset(),
-    ) -> None:
-        """Update this node's record, and push it to the members in `concerns` first."""
-        self.own.amend(
-            status=status,
-            claims=claims,
-            ineligible=ineligible,
-            standings=standings,
-            revision=revision,
-            concerns=concerns,
-        )
 
     def listen(self) -> None:
         """Open the sockets; raise `CannotListen` if the address is not local or the port in use."""

@@ -219,7 +219,7 @@ class Eligibility:
                 )
         causes = map(self.advertised_cause, ineligible)
         encoded = encode_eligibility(self.advertised_states, causes, penalties)
-        self._membership.amend(ineligible=ineligible, standings=encoded)
+        self._membership.own.amend(ineligible=ineligible, standings=encoded)
 
     def stop(self) -> None:
         """End all exclusions, and cancel their timers."""

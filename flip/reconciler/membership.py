@@ -10,8 +10,7 @@ from twisted.internet.defer import Deferred
 from flip.membership.health import Health
 from flip.membership.own_record import OwnRecord
 from flip.membership.quorum import QuorumTracker
-from flip.membership.roster import Claims, Roster
-from flip.wire.messages import Status
+from flip.membership.roster import Roster
 
 
 class PeerMonitor(Protocol):
@@ -44,16 +43,6 @@ class ClusterMembership(Protocol):
     def on_quorum_change(self, observer: Callable[[], None]) -> None: ...
 
     def on_voted_down(self, observer: Callable[[], None]) -> None: ...
-
-    def amend(
-        self,
-        *,
-        status: Status | None = None,
-        claims: Claims | None = None,
-        ineligible: tuple[str, ...] | None = None,
-        standings: bytes | None = None,
-        concerns: frozenset[str] = frozenset(),
-    ) -> None: ...
 
     def push_soon(self, concerned: frozenset[str]) -> None: ...
 

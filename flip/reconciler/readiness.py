@@ -190,4 +190,4 @@ class Readiness:
             else:
                 self._eligibility.remove(ExclusionCause.NOT_READY)
         if state.status is not None and state.status is not before.status:
-            self._membership.amend(status=state.status)
+            self._membership.own.amend(status=state.status)

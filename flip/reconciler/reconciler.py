@@ -260,7 +260,7 @@ class Reconciler:
 
     def declare_claims(self) -> None:
         """Publish this node's claims now, ahead of the next pass."""
-        self._membership.amend(claims=self._overlap.with_members(self.claims()))
+        self._membership.own.amend(claims=self._overlap.with_members(self.claims()))
 
     def stop(self) -> None:
         """Cancel all timers and ignore further changes; running hooks are allowed to finish."""
@@ -487,7 +487,7 @@ class Reconciler:
         claims = self._overlap.with_members(self.claims())
         crowded = [name for name, one in self.systems.items() if one.crowded]
         if self._claim_batcher.should_publish(self._membership.own.claims, claims, crowded):
-            self._membership.amend(claims=claims, concerns=frozenset(concerned))
+            self._membership.own.amend(claims=claims, concerns=frozenset(concerned))
         self._grants.act()
         for member, question in self._conflict_check.questions().items():
             self._membership.consult(member).addCallback(self._answered, member, question)

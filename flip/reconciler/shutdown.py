@@ -195,7 +195,7 @@ class Shutdown:
         """
         held = self._reconciler.claims()
         self._programs = programs
-        self._membership.amend(status=Status.LEAVING)
+        self._membership.own.amend(status=Status.LEAVING)
         self._timers.ensure(FIRST_REPORT, self._report)
         try:
             await self.release()
@@ -229,7 +229,7 @@ class Shutdown:
 
     async def _announce_departure(self) -> None:
         self.left = True
-        self._membership.amend(status=Status.LEFT)
+        self._membership.own.amend(status=Status.LEFT)
         for _ in range(LEAVE_MESSAGES):
             self._membership.push_to_all()
             await deferLater(self._clock, STEP)

@@ -384,7 +384,8 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     revision no longer configures. `unservable` answers `RequestType.EXAMINE`. `yields` is true if
     the node leaves the witness to the sender; see `flip.membership.refusals`. `forecast` is the
     detailed answer to `RequestType.EXAMINE`, of which older reviewers read only `unservable`.
-    `founded` is true while a majority may commit the first revision; see `flip.consensus.founders`.
+    `founded` is true while a majority may commit the first revision; see
+    `flip.consensus.bootstrap`.
     """
 
     incarnation: Incarnation

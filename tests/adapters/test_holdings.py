@@ -134,7 +134,7 @@ class NodeTests(HoldingsTestCase):
         divisions["ip"] = self.division()
         for peer in "flip1", "flip2":
             self.publish(peer, ineligible=("ip",), state=EligibilityState.UNFIT)
-        self.membership.amend(ineligible=("ip",), standings=bytes([EligibilityState.UNFIT]))
+        self.membership.own.amend(ineligible=("ip",), standings=bytes([EligibilityState.UNFIT]))
         divisions["ip"].update()
         distress.update()
         assert_that(distress.alarms["ip"], contains_string("no node is healthy"))

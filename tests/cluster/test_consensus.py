@@ -22,7 +22,7 @@ from flip.config.values import ERA
 from flip.consensus import successors
 from flip.consensus.acceptor_store import AGREEMENT, read
 from flip.consensus.applier import REMOVED
-from flip.consensus.founders import Founders
+from flip.consensus.bootstrap import Founders
 from flip.consensus.proposer import Decision, Outcome
 from flip.consensus.revision import Revision, first, shared
 from flip.consensus.service import ConsensusService

@@ -155,7 +155,7 @@ class StartTests(ClusterTestCase):
         world["flip1"].kill()
         self.await_holdings(world, {"flip": {ONE, TWO}, "flip1": {TWO}, "flip2": set()})
         world.run(5)
-        world["flip"].running_node.parts.membership.amend()
+        world["flip"].running_node.parts.membership.own.amend()
         world["flip1"].start()
         self.await_holdings(world, ALL_ACTIVE)
         world.run(5)

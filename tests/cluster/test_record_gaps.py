@@ -19,7 +19,7 @@ class RecordGapTests(ClusterTestCase):
         world["flip1"].running_node.parts.reconciler.failback.drain(("ip",))
         world.run_until(lambda: self.alive_hooks(owner) > before, 10)
         for status in (Status.JOINING, Status.ACTIVE) * 2:
-            world[peer].running_node.parts.membership.amend(status=status)
+            world[peer].running_node.parts.membership.own.amend(status=status)
         world.run(10)
         assert_that(self.alive_hooks(owner), equal_to(before + 1))
 

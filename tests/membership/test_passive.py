@@ -1,12 +1,12 @@
-"""Tests for `flip.membership.passive`."""
+"""Tests for `flip.membership.rounds`."""
 
 import random
 
 from hamcrest import assert_that, empty, equal_to, is_, none
 
-from flip.membership.passive import PassiveMonitor
 from flip.membership.probe import PROMPT, TRIES
 from flip.membership.quorum import QuorumTracker
+from flip.membership.rounds import PassiveMonitor
 from tests.membership.samples import ClockTestCase, roster
 
 INTERVAL, TIMEOUT = 1.0, 1.5

@@ -124,7 +124,7 @@ class ServiceTestCase(ClockTestCase):
         member = self.make(config(system(data=data), id=id, servers=servers), birth)
         member.listen()
         member.startService()
-        member.amend(status=Status.ACTIVE)
+        member.amend(status=Status.ACTIVE)  # the released name of `own.amend`
         self.running.append(member)
         return member
 
@@ -232,7 +232,7 @@ class FailureTests(ServiceTestCase):
     def test_restart_with_the_clock_set_back_leaps_above_the_last_run(self) -> None:
         """Rule D8."""
         a, b, c = self.start_all("a", "b", "c")
-        c.amend(status=Status.LEFT)
+        c.own.amend(status=Status.LEFT)
         c.push_to_all()
         self.run_for(0.1)
         self.stop(c)
@@ -292,7 +292,7 @@ class PushTests(ServiceTestCase):
     def test_change_reaches_a_small_cluster_immediately(self) -> None:
         a, b, c = self.start_all("a", "b", "c")
         self.run_for(0.25)
-        a.amend(claims=ONE)
+        a.own.amend(claims=ONE)
         self.run_for(0.01, 0.001)
         for member in (b, c):
             assert_that(member.roster["a"].claims, equal_to(ONE))
@@ -302,7 +302,7 @@ class PushTests(ServiceTestCase):
         assert_that(len(servers) - 1, greater_than(SMALL))
         a = self.start("a", servers=servers)
         peers = self.pushed_to(a)
-        a.amend(claims=ONE, concerns=frozenset(("k",)))
+        a.own.amend(claims=ONE, concerns=frozenset(("k",)))
         self.clock.advance(0)
         assert_that(peers, has_item("k"))
         assert_that(len(set(peers)), less_than(1 + 3 + 1))
@@ -332,20 +332,20 @@ class PushTests(ServiceTestCase):
 
     def test_departed_member_gets_no_push(self) -> None:
         a, b, _ = self.start_all("a", "b", "c")
-        b.amend(status=Status.LEFT)
+        b.own.amend(status=Status.LEFT)
         b.push_to_all()
         self.run_for(0.3)
         peers = self.pushed_to(a)
-        a.amend(claims=ONE)
+        a.own.amend(claims=ONE)
         self.run_for(0.1)
         assert_that(set(peers), equal_to({"c"}))
 
     def test_nothing_is_sent_after_stop(self) -> None:
         a, _, _ = self.start_all("a", "b", "c")
-        a.amend(claims=ONE)
+        a.own.amend(claims=ONE)
         before = a.protocol.traffic["sent"]
         self.stop(a)
-        a.amend(claims={})
+        a.own.amend(claims={})
         self.run_for(1)
         assert_that(a.protocol.traffic["sent"], equal_to(before))
 
@@ -357,7 +357,7 @@ class AntiEntropyTests(ServiceTestCase):
         data = [f"d{n}" for n in range(40_000)]
         a, b, c = self.start_all("a", "b", "c", data=data)
         claims = {"ip": dict.fromkeys(data[::3], Phase.HELD)}
-        a.amend(claims=claims)
+        a.own.amend(claims=claims)
         self.run_for(0.2)
         for member in (b, c):
             assert_that(member.roster["a"].claims, equal_to(claims))
@@ -365,7 +365,7 @@ class AntiEntropyTests(ServiceTestCase):
     def test_lost_change_arrives_after_about_two_intervals(self) -> None:
         a, b, c = self.start_all("a", "b", "c")
         self.isolate("a")
-        a.amend(claims=ONE)
+        a.own.amend(claims=ONE)
         self.run_for(0.3)
         a.protocol._dissemination._sent.clear()
         self.network.heal()
@@ -404,7 +404,7 @@ class ConsultingTests(ServiceTestCase):
 
     def test_consult_fires_once_the_peer_has_the_current_record(self) -> None:
         a, b, _ = self.start_all("a", "b", "c")
-        a.amend(claims=ONE)
+        a.own.amend(claims=ONE)
         answer = a.consult("b")
         self.run_for(0.1)
         self.successResultOf(answer)

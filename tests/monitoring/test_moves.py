@@ -122,11 +122,11 @@ class MovesTests(MovesCase):
 
     def test_own_handover_includes_the_local_reason(self) -> None:
         self.others.publish("flip1")
-        self.membership.amend(claims=ip(), status=Status.ACTIVE)
+        self.membership.own.amend(claims=ip(), status=Status.ACTIVE)
         self.summaries()
         self.reasons["ip"] = "link down: eth0"
-        self.membership.amend(ineligible=("ip",), standings=bytes([EligibilityState.UNFIT]))
-        self.membership.amend(claims={})
+        self.membership.own.amend(ineligible=("ip",), standings=bytes([EligibilityState.UNFIT]))
+        self.membership.own.amend(claims={})
         self.others.publish("flip1", ip())
         assert_that(self.events()[0].text, contains_string("moved from me to flip1: me: link down"))
 
@@ -199,11 +199,11 @@ class MovesTests(MovesCase):
     def test_isolated_node_reports_its_release_immediately(self) -> None:
         """The node may never learn which node acquired the resource."""
         self.others.publish("flip1")
-        self.membership.amend(claims=ip())
+        self.membership.own.amend(claims=ip())
         self.summaries()
         self.membership.has_quorum = False
-        self.membership.amend(claims=ip(RELEASING))
-        self.membership.amend(claims={})
+        self.membership.own.amend(claims=ip(RELEASING))
+        self.membership.own.amend(claims={})
         assert_that(self.summaries(), equal_to([("released", "a", "me", None, "isolated")]))
         self.moves.stop()
         assert_that(self.summaries(), empty())

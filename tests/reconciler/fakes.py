@@ -215,23 +215,6 @@ class FakeMembership:
     def backoff(self) -> float:
         return self.health.backoff
 
-    def amend(
-        self,
-        *,
-        status: Status | None = None,
-        claims: Claims | None = None,
-        ineligible: tuple[str, ...] | None = None,
-        standings: bytes | None = None,
-        concerns: frozenset[str] = frozenset(),
-    ) -> None:
-        self.own.amend(
-            status=status,
-            claims=claims,
-            ineligible=ineligible,
-            standings=standings,
-            concerns=concerns,
-        )
-
     def check_stall(self) -> None:
         """Do nothing, because this fake never stalls."""
 

@@ -9,8 +9,7 @@ from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.resources import origins
-from flip.reconciler import failback_states as failback
-from flip.reconciler import lifecycle
+from flip.reconciler import failback, lifecycle
 from flip.reconciler import quarantine_states as quarantine
 from flip.reconciler.drains import DrainState
 from flip.wire.eligibility import EligibilityState, ExclusionCause

@@ -146,7 +146,7 @@ class ReadinessTests(SynchronousTestCase):
 
     def test_leaving_status_is_not_overwritten(self) -> None:
         self.become(has_quorum=True, ready=True)
-        self.membership.amend(status=Status.LEAVING)
+        self.membership.own.amend(status=Status.LEAVING)
         self.readiness.leave()
         self.become(has_quorum=False, ready=False)
         self.become(has_quorum=True, ready=True)

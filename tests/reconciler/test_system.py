@@ -27,8 +27,7 @@ from flip.programs.runner import HookCall, HookResult
 from flip.reconciler.attempts import Attempts
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.handover import FEWEST, LINGER, PATIENCE
-from flip.reconciler.hook_queue import SHARE, PassScheduler
+from flip.reconciler.hook_queue import FEWEST, LINGER, PATIENCE, SHARE, PassScheduler
 from flip.reconciler.resource_table import ResourceTable
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase

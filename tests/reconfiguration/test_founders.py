@@ -161,8 +161,8 @@ class FileByFileTests(FoundersCase):
         """No majority may override it later."""
         world = self.running(larger(5, 3), founded=False)
         self.patch(self.node("n4").parts.membership.sync, "answers", None)
-        self.node("n4").parts.membership.amend(revision=0)
-        self.node("n4").parts.membership.amend = lambda **fields: None
+        self.node("n4").parts.membership.own.amend(revision=0)
+        self.node("n4").parts.membership.own.amend = lambda **fields: None
         world.run(3)
         assert_that(self.node("n1").parts.consensus.founders.disks, equal_to({}))
         report = self.reload("n0", self.file | {"ping_timeout": 1600})

@@ -53,7 +53,7 @@ from flip.reconciler.reannouncer import Reannouncer
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.reconciler.shutdown import Shutdown
-from flip.reconciler.situations import Situations
+from flip.reconciler.system import Situations
 from flip.wire.claims import Phase
 from flip.wire.messages import ClaimNumber, GrantRequest, Record, Status, Update
 from tests.simulation.address_rules_off import ADDRESS_RULES
@@ -146,10 +146,10 @@ def _dead_nodes_keep_claims(self: ClusterView, system: str, datum: str) -> dict[
 
 def _hooks_before_claims(self: Reconciler) -> None:
     postponed: list[dict[str, Any]] = []
-    with patch.object(self._membership, "amend", lambda **kw: postponed.append(kw)):
+    with patch.object(self._membership.own, "amend", lambda **kw: postponed.append(kw)):
         _run_pass(self)
     for changes in postponed:
-        self._membership.amend(**changes)
+        self._membership.own.amend(**changes)
 
 
 _run_pass = Reconciler._run_pass
@@ -193,7 +193,7 @@ _leave = Shutdown.leave
 async def _leave_anyway(self: Shutdown, programs: Any) -> bool:
     clean = await _leave(self, programs)
     if not clean:
-        self._membership.amend(status=Status.LEFT)
+        self._membership.own.amend(status=Status.LEFT)
         self._membership.push_to_all()
     return clean
 

@@ -15,7 +15,7 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-import flip.reconciler.situations
+import flip.reconciler.system
 from flip.membership.detector import rotation
 from flip.membership.health import WORST
 from flip.programs.call import Hook, HookCall
@@ -111,7 +111,7 @@ class InvariantTests(ClusterTestCase):
         machine = self.world["flip"]
         parts = machine.running_node.parts
         parts.reconciler.systems["ip"]._resource_table.claim(TWO, Holding(running="down"), phase)
-        parts.membership.amend(claims=parts.reconciler.claims())
+        parts.membership.own.amend(claims=parts.reconciler.claims())
         machine.serve(("ip", TWO))
         return machine
 
@@ -301,7 +301,7 @@ class UnguardedOverlapTests(SynchronousTestCase):
         world["flip"].serve(("ip", TWO))
         world.run(1)
         assert_that(exclusive.unguarded, close_to(1.0, 0.1))
-        self.patch(flip.reconciler.situations, "decide", lambda now: Step.REST)
+        self.patch(flip.reconciler.system, "decide", lambda now: Step.REST)
         owner.start()
         began = world.now
         with self.assertRaises(Violation) as caught:
