@@ -123,6 +123,8 @@ class UnmanagedAddressCheck:
     def evaluate(self) -> None:
         """Schedule a check of all addresses that are present; call whenever the view changes."""
         self._suspected = {one for one in self._suspected if one.ip in self._view.detected.vips}
+        if self.points:  # a reported address may no longer be a VIP
+            self._timers.ensure(CHECK_DELAY, self._check)
         for address, assigned in self._kernel.addresses().items():
             self.appeared(address, assigned)
 

@@ -42,7 +42,7 @@ class UnmanagedAddressTests(SynchronousTestCase):
 
     def build(self, **settings: object) -> None:
         system = addresses(DATA, **settings)
-        view = ViewHolder(config(system), {"ip": system})
+        self.view = view = ViewHolder(config(system), {"ip": system})
         self.check = UnmanagedAddressCheck(
             self.clock, self.kernel, self.managed, self.problems.append, view=view
         )
@@ -64,6 +64,15 @@ class UnmanagedAddressTests(SynchronousTestCase):
         assert_that(self.alarm(), all_of(contains_string("10.0.0.1/24 on eth0"), remedy))
         self.kernel.remove(on("10.0.0.1", 24))
         assert_that(self.alarm(), none())
+
+    def test_alarm_ends_when_the_vip_is_removed_from_the_configuration(self) -> None:
+        self.kernel.add(on("10.0.0.1", 24))
+        assert_that(self.alarm(), contains_string("10.0.0.1/24"))
+        system = addresses(DATA[1:])
+        self.view.set(config(system), {"ip": system})
+        self.check.evaluate()
+        assert_that(self.alarm(), none())
+        assert_that(self.check.points, empty())
 
     def test_alarm_says_that_an_identical_address_will_be_adopted(self) -> None:
         self.kernel.add(on("10.0.0.1"))
