@@ -58,20 +58,21 @@ class Cohosts:
         self._claimants = claimants
         self._is_local = is_local
         self._config = config
-        self._cached_for = config.current
         self._ids: dict[str, list[str]] = {}  # by system, on first use
 
     def of(self, name: str) -> list[str]:
         """Return the cohosts that serve a system; none unless its resources are addresses."""
         config = self._config.current
-        if config is not self._cached_for:
-            self._cached_for, self._ids = config, {}
         if name not in self._ids:
             system = config.systems.get(name)
             addresses = system is not None and (system.provider or system.down == ADDRESS_HOOK)
             peers = [id for id in config.servers_of(name) if id != config.id] if addresses else []
             self._ids[name] = [id for id in peers if self._is_local(config.servers[id].ip)]
         return self._ids[name]
+
+    def clear_cache(self) -> None:
+        """Look the cohosts up again, because the configuration has changed."""
+        self._ids.clear()
 
     def serve(self, system: str, datum: str) -> bool:
         """Return whether a cohost holds or is acquiring a data point."""
