@@ -164,6 +164,7 @@ class ClusterView:
         self.version += 1
         self.own_rank = config.config_version, config.digest
         self._config = self._active.current = config
+        self.cohosts.clear_cache()
         self._servers = {name: config.servers_of(name) for name in config.systems}
         # A peer's configuration may list a group member as a separate data point.
         self._members = {

@@ -76,3 +76,12 @@ class CohostTests(ClusterTestCase):
         other_interface["servers"]["flip1"]["config"] = {"interface": "eth1"}
         for description in (other_interface, system(down="other")):
             assert_that(self.downs(self.started(description), "flip1"), has_item(ONE))
+
+    def test_peer_that_a_reload_adds_to_the_system_becomes_a_cohost(self):
+        world = self.started(system())
+        cohosts = world["flip"].running_node.parts.reconciler.cluster_view.cohosts
+        assert_that(cohosts.of("ip"), equal_to(["flip1"]))
+        description = system()
+        description["servers"]["flip2"]["systems"] = ["ip"]
+        world.reload("flip", world.configure(description))
+        assert_that(cohosts.of("ip"), equal_to(["flip1", "flip2"]))
