@@ -964,7 +964,7 @@ RENAMED = {
     "flip.simulation.agreed.SimulatedFile": "flip.adapters.simulated_parts.SimulatedFile",
     "flip.simulation.agreed.ledger": "acceptor_store",
     "flip.simulation.checks.Ailing": "flip.simulation.machine.FailingSystems",
-    "flip.simulation.daemon.Daemon": "flip.adapters.simulated_parts.DaemonRun",
+    "flip.simulation.daemon.Daemon": "flip.adapters.simulated_parts.DaemonOrNode",
     "flip.simulation.environment.Environment.strangers": "foreign_hosts",
     "flip.simulation.environment.Observers.add": "flip.adapters.simulated_parts.add_observer",
     "flip.simulation.environment.Observers.standing_changed": "eligibility_changed",
@@ -1715,7 +1715,7 @@ def _accepting(path: str, function: Callable[..., object]) -> Callable[..., obje
     paths = [path]
     if earlier := getattr(function, "released_paths", None):  # wrapped for another release
         paths = [*earlier, path] if path not in earlier else earlier
-        function = vars(function)["__wrapped__"]
+        function = vars(function)["current"]
     keywords = {old: new for one in paths for old, new in ARGUMENTS.get(one, {}).items()}
     adapters = [SIGNATURES[one] for one in paths if one in SIGNATURES]
     takes_node = not TAKE_NODE.isdisjoint(paths)
@@ -1736,7 +1736,9 @@ def _accepting(path: str, function: Callable[..., object]) -> Callable[..., obje
             args, kwargs = _with_node(function, args, kwargs)
         return function(*args, **kwargs)
 
-    vars(call)["released_paths"] = paths
+    vars(call).update(released_paths=paths, current=function)
+    if adapters:  # no single signature describes it, so `inspect` must not report the current one
+        del vars(call)["__wrapped__"]
     return call
 
 

@@ -9,6 +9,7 @@ import ast
 import importlib
 import inspect
 import pkgutil
+from functools import partial
 from inspect import Parameter
 
 import flip
@@ -16,12 +17,21 @@ import flip
 STARS = {Parameter.VAR_POSITIONAL: "*", Parameter.VAR_KEYWORD: "**"}
 
 
+def current_signature(value):
+    """Return the signature of a function or class, without the calls that adapters accept."""
+    function = value.__init__ if inspect.isclass(value) else value
+    if not hasattr(function, "released_paths") or "__new__" in vars(value):
+        return inspect.signature(value)
+    bound = inspect.isclass(value) or inspect.ismethod(value)
+    return inspect.signature(partial(function.current, None) if bound else function.current)
+
+
 def parameters(value):
     """Return the parameters of a function or class in order; None for any other value."""
     if not inspect.isroutine(value) and not inspect.isclass(value):
         return None
     try:
-        found = inspect.signature(value).parameters.values()
+        found = current_signature(value).parameters.values()
     except (TypeError, ValueError):
         return None
     names = []

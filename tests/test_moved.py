@@ -13,6 +13,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, instance_of,
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.moved import ARGUMENTS, MOVED, RENAMED, REPLACED, SIGNATURES, WRAPPED
+from tests.released import current_signature
 
 ROOT = Path(__file__).parent.parent
 RELEASED = (Path(__file__).parent / "released_modules.txt").read_text().split()
@@ -46,7 +47,7 @@ class MovedTests(SynchronousTestCase):
     def test_released_keywords_map_to_existing_parameters(self) -> None:
         for path, keywords in ARGUMENTS.items():
             function = resolve_name(path)
-            parameters = {*inspect.signature(function).parameters}
+            parameters = {*current_signature(function).parameters}
             if adapter := SIGNATURES.get(f"{function.__module__}.{function.__qualname__}"):
                 parameters.update(inspect.signature(resolve_name(adapter)).parameters)
             assert_that(set(keywords.values()) - parameters, empty(), path)

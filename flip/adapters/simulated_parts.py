@@ -22,7 +22,7 @@ from flip.kernel.interface import Address, Assigned, Link
 from flip.node import Node
 from flip.programs.call import HookCall
 from flip.reconciler.reconciler import Reconciler
-from flip.simulation.daemon import _loaded, _report_as_hooks
+from flip.simulation.daemon import SimulatedNode, _loaded, _report_as_hooks
 from flip.simulation.disk import Mount
 from flip.simulation.distributions import Distribution
 from flip.simulation.echo import SimulatedEcho
@@ -267,6 +267,17 @@ class DaemonRun:
     def _open_kernel(self) -> SimulatedKernel:
         self._kernel = SimulatedKernel(self._machine, self.reactor)
         return self._kernel
+
+
+class DaemonOrNode(SimulatedNode):
+    """`Daemon`, which was a `DaemonRun` with six arguments, and later a node with three."""
+
+    start, end = DaemonRun.start, DaemonRun.end
+
+    def __new__(cls, *args: Any, **kwargs: Any) -> Any:
+        if len(args) + len(kwargs) > 3:
+            return DaemonRun(*args, **kwargs)
+        return super().__new__(cls)
 
 
 class SimulatedFile:

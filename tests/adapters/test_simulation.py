@@ -183,6 +183,11 @@ class WorldTests(WorldTestCase):
             machine.end("flip")
             daemon.end()
 
+    def test_daemon_with_three_arguments_is_a_node(self):
+        machine = self.world(DESCRIPTION)["one"]
+        node = simulation("daemon").Daemon(machine, machine.spawn("flip"), life=1)
+        assert_that((node.config.id, node.fingerprint == ""), equal_to(("one", False)))
+
     def test_a_file_examines_and_follows_revisions(self):
         world, adopted = self.world(), []
         world.start()

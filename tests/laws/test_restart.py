@@ -261,7 +261,7 @@ def is_delayed(expected, found, late, end):
 
 
 class Exemptions(NamedTuple):
-    """What may differ between the twins.
+    """The permitted differences between the twins.
 
     :ivar moved: the systems that are handed over.
     :ivar following: the codes of node-wide alarms that follow their resources to the next owner.

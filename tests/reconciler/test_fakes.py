@@ -15,7 +15,7 @@ from tests.reconciler.test_system import FakePlacement, FakeQuarantine
 
 
 class PlacementResult(Protocol):
-    """What `SystemReconciler` uses of its placement, except in `update` and `switch`."""
+    """The placement as `SystemReconciler` uses it, except in `update` and `switch`."""
 
     owners: dict[str, str]
     wanted: frozenset[str]
@@ -25,7 +25,7 @@ class PlacementResult(Protocol):
 
 
 class FailureRecord(Protocol):
-    """What `SystemReconciler` and its parts use of their quarantine, except in `switch`."""
+    """The quarantine as `SystemReconciler` and its parts use it, except in `switch`."""
 
     attempts: int
     given_up: dict[str, str]
