@@ -41,7 +41,15 @@ def _members(interface):
         name: member
         for name, member in members.items()
         if not name.startswith("_") or (name == "__call__" and inspect.isfunction(member))
+        if not _is_alias(name, member)
     }
+
+
+def _is_alias(name, member):
+    """Return whether `flip.moved` added a member, which depends on what other tests imported."""
+    member = getattr(member, "fget", member)
+    renamed = inspect.isfunction(member) and member.__name__ != name
+    return renamed or type(member).__module__ == "flip.moved"
 
 
 def _accepts(actual, expected):
