@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
 from flip.kernel.interface import PROTOCOL, AddAddress, Address, RemoveAddress
-from flip.kernel.netlink.exchange import ATTEMPTS
+from flip.kernel.netlink.exchange import ANSWER_LIMIT, ATTEMPTS
 from tests.kernel.scripted import Entry, Harness
 from tests.samples import examples
 
@@ -51,7 +51,8 @@ class DamageTests(SynchronousTestCase):
         harness.host.answers = lambda datagram: [damaged(datagram, left.pop() if left else [])]
         changes = [*map(AddAddress, ADDRESSES), *map(RemoveAddress, ADDRESSES)]
         done: Deferred[list[AddressError | None]] = harness.kernel.apply(changes)
-        for _ in range(3 * ATTEMPTS):
+        # Each corrupted reply may be one that the exchange waits for in vain.
+        for _ in range(3 * ATTEMPTS + len(answers) * int(ANSWER_LIMIT)):
             harness.advance(1.1)
         for error in self.successResultOf(done):
             assert_that(error is None or str(error).startswith("An address operation failed"))

@@ -24,7 +24,7 @@ HISTORY = {
     "_held_down",
     "_undecided",
     "_hold_down_until",  # a voter without stored grants is silent after its start
-    "silence",
+    "hold_down",
 }
 # A held resource is still owed the `on_release` call of an earlier configuration.
 OWED = {("parts", "state_hooks", "_duties"), ("parts", "state_hooks", "_listing")}
