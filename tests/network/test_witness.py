@@ -34,8 +34,8 @@ ping.start(lambda address, nonce: replies.append((address, nonce)))
 for nonce, address in enumerate(sys.argv[1:]):
     ping.ask(address, nonce)
 def end():
-    print(sorted(replies), [line._raw for line in ping._lines.values()], ping.trouble)
-    reactor.stop()
+    reactor.stop()  # first, so that an error below cannot leave the program running
+    print(sorted(replies), [reader._raw for reader in ping._readers.values()], ping.trouble)
 reactor.callLater(1.5, end)
 reactor.run()
 """
