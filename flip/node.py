@@ -43,10 +43,11 @@ from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
 from flip.reconciler.guard_supervisor import GuardSupervisor, guards_of
+from flip.reconciler.hook_retries import resumed_late
 from flip.reconciler.lifecycle import Departure
 from flip.reconciler.notify_scripts import NotifyScriptRunner
 from flip.reconciler.reconciler import Reconciler
-from flip.reconciler.restart import GracefulRestart, resumed_late
+from flip.reconciler.restart import GracefulRestart
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.shutdown import RetryPolicy, Shutdown
 from flip.reconciler.state_hooks import StateHooks

@@ -44,7 +44,8 @@ CONSENSUS = {"flip.consensus"}
 OWNERSHIP = {"flip.guard", "flip.exclusive", "flip.reconciler", "flip.checks", "flip.addresses"}
 LAYERS: dict[str, set[str]] = {
     "flip": {"flip.moved"},
-    "flip.moved": set(),
+    "flip.moved": {"flip.released"},
+    "flip.released": set(),
     "flip.holdings": {"flip.guard"},  # a path that 0.1 daemons use
     "flip.advice": set(),
     "flip.alarms": set(),
@@ -322,7 +323,7 @@ class StructureTests(SynchronousTestCase):
         sizes = {
             str(path.relative_to(ROOT)): len(path.read_text().splitlines())
             for name, path, _ in modules()
-            if name != "flip.moved"  # mostly tables
+            if name != "flip.released"  # tables
         }
         assert_that(len(sizes), greater_than(40))
         assert_that({name: size for name, size in sizes.items() if size > MAX_LINES}, empty())

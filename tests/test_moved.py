@@ -12,7 +12,8 @@ from pkgutil import resolve_name
 from hamcrest import assert_that, contains_string, empty, equal_to, instance_of, same_instance
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.moved import ARGUMENTS, MOVED, RENAMED, REPLACED, SIGNATURES, WRAPPED
+from flip.moved import ARGUMENTS, RENAMED
+from flip.released import MOVED, REPLACED, SIGNATURES, TAKE_NODE
 from tests.released import current_signature
 
 ROOT = Path(__file__).parent.parent
@@ -30,6 +31,7 @@ class MovedTests(SynchronousTestCase):
                 assert_that(module, same_instance(importlib.import_module(MOVED[name])))
 
     def test_renamed_objects_keep_their_released_names(self) -> None:
+        wrapped = {*ARGUMENTS, *SIGNATURES, *TAKE_NODE}
         for path, name in RENAMED.items():
             parent, _, old = path.rpartition(".")
             owner = resolve_name(parent)
@@ -41,7 +43,7 @@ class MovedTests(SynchronousTestCase):
                 assert_that(getattr(owner, old), instance_of(type(current)))
             elif path in REPLACED:
                 assert_that(getattr(owner, old).__bases__, equal_to((getattr(owner, name),)))
-            elif not isinstance(getattr(owner, old), property) and path not in WRAPPED:
+            elif not isinstance(getattr(owner, old), property) and path not in wrapped:
                 assert_that(getattr(owner, old), same_instance(getattr(owner, name)))
 
     def test_released_keywords_map_to_existing_parameters(self) -> None:

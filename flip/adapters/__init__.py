@@ -1,1 +1,1 @@
-"""Released signatures on top of the current code. Only `flip.moved` refers to this package."""
+"""Released signatures on top of the current code. Only `flip.released` refers to this package."""

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.reconciler.decision import Step
 from flip.reconciler.resource_table import Holding
-from flip.reconciler.system import Situations
+from flip.reconciler.situations import Situations
 from flip.simulation.schedules.clusters import crowded
 from flip.simulation.schedules.generator import CHANGING, generate
 from flip.simulation.schedules.play import play

@@ -53,7 +53,7 @@ from flip.reconciler.reannouncer import Reannouncer
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.reconciler.shutdown import Shutdown
-from flip.reconciler.system import Situations
+from flip.reconciler.situations import Situations
 from flip.wire.claims import Phase
 from flip.wire.messages import ClaimNumber, GrantRequest, Record, Status, Update
 from tests.simulation.address_rules_off import ADDRESS_RULES

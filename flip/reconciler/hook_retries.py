@@ -1,0 +1,112 @@
+"""Carries failing hooks and their backoff across a graceful restart."""
+
+from __future__ import annotations
+
+from twisted.internet.interfaces import IReactorTime
+
+from flip.process.memories import Memory, Parts
+from flip.reconciler.reconciler import Reconciler
+from flip.reconciler.resource_table import Holding
+from flip.reconciler.system import SystemReconciler
+from flip.wire.claims import Phase
+
+# The attributes of a `Holding` that say what its hooks may have done.
+FLAGS = ("started", "begun", "again", "recorded", "kept", "fresh", "vague", "missing")
+
+
+class Retry(Memory, frozen=True):
+    """A claim whose last hook failed; see `Holding`.
+
+    :ivar due: when the hook is retried; None stands for now.
+    :ivar flags: those of `FLAGS` that are set.
+    :ivar owned: the members that the state hooks know as held.
+    """
+
+    system: str
+    datum: str
+    phase: Phase
+    failures: int
+    error: str
+    due: float | None
+    took: float
+    failing_since: float
+    flags: tuple[str, ...]
+    owned: tuple[str, ...]
+
+
+class RetriesMemory(Memory, frozen=True):
+    """The state of `HookRetries`."""
+
+    retries: tuple[Retry, ...] = ()
+
+
+class HookRetries:
+    """Carries the claims whose hooks are failing, and their backoff, across a graceful restart.
+
+    It resumes after the reconciler has started, which takes such claims for unsure ones (R4).
+    """
+
+    def __init__(self, clock: IReactorTime, reconciler: Reconciler) -> None:
+        self._clock = clock
+        self._reconciler = reconciler
+
+    def memory(self) -> RetriesMemory:
+        """Return the current state."""
+        owned: dict[tuple[str, str], list[str]] = {}
+        for (name, member), datum in self._reconciler.ownership.held.items():
+            owned.setdefault((name, datum), []).append(member)
+        retries = (
+            Retry(
+                name,
+                datum,
+                one.phase,
+                one.failures,
+                one.error,
+                one.retry.getTime() if one.retry is not None and one.retry.active() else None,
+                one.took,
+                max(0.0, one.failing_since),
+                tuple(flag for flag in FLAGS if getattr(one, flag)),
+                tuple(owned.get((name, datum), ())),
+            )
+            for name, system in self._reconciler.systems.items()
+            for datum, one in system.holdings.items()
+            if one.phase is not None and one.error is not None
+        )
+        return RetriesMemory(tuple(retries))
+
+    def resume(self, memory: RetriesMemory) -> None:
+        """Restore the claims that the state database still records."""
+        for retry in memory.retries:
+            system = self._reconciler.systems.get(retry.system)
+            holding = system.holdings.get(retry.datum) if system is not None else None
+            if system is None or holding is None or system.system.exclusive:
+                continue
+            if holding.phase is Phase.UNSURE and retry.phase in (Phase.TAKING, Phase.RELEASING):
+                _set_flags(holding, retry)  # they decide what the state database records
+                system.reclaim(retry.datum, retry.phase)
+                if retry.owned:
+                    self._reconciler.ownership.adopted(retry.system, retry.datum, retry.owned)
+            if holding.phase is retry.phase:
+                self._restore(system, holding, retry)
+        self._reconciler.declare_claims()  # peers may override an unsure one
+
+    def _restore(self, system: SystemReconciler, holding: Holding, retry: Retry) -> None:
+        _set_flags(holding, retry)
+        holding.failures, holding.error = retry.failures, retry.error
+        holding.took, holding.failing_since = retry.took, retry.failing_since
+        system.postpone(retry.datum, holding, max(0, (retry.due or 0) - self._clock.seconds()))
+
+
+def resumed_late(clock: IReactorTime, reconciler: Reconciler) -> Parts:
+    """Return the parts of the reconciler that resume after its start, before its first pass."""
+    return {
+        "hook retries": HookRetries(clock, reconciler),
+        "configuration mismatch": reconciler.config_mismatch,
+        "no healthy node": reconciler.no_healthy_node,
+        "orphaned resources": reconciler.orphaned,
+    }
+
+
+def _set_flags(holding: Holding, retry: Retry) -> None:
+    for flag in FLAGS:
+        setattr(holding, flag, flag in retry.flags)

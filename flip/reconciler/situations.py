@@ -1,0 +1,164 @@
+"""Builds the input of `flip.reconciler.decision` for each data point, and caches the steps."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from flip.config import System
+from flip.config.declarations import ONE_OWNER
+from flip.exclusive.permit import Permit
+from flip.reconciler.claim_conflicts import ClaimConflictCheck
+from flip.reconciler.cluster_view import SERVING, ClusterView, RivalClaims
+from flip.reconciler.decision import Situation, Step, decide
+from flip.reconciler.placement import SystemPlacement
+from flip.reconciler.resource_table import Holding, ResourceTable
+from flip.wire.claims import Phase
+
+
+@dataclass
+class Situations:
+    """A decision cache that is valid until the cluster view changes, at most for one pass.
+
+    :param acting: whether this node may acquire and release resources (R1).
+    :param ending: whether this node is releasing everything.
+    :param equipped: whether `alive` and `down` can be run. Otherwise the node acquires nothing,
+        even if no other can: it could not drop the claim again.
+    """
+
+    system: System
+    cluster_view: ClusterView
+    placement: SystemPlacement
+    conflict_check: ClaimConflictCheck
+    permit: Permit
+    acting: bool
+    ending: bool
+    _steps: dict[Hashable, Step] = field(default_factory=dict)
+    _summaries: dict[Hashable, RivalClaims] = field(default_factory=dict)
+    equipped: bool = field(default=True, kw_only=True)
+
+    def step(self, datum: str, holding: Holding) -> Step:
+        """Return the next step for a data point."""
+        name, placement = self.system.name, self.placement
+        permitted, checked = (
+            self.permit.permitted(datum),
+            self.conflict_check.is_complete(name, datum),
+        )
+        if not self._uniform:
+            return decide(self._situation(datum, holding, self._rivals(datum), permitted, checked))
+        if permitted and holding.phase is Phase.UNSURE and self._waits(datum, holding):
+            return Step.REST
+        claimants = self.cluster_view.claimants(name, datum)
+        claims = *claimants, *claimants.values()
+        rivals = self._summaries.get(claims)
+        if rivals is None:
+            rivals = self._summaries[claims] = self._rivals(datum)
+        key = (  # every per-data-point input of `_situation`
+            holding.phase,
+            holding.started,
+            holding.begun,
+            holding.recorded,
+            holding.error is None,
+            holding.outdated is None,
+            datum in placement.wanted,
+            datum in placement.provisional,
+            owner := placement.owners.get(datum),
+            claimants.get(owner) if owner else self._replaced(datum, holding),
+            rivals,
+            permitted,
+            checked,
+        )
+        step = self._steps.get(key)
+        if step is None:
+            situation = self._situation(datum, holding, rivals, permitted, checked)
+            step = self._steps[key] = decide(situation)
+        return step
+
+    def cleanable(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
+        """Return whether a pending cleanup may run now."""
+        due = holding.cleaning and datum not in self.placement.wanted and self.acting
+        return due and not self.ending and not self.left_to_cohost(datum, holding, table)
+
+    def left_to_cohost(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
+        """Return whether a possible leftover may be the VIP of a peer on this host (R4)."""
+        view, name = self.cluster_view, self.system.name
+        if holding.phase not in (None, Phase.UNSURE) or not view.cohosts.of(name):
+            return False
+        claims = view.claims(name, datum)
+        # A node that releases everything cannot wait, so it uses its own record.
+        patient = not (self.ending and holding.recorded)
+        for id in view.cohosts.sharing(table.down(datum, holding)):
+            unknown = id in claims and claims[id] is None
+            coming = unknown or self.placement.owners.get(datum) == id
+            if claims.get(id) in SERVING or (patient and coming):
+                return True
+        return False
+
+    def _waits(self, datum: str, holding: Holding) -> bool:
+        """Recognize, without summarizing all rivals, an unsure claim that must wait for readiness.
+
+        When a new cluster starts, every node has such a claim on every data point.
+        """
+        if self.acting or self.ending:
+            return False
+        claims = self.cluster_view.claimants(self.system.name, datum)
+        return holding.error is None and set(claims.values()).isdisjoint(SERVING)
+
+    @cached_property
+    def _uniform(self) -> bool:
+        return self.cluster_view.uniform(self.system.name)
+
+    def _rivals(self, datum: str) -> RivalClaims:
+        view = self.cluster_view
+        summarize = view.rivals if self.system.type in ONE_OWNER else view.obstacle_rivals
+        return summarize(self.system.name, datum)
+
+    def _situation(
+        self, datum: str, holding: Holding, rivals: RivalClaims, permitted: bool, checked: bool
+    ) -> Situation:
+        cluster_view, placement, name = self.cluster_view, self.placement, self.system.name
+        single_owner = self.system.type in ONE_OWNER
+        owner = placement.owners.get(datum)
+        idle = holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
+        begins = idle and checks_conflicts(self.system)
+        assigned = datum in placement.wanted or (datum in placement.provisional and rivals.vacant)
+        return Situation(
+            phase=holding.phase,
+            started=holding.started,
+            begun=holding.begun,
+            failed=holding.error is not None,
+            outdated=holding.outdated is not None,
+            wanted=assigned and (self.equipped or holding.phase is Phase.HELD),
+            acting=self.acting or (rivals.served and self._unfounded(holding)),
+            planning=cluster_view.planning(),
+            ending=self.ending,
+            contested=rivals.contested,
+            blocked=rivals.blocked or (begins and rivals.contested),
+            served_elsewhere=rivals.served,
+            outranked=rivals.outranked or (begins and not (rivals.blocked or rivals.first)),
+            outranking=rivals.outranking,
+            heir_ready=(owner is not None and cluster_view.ready(owner, name, datum))
+            if single_owner
+            else self._replaced(datum, holding),
+            permitted=permitted and (checked or not begins),
+        )
+
+    def _replaced(self, datum: str, holding: Holding) -> bool:
+        """Return False for a surplus replica that must stay until a peer has one."""
+        surplus = holding.phase is Phase.HELD and datum not in self.placement.wanted
+        if self.system.type in ONE_OWNER or not surplus:
+            return True
+        return self.cluster_view.replaced(self.system.name, datum)
+
+    def _unfounded(self, holding: Holding) -> bool:
+        """Return whether a claim exists only because the journal was missing or incomplete.
+
+        Such a claim yields to any peer that wants the data point, even without quorum (R4).
+        """
+        return holding.phase in (Phase.UNSURE, Phase.RELEASING) and not holding.recorded
+
+
+def checks_conflicts(system: System) -> bool:
+    """Return whether a system needs claim conflict checks: single-owner, and without leases."""
+    return system.type in ONE_OWNER and not system.exclusive
