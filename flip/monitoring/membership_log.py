@@ -9,11 +9,11 @@ from flip.log import Logger
 from flip.membership.member import OPERATOR, PREVIOUS_RUN, counted, voter_names
 from flip.membership.roster import Change, State
 from flip.membership.service import Membership
-from flip.wire.eligibility import EligibilityState, displayed_state, penalty_changes
+from flip.wire.eligibility import displayed_standing, penalty_changes
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
 SMALL_QUORUM = 8  # the largest quorum for which every vote and every new peer is logged
-LABELS = {EligibilityState.FIT: "healthy", EligibilityState.UNFIT: "unhealthy"}
+LABELS = {"fit": "healthy", "unfit": "unhealthy"}
 
 _log = Logger()
 
@@ -116,11 +116,11 @@ class MembershipLogger:
 
     def _report_eligibility(self, before: Record, after: Record) -> None:
         for system in sorted({*before.ineligible, *after.ineligible}):
-            was, state = displayed_state(before, system), displayed_state(after, system)
+            was, state = displayed_standing(before, system), displayed_standing(after, system)
             # A health check that passes for the first time is the normal case, and is not logged.
-            known = was is not EligibilityState.UNKNOWN or state is not EligibilityState.FIT
-            if was is not state and state is not EligibilityState.UNKNOWN and known:
-                now, then = (LABELS.get(one, one.name.lower()) for one in (state, was))
+            known = (was, state) != ("unknown", "fit")
+            if state not in (was, "unknown") and known:
+                now, then = (LABELS.get(one, one) for one in (state, was))
                 text = f"{system}: eligibility of {after.member} changed from {then} to {now}"
                 self.note("standing", text, EventDetails(system, source=after.member))
         for system, old, new in penalty_changes(before, after):

@@ -52,6 +52,7 @@ STATE_CAUSES = {
     EligibilityState.DRAINED: Cause("drained", "{} is drained"),
     EligibilityState.FAILING: Cause("failing", "{} failed to hold its resources"),
     EligibilityState.UNFIT: Cause("unfit", "{} is unhealthy"),
+    EligibilityState.EXCLUDED: Cause("unfit", "{} is not eligible"),
 }
 
 
@@ -222,7 +223,7 @@ class MoveCauses:
         why = self._own(system) if member == self._me else None
         if cause is ExclusionCause.SETTING and state_without_setting(record, system) is state:
             cause = ExclusionCause.UNTOLD  # the setting hides the cause of this state
-        if cause is not ExclusionCause.UNTOLD and cause.state is state:
+        if cause is not ExclusionCause.UNTOLD and state in (cause.state, EligibilityState.EXCLUDED):
             return Cause(cause.reason, f"{member}: {why or cause.message}")
         reason, text = STATE_CAUSES[state]
         return Cause(reason, f"{member}: {why}" if why else text.format(member))

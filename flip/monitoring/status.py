@@ -28,7 +28,7 @@ from flip.monitoring.verdict import Assessment, ServerView, verdict
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, check_penalty, displayed_state
+from flip.wire.eligibility import EligibilityState, check_penalty, displayed_standing
 from flip.wire.impairments import reported
 from flip.wire.messages import Record, RestartState, Status
 
@@ -237,7 +237,7 @@ def _claims(
     return {
         name: {
             "eligible": record is None or name not in record.ineligible,
-            "standing": displayed_state(record, name).name.lower(),
+            "standing": displayed_standing(record, name),
             "penalty": check_penalty(record, name),
             "held": _held(claims.get(name, {})),
             "claims": {datum: phase.name.lower() for datum, phase in claims.get(name, {}).items()},
@@ -272,7 +272,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
             if (why := why_waiting(node, reconciler, datum)) is not None
         },
         "ineligible": node.reconciler.eligibility.reasons(name),
-        "standing": node.reconciler.eligibility.state(name).name.lower(),
+        "standing": node.reconciler.eligibility.standing(name),
         "penalty": node.reconciler.eligibility.penalty(name),
         "check": None if worst is None else _check(node, worst),
         "checks": [

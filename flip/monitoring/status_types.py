@@ -37,7 +37,7 @@ class Claimed(TypedDict):
     """A member's eligibility for one system, and its claims in that system."""
 
     eligible: bool
-    standing: str  # eligibility state: fit, returned, drained, failing, unfit or unknown
+    standing: str  # fit, returned, drained, failing, unfit, unknown, standby or barred
     penalty: NotRequired[int]  # the sum of the penalties of its failing health checks
     held: list[str]  # data points whose `alive` has succeeded and whose `down` has not yet
     claims: dict[str, str]  # phase by data point: taking, held, releasing or unsure

@@ -48,7 +48,7 @@ def candidates(
     those with the lowest penalty. A broken node must not become a black hole, but a cluster of
     broken nodes must keep trying, so all nodes are candidates when all have failed. If health
     checks or links are the cause, moving resources does not help, and `all_unfit` selects the
-    behaviour.
+    behaviour. An excluded node is never a candidate.
 
     :param penalties: by node; a node that is not listed has none.
     """
@@ -58,7 +58,9 @@ def candidates(
             return Candidates(least_penalized(servers, penalties))
     if not states or EligibilityState.UNKNOWN in states.values():
         return Candidates(frozenset())  # wait for the first health check result
-    all_nodes = frozenset(states)
+    all_nodes = frozenset(id for id, one in states.items() if one is not EligibilityState.EXCLUDED)
+    if not all_nodes:
+        return Candidates(all_nodes, PlacementMode.RELEASE, nobody_fit=True)
     if EligibilityState.UNFIT not in states.values():
         return Candidates(all_nodes, nobody_fit=True)
     if all_unfit == "release":
@@ -89,7 +91,8 @@ def keeps_replica(
     """
     if state is EligibilityState.FIT:
         return claimed and not any(peers.get(id) is Phase.HELD for id in chosen.servers)
-    return chosen.way is PlacementMode.STAY and (claimed or not peers)
+    stays = chosen.way is PlacementMode.STAY and state is not EligibilityState.EXCLUDED
+    return stays and (claimed or not peers)
 
 
 def least_penalized(servers: Collection[str], penalties: Mapping[str, int]) -> frozenset[str]:
@@ -144,7 +147,7 @@ def retaining_node(
         (_RETENTION_ORDER[claims[id]], place)
         for place, id in enumerate(servers)
         if id in claims
-        and id in states
+        and states.get(id, EligibilityState.EXCLUDED) is not EligibilityState.EXCLUDED
         and (claims[id] is Phase.HELD or states[id] is not EligibilityState.FAILING)
     ]
     return servers[min(found)[1]] if found else None

@@ -27,6 +27,7 @@ from flip.wire.eligibility import (
     ExclusionCause,
     encode_eligibility,
     setting_penalty,
+    state_name,
 )
 
 FLAPPING_WINDOW = 600.0  # seconds in which being voted down twice counts as flapping
@@ -120,6 +121,10 @@ class Eligibility:
         """Return the worst eligibility state among a system's causes."""
         found = (one.cause.state for one in self.exclusions if one.system == system)
         return max(found, default=EligibilityState.FIT)
+
+    def standing(self, system: str) -> str:
+        """Return the name under which operators are shown this node's state."""
+        return state_name(self.state(system), self.advertised_cause(system))
 
     def state_without_setting(self, system: str) -> EligibilityState:
         """Return the state that this node would have without a host setting."""

@@ -375,7 +375,8 @@ class NotifyScriptRunner:
             if name in early and system.role is not Role.MASTER:
                 continue
             state = self._reconciler.eligibility.state(name)
-            if system.removed:  # keepalived reports a deleted instance as FAULT
+            # keepalived reports a deleted instance as FAULT.
+            if system.removed or self._reconciler.eligibility.standing(name) == "unfit":
                 state = EligibilityState.UNFIT
             for role in transitions(system.role, name in held, state):
                 self._enqueue(name, role)

@@ -25,6 +25,7 @@ class Situations:
     :param ending: whether this node is releasing everything.
     :param equipped: whether `alive` and `down` can be run. Otherwise the node acquires nothing,
         even if no other can: it could not drop the claim again.
+    :param excluded: whether this node must not serve, even without quorum or a next owner.
     """
 
     system: System
@@ -37,6 +38,7 @@ class Situations:
     _steps: dict[Hashable, Step] = field(default_factory=dict)
     _summaries: dict[Hashable, RivalClaims] = field(default_factory=dict)
     equipped: bool = field(default=True, kw_only=True)
+    excluded: bool = field(default=False, kw_only=True)
 
     def step(self, datum: str, holding: Holding) -> Step:
         """Return the next step for a data point."""
@@ -100,7 +102,7 @@ class Situations:
 
         When a new cluster starts, every node has such a claim on every data point.
         """
-        if self.acting or self.ending:
+        if self.acting or self.ending or self.excluded:
             return False
         claims = self.cluster_view.claimants(self.system.name, datum)
         return holding.error is None and set(claims.values()).isdisjoint(SERVING)
@@ -132,7 +134,7 @@ class Situations:
             wanted=assigned and (self.equipped or holding.phase is Phase.HELD),
             acting=self.acting or (rivals.served and self._unfounded(holding)),
             planning=cluster_view.planning(),
-            ending=self.ending,
+            ending=self.ending or self.excluded,
             contested=rivals.contested,
             blocked=rivals.blocked or (begins and rivals.contested),
             served_elsewhere=rivals.served,

@@ -77,7 +77,7 @@ class SystemReconciler:
     ) -> None:
         self.placement = placement
         self.quarantine = quarantine
-        self.acting = self.ending = self.has_quorum = self._releases = False
+        self.acting = self.ending = self.has_quorum = self._releases = self._excluded = False
         self.dropped: list[str] = []
         self._resource_table = resource_table
         self._clock = clock
@@ -194,12 +194,13 @@ class SystemReconciler:
         """
         self._mark_own(self.placement.update())
         self._conflict_check.observe(self.system.name, self.placement)
-        before = self.acting, self.ending, self._releases
+        before = self.acting, self.ending, self._releases, self._excluded
         # This node's health must be known, and reflected in the placement.
         known = state is not EligibilityState.UNKNOWN and not self.placement.without_me
         self.acting = readiness.open and known
         self.has_quorum = readiness.has_quorum
-        self._releases = self.placement.candidates.releases
+        self._excluded = state is EligibilityState.EXCLUDED
+        self._releases = self.placement.candidates.releases and not self._excluded
         isolated = readiness.isolated and self.system.on_isolation == "release"
         if isolated and not self.ending:
             text = f"{self.system.name}: this node is isolated (no quorum); releasing all resources"
@@ -208,7 +209,7 @@ class SystemReconciler:
         self.ending = isolated or readiness.leaves(self.system.name)
         if readiness.leaves(self.system.name):
             self._handover.hurry()
-        if (self.acting, self.ending, self._releases) != before:
+        if (self.acting, self.ending, self._releases, self._excluded) != before:
             self.mark_all()
 
     def mark(self, data: Iterable[str]) -> None:
@@ -365,6 +366,7 @@ class SystemReconciler:
             self.acting,
             ending,
             equipped=table.equipped,
+            excluded=self._excluded,
         )
 
     def _announcing(self, datum: str, holding: Holding) -> bool:

@@ -41,7 +41,7 @@ HOOK_OUTCOMES = tuple(product(("alive", "down"), (True, False)))
 MOVE_REASONS = (
     "back", "check", "configuration", "confirmed-down", "division", "double", "down", "drained",
     "failing", "fit", "isolated", "link", "not-ready", "penalty", "restarted", "restarting",
-    "returned", "stopped", "undrained", "unfit", "unguarded", "vacant",
+    "returned", "role", "stopped", "undrained", "unfit", "unguarded", "vacant",
 )  # fmt: skip
 
 

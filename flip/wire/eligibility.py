@@ -30,6 +30,7 @@ class EligibilityState(enum.IntEnum):
     FAILING = 3  # unable to serve for a reason other than its health
     UNFIT = 4  # unhealthy: a health check fails, or a link is down
     UNKNOWN = 5  # the first health check has not finished
+    EXCLUDED = 6  # never a candidate, not even as the last resort; an owner releases at once
 
 
 _State = EligibilityState
@@ -82,6 +83,9 @@ class ExclusionCause(enum.IntEnum):
     PROGRAM = 13, _State.UNFIT, "unfit", "a program is missing"
     SETTING = 14, _State.UNFIT, "unfit", "a host setting keeps its VIPs from answering"
     UNDETECTED = 15, _State.UNFIT, "link", "the interface of a VIP cannot be detected"
+    NO_WATCHDOG = 16, _State.EXCLUDED, "unguarded", "no watchdog device can be armed"
+    STANDBY = 17, _State.EXCLUDED, "role", "not the primary"
+    BARRED = 18, _State.EXCLUDED, "role", "the role check passes, but a different node is primary"
 
     @property
     def advertised(self) -> EligibilityState:
@@ -95,8 +99,15 @@ class ExclusionCause(enum.IntEnum):
 
     @property
     def precedence(self) -> tuple[EligibilityState, bool, int]:
-        """The sort key among several causes; UNDETECTED must not hide that VIPs are dead."""
-        return self.state, self is not ExclusionCause.UNDETECTED, self.value
+        """The sort key among several causes.
+
+        UNDETECTED must not hide that VIPs are dead, nor STANDBY that a node could not take over.
+        """
+        state = _State.DRAINED if self is ExclusionCause.STANDBY else self.state
+        return state, self is not ExclusionCause.UNDETECTED, self.value
+
+
+_CAUSES = {cause.value: cause for cause in ExclusionCause}
 
 
 def eligibility_state(record: Record | None, system: str) -> EligibilityState:
@@ -111,7 +122,7 @@ def eligibility_state(record: Record | None, system: str) -> EligibilityState:
     value = record.standings[place] if place < len(record.standings) else EligibilityState.FAILING
     return (
         EligibilityState(value)
-        if EligibilityState.FIT < value <= EligibilityState.UNKNOWN
+        if EligibilityState.FIT < value <= EligibilityState.EXCLUDED
         else EligibilityState.FAILING
     )
 
@@ -122,7 +133,7 @@ def exclusion_cause(record: Record, system: str) -> ExclusionCause:
         return ExclusionCause.UNTOLD
     place = len(record.ineligible) + record.ineligible.index(system)
     value = record.standings[place] if place < len(record.standings) else 0
-    return ExclusionCause(value) if value < len(ExclusionCause) else ExclusionCause.UNTOLD
+    return _CAUSES.get(value, ExclusionCause.UNTOLD)
 
 
 def is_excluded_by_setting(record: Record | None, system: str) -> bool:
@@ -137,6 +148,21 @@ def displayed_state(record: Record | None, system: str) -> EligibilityState:
         if is_excluded_by_setting(record, system)
         else eligibility_state(record, system)
     )
+
+
+def state_name(state: EligibilityState, cause: ExclusionCause) -> str:
+    """Return the name under which operators are shown a state that has this cause."""
+    if state is not EligibilityState.EXCLUDED:
+        return state.name.lower()
+    if cause in (ExclusionCause.STANDBY, ExclusionCause.BARRED):
+        return cause.name.lower()
+    return (_State.UNFIT if cause.state is state else cause.state).name.lower()
+
+
+def displayed_standing(record: Record | None, system: str) -> str:
+    """Return the `state_name` of a member."""
+    cause = ExclusionCause.UNTOLD if record is None else exclusion_cause(record, system)
+    return state_name(displayed_state(record, system), cause)
 
 
 def setting_penalty(state: EligibilityState) -> int:

@@ -7,11 +7,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.candidates import Candidates, PlacementMode, candidates, retaining_node
+from flip.reconciler.candidates import (
+    Candidates,
+    PlacementMode,
+    candidates,
+    keeps_replica,
+    retaining_node,
+)
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
-FIT, RETURNED, DRAINED, FAILING, UNFIT, UNKNOWN = EligibilityState
+FIT, RETURNED, DRAINED, FAILING, UNFIT, UNKNOWN, EXCLUDED = EligibilityState
 SERVERS = ("a", "b", "c")
 standings = st.dictionaries(st.sampled_from(SERVERS), st.sampled_from(EligibilityState))
 
@@ -35,6 +41,17 @@ class CandidatesTests(SynchronousTestCase):
 
     def test_pending_health_check_defers_the_all_unfit_policy(self) -> None:
         assert_that(among(UNFIT, FAILING, UNKNOWN), equal_to(Candidates(frozenset())))
+
+    @given(standings, st.sampled_from(("stay", "divide", "release")))
+    def test_excluded_server_is_not_even_the_last_resort(self, states, all_unfit) -> None:
+        chosen = candidates(states | {"a": EXCLUDED}, all_unfit)
+        assert_that("a" in chosen.servers, equal_to(False))
+        assert_that(keeps_replica(EXCLUDED, chosen, {}, claimed=True), equal_to(False))
+        assert_that(retaining_node({"a": Phase.HELD}, {"a": EXCLUDED}, SERVERS), none())
+
+    def test_owners_release_if_all_servers_are_excluded(self) -> None:
+        expected = Candidates(frozenset(), PlacementMode.RELEASE, nobody_fit=True)
+        assert_that(among(EXCLUDED, EXCLUDED), equal_to(expected))
 
     def test_no_servers_means_no_candidates_and_no_alarm(self) -> None:
         assert_that(among(), equal_to(Candidates(frozenset())))

@@ -28,6 +28,7 @@ from tests.configuration import config, system
 from tests.reconciler.fakes import FakeMembership
 
 EVENTS_PAGE = Path(__file__).parents[2] / "docs" / "reference" / "events.md"
+STANDBY = ExclusionCause.STANDBY
 EXPECTED = {
     "UNTOLD": (0, "UNFIT", "unfit", "unhealthy"),
     "CHECK": (1, "UNFIT", "check", "the health check is failing"),
@@ -45,6 +46,9 @@ EXPECTED = {
     "PROGRAM": (13, "UNFIT", "unfit", "a program is missing"),
     "SETTING": (14, "UNFIT", "unfit", "a host setting keeps its VIPs from answering"),
     "UNDETECTED": (15, "UNFIT", "link", "the interface of a VIP cannot be detected"),
+    "NO_WATCHDOG": (16, "EXCLUDED", "unguarded", "no watchdog device can be armed"),
+    "STANDBY": (17, "EXCLUDED", "role", "not the primary"),
+    "BARRED": (18, "EXCLUDED", "role", "the role check passes, but a different node is primary"),
 }
 
 
@@ -81,7 +85,11 @@ class CauseTests(SynchronousTestCase):
         for first in ExclusionCause:
             for second in ExclusionCause:
                 record = self.exclude(first, second).record
-                worst = max(first.advertised, second.advertised), max(first.state, second.state)
+                # Being a standby is normal, and hides no failure.
+                told = {first, second}
+                if any(EligibilityState.FAILING <= one.state < STANDBY.state for one in told):
+                    told.discard(STANDBY)
+                worst = max(first.advertised, second.advertised), max(one.state for one in told)
                 found = eligibility_state(record, "ip"), exclusion_cause(record, "ip").state
                 assert_that(found, equal_to(worst))
         for cause in ExclusionCause:

@@ -59,7 +59,7 @@ class EligibilityTests(SynchronousTestCase):
 
     @given(st.integers(0, 255))
     def test_unknown_state_code_counts_as_failing(self, code: int) -> None:
-        known = EligibilityState.FIT < code <= EligibilityState.UNKNOWN
+        known = EligibilityState.FIT < code <= EligibilityState.EXCLUDED
         read = eligibility_state(record(("ip",), bytes((code,))), "ip")
         assert_that(read, equal_to(EligibilityState(code) if known else EligibilityState.FAILING))
 

@@ -85,6 +85,7 @@ ELIGIBILITY = {
     EligibilityState.UNKNOWN: Verb(
         "awaits the first health check of {what}", "await the first health check of {what}"
     ),
+    EligibilityState.EXCLUDED: Verb("is no candidate for {what}", "are no candidates for {what}"),
 }
 PENALTY = Verb("has a penalty of {what}", "have a penalty of {what}", Tone.BAD)
 NO_PENALTY = Verb("has no penalty for {what}", "have no penalty for {what}", Tone.GOOD)
