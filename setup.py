@@ -52,7 +52,7 @@ setup(
     packages=[*find_packages(include=["flip", "flip.*"]), "twisted.plugins"],
     package_data={
         "flip": ["py.typed"],
-        "flip.hooks": ["ip_up", "ip_down"],
+        "flip.hooks": ["ip_up", "ip_down", "_units"],
         "flip.web": ["page/*"],
     },
     data_files=[(f"share/flip/{file.parent}", [str(file)]) for file in sorted(EXAMPLES)],

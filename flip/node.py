@@ -321,6 +321,7 @@ class Node(OrderedService):
         self._addresses = addresses = OnDemandAddresses(
             reactor, self._kernel, rng, journal, self._runner, events=log, alarm=self._alarms.set
         )
+        addresses.dispatcher.prober = lambda: self._prober
         guards = guards_of(config, self._guard, addresses.prepare(config, self._hooks))
         self._transport = transport = LeaseTransport(
             config.id, membership.protocol, config.max_packet - seal.overhead

@@ -36,6 +36,7 @@ BASE = {
     "flip.observers",
     "flip.subprocesses",
     "flip.timers",
+    "flip.unit_names",
     "flip.version",
 }
 CLUSTER = {"flip.config", "flip.wire", "flip.allocation", "flip.membership"}
@@ -57,6 +58,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.observers": set(),
     "flip.subprocesses": set(),
     "flip.timers": set(),
+    "flip.unit_names": set(),
     "flip.version": set(),
     "flip.config": set(),
     "flip.wire": {"flip.config"},
@@ -113,6 +115,7 @@ MAIN_OF_GUARD = "flip.guard.__main__"
 # Processes that run without site-packages: their entry modules, and one indirect import.
 STDLIB_ONLY = {
     ("flip.version",): "flip.subprocesses",  # for setup.py
+    ("flip.hooks.units",): "flip.unit_names",
     (MAIN_OF_GUARD,): "flip.programs.call",
     ("flip.hooks.command", "flip.hooks.linux", "flip.hooks.bsd"): "flip.kernel.netlink.rtnetlink",
 }

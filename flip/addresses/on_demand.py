@@ -4,22 +4,25 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
+from twisted.python.failure import Failure
 
 from flip.addresses.managed import with_addresses
 from flip.alarms import ReportAlarm
 from flip.config import Config
-from flip.errors import HookFailed
+from flip.config.values import VERIFY_NAME
+from flip.errors import CheckFailed, HookFailed
 from flip.guard.interface import Guard
 from flip.journal.journal import Journal
 from flip.kernel.interface import Kernel
 from flip.membership.service import Membership
-from flip.programs.call import HookCall, HookResult, no_executable
+from flip.programs.call import PROBE, HookCall, HookResult, no_executable
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses, Provider
+from flip.programs.services import run_with_service
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
 
@@ -132,20 +135,36 @@ class OnDemandAddresses:
             self.service.stop()
 
 
+class _Prober(Protocol):
+    def probe(self, system: str, name: str) -> Deferred[None]: ...
+
+
+def _probe_failed(failure: Failure) -> HookResult:
+    error = failure.value
+    if isinstance(error, CheckFailed):
+        raise HookFailed(error.details)
+    failure.raiseException()
+
+
 class HookDispatcher:
     """A `flip.programs.runner.HookProcesses` that routes provider calls to a provider.
 
     :ivar provider: None while no system of this node needs one.
+    :ivar prober: returns the object that runs `verify` in the form of a TCP or HTTP check.
     """
 
     def __init__(self, processes: HookProcesses, provider: Provider | None = None) -> None:
+        self.prober: Callable[[], _Prober] | None = None
         self.provider = provider
         self._processes = processes
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
         """Run a call with the provider or as a process; fail with `HookFailed`."""
+        if call.hook is PROBE and self.prober is not None:
+            probe = self.prober().probe(call.system, VERIFY_NAME)
+            return probe.addCallbacks(lambda _: HookResult(0.0), _probe_failed)
         if call.hook.provided and self.provider is not None:
-            return self.provider.run(call)
+            return run_with_service(call, self._processes.run, self.provider.run)
         return self._processes.run(call)
 
     def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:

@@ -12,6 +12,7 @@ from twisted.python.failure import Failure
 from flip.checks.link import LinkProbe
 from flip.checks.prober import LinkSource
 from flip.config import Check, Config, System
+from flip.config.values import VERIFY_NAME
 from flip.errors import CheckFailed, HookFailed
 from flip.programs.call import Hook, HookCall
 from flip.programs.runner import Runner
@@ -77,7 +78,8 @@ class Probes:
         self._probes = {
             (name, check.name): create(config.systems[name], check)
             for name in hooks
-            for check in config.systems[name].checks
+            for check in config.systems[name].probed
+            if check.kind != "run" or check.name != VERIFY_NAME  # that one runs as a hook
         }
 
     def probe(self, system: str, name: str = "") -> Deferred[None]:

@@ -22,6 +22,7 @@ from flip.config.sections import (
     key_file,
     per_server,
     points,
+    units,
     witness,
 )
 from flip.config.sections.addresses import normal
@@ -115,10 +116,11 @@ def _systems(parts: PartialDocument, id: str | None = None) -> dict[str, System]
 def _system(name: str, system: Section, parts: PartialDocument, id: str | None) -> System:
     value = partial(value_of, SYSTEM, system)
     is_exclusive, config = value("exclusive"), per_server.merged(parts, name, id).values
+    verify_check = checks.verify_check(system)
     return System(
         name=name,
-        alive=program(system, "alive") or "",
-        down=program(system, "down") or "",
+        alive=units.hook(system, "alive"),
+        down=units.hook(system, "down"),
         type=TYPES[system["type"]],
         config=config,
         data=tuple(map(points.id_of, system["data"])),
@@ -135,17 +137,20 @@ def _system(name: str, system: Section, parts: PartialDocument, id: str | None) 
         check=checks.check(system),
         all_unfit=value("all_unfit"),
         failback=checks.failback(system),
-        verify=program(system, "verify"),
+        verify=None if verify_check else program(system, "verify"),
         notify=program(system, "notify"),
         on_acquire=program(system, "on_acquire"),
         on_release=program(system, "on_release"),
         keepalived_notify=keepalived_notify.scripts(system),
-        check_interval=value("check_interval") / 1000,
+        check_interval=checks.check_interval(system) / 1000,
         special=points.special(system["data"], config),
         provider=system.get("provider"),
         addressing=address_provider.addressing(system, config),
         common_config=per_server.merged(parts, name).values,
         order=tuple(system.get("order", ())),
+        units=tuple(system.get("units", ())),
+        fence=system.get("fence"),
+        verify_check=verify_check,
     )
 
 

@@ -27,6 +27,7 @@ from flip.config.sections import (
     key_file,
     per_server,
     points,
+    units,
     witness,
 )
 from flip.config.settings import PORT
@@ -177,6 +178,7 @@ def from_document(
         exclusive,
         checks,
         address_provider,
+        units,
         witness,
         http,
         keepalived_notify,

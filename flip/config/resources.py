@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from flip.config.hosts import host
 from flip.config.values import System
+from flip.unit_names import instance
 
 Resources = Mapping[str, tuple[str, ...]]  # by system
 
@@ -25,12 +26,19 @@ def resource_of(member: str) -> str:
     return member if address is None else address.packed.hex()
 
 
+def unit_resource(unit: str, datum: str) -> str:
+    """Return the identity of a data point's unit, which no member can have."""
+    return f"\0{instance(unit, datum)}"
+
+
 def slots(system: System) -> Iterator[ResourceSlot]:
-    """Yield every resource of a system."""
+    """Yield every resource of a system: the members and the units of each data point."""
     for datum in system.data:
         point = system.special.get(datum)
         for member in (datum,) if point is None else point.members:
             yield ResourceSlot(resource_of(member), system.name, datum)
+        for unit in system.units:
+            yield ResourceSlot(unit_resource(unit, datum), system.name, datum)
 
 
 def linked_resource(member: str, config: Mapping[str, Any]) -> str:

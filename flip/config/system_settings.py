@@ -22,8 +22,9 @@ from flip.config.declarations import (
     whole,
 )
 from flip.config.sections.address_settings import PROVIDERS
-from flip.config.sections.checks import CHECKS, FAILBACK
+from flip.config.sections.checks import CHECKS, FAILBACK, VERIFY, VERIFY_INTERVAL
 from flip.config.sections.keepalived_notify import ENTRIES
+from flip.config.sections.units import CHECK_INTERVAL, UNITS
 
 POINT = (
     Setting(
@@ -72,21 +73,31 @@ SYSTEM = (
         HOOK,
         None,
         "Specifies the hook that activates a data point on this node.",
-        "**required** without `provider`",
+        "**required** without `provider` or `units`",
     ),
     Setting(
         "down",
         HOOK,
         None,
         "Specifies the hook that deactivates a data point on this node.",
-        "**required** without `provider`",
+        "**required** without `provider` or `units`",
+    ),
+    Setting(
+        "units",
+        UNITS,
+        None,
+        "Lists the systemd units that run on the owner of a data point. They start in order, before"
+        " the provider's VIPs, and stop in reverse. A template such as `name@.service` is"
+        " instantiated for each data point; any other unit requires a system with one data point.",
+        "none",
     ),
     Setting(
         "provider",
         one_of(*PROVIDERS),
         None,
-        "Selects a built-in provider instead of hooks. With `address`, the data points are virtual"
-        " IPs, which flip adds to an interface and announces. See the `addresses` section below.",
+        "Selects a built-in provider. With `address`, the data points are virtual IPs, which flip"
+        " adds to an interface and announces, after any `units` or `alive` hook. See the"
+        " `addresses` section below.",
         "none",
     ),
     Setting(
@@ -138,8 +149,9 @@ SYSTEM = (
         milliseconds(10),
         None,
         "Sets the maximum run time of a hook. A hook that exceeds it is terminated, and killed one"
-        " second later. In an exclusive system, it is killed no later than the timeout.",
-        f"`10000`; `{EXCLUSIVE_HOOK_TIMEOUT}` in an exclusive system",
+        " second later. In an exclusive system, it is killed no later than the timeout. For"
+        " `units`, systemd's timeouts apply, and this is the time that a lease allows for a stop.",
+        f"`10000`; `{EXCLUSIVE_HOOK_TIMEOUT}` in an exclusive system without `units`",
     ),
     Setting(
         "hook_concurrency",
@@ -205,10 +217,10 @@ SYSTEM = (
     ),
     Setting(
         "verify",
-        HOOK,
+        VERIFY,
         None,
-        "Specifies a hook that verifies that a held data point is still active on this node. If it"
-        " exits with a non-zero status, `alive` runs again.",
+        "Specifies a hook, or a `run`, `tcp` or `http` check, that verifies a data point on its"
+        " owner. If it fails, `alive` runs again, or the `units` are restarted.",
         "none",
     ),
     Setting(
@@ -246,9 +258,10 @@ SYSTEM = (
     Setting(
         "check_interval",
         milliseconds(100),
-        30000,
-        "Sets how often each held data point is verified, by `verify` or by the provider. For"
-        " health checks, see `check.interval`.",
+        None,
+        "Sets how often each held data point is verified, by `verify`, by the provider or by the"
+        " state of its units. For health checks, see `check.interval`.",
+        f"`{VERIFY_INTERVAL}`; `{CHECK_INTERVAL}` with `units`; the `interval` of a `verify` check",
     ),
     Setting(
         "exclusive",
@@ -257,6 +270,14 @@ SYSTEM = (
         "Guarantees that a data point never has two owners. A node serves a data point only while"
         " it holds a lease from a majority of `voters`; without a majority, the data point is not"
         " served. See [Split brain](../guides/split-brain.md).",
+    ),
+    Setting(
+        "fence",
+        one_of("watchdog"),
+        None,
+        "Makes the owner in an exclusive system arm the watchdog device, which resets its host"
+        " before the lease ends unless the release has finished.",
+        "none",
     ),
     Setting(
         "lease",

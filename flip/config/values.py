@@ -11,6 +11,9 @@ from typing import Any, NamedTuple, Protocol
 from flip.config.quorum import can_tie
 
 ERA = 1_000_000  # revision numbers per forced reconfiguration; more than operators will ever use
+UNITS_HOOK = "_units"  # the bundled program that stands for `units`; a file cannot name it
+VERIFY_NAME = " verify"  # of `System.verify_check`; no health check can have this name
+UNLIMITED = 86_400.0  # seconds; the time limit of a program that systemd's timeouts govern
 
 # A name or path, which receives flip's arguments, or an argument list, which is run as it is.
 Program = str | tuple[str, ...]
@@ -267,7 +270,10 @@ class System:
     :ivar on_acquire: the state hook that runs after acquiring; `on_release` is its counterpart.
     :ivar special: the data points that are written as lists or objects, by ID.
     :ivar provider: the built-in provider, or None if hooks are used. With a provider, `alive` and
-        `down` are empty.
+        `down` are empty, or start and stop a service beside it.
+    :ivar units: the systemd units, in order. `alive` and `down` then name `UNITS_HOOK`.
+    :ivar fence: "watchdog" if the owner arms the watchdog device, or None.
+    :ivar verify_check: `verify` in the form of a check; `verify` is then None.
     :ivar addressing: the settings of the address provider.
     :ivar homes: the default owner of each data point, if the committed revision records them.
     :ivar fenced: the data points that voters must not grant yet; see `flip.consensus.successors`.
@@ -305,6 +311,24 @@ class System:
     common_config: Mapping[str, Any] = field(default_factory=dict)
     order: tuple[str, ...] = ()
     keepalived_notify: tuple[NotifyScripts, ...] = ()
+    units: tuple[str, ...] = ()
+    fence: str | None = None
+    verify_check: Check | None = None
+
+    @property
+    def runs_programs(self) -> bool:
+        """True if acquiring a data point starts a process, whether or not there is a provider."""
+        return self.provider is None or bool(self.alive)
+
+    @property
+    def guarded(self) -> bool:
+        """True if the system needs the guard process."""
+        return self.exclusive and (self.runs_programs or self.fence is not None)
+
+    @property
+    def time_limit(self) -> float:
+        """The seconds after which `alive` or `down` is killed."""
+        return UNLIMITED if self.units else self.hook_timeout
 
     def placement_order(self, servers: Mapping[str, Server]) -> tuple[str, ...]:
         """Return the IDs of those `servers` that list the system: `order` first, then the rest."""
@@ -316,8 +340,15 @@ class System:
         """The system's health checks, in configuration order."""
         return (self.check,) if isinstance(self.check, Check) else self.check or ()
 
+    @property
+    def probed(self) -> tuple[Check, ...]:
+        """The health checks, and `verify_check` if there is one."""
+        return self.checks if self.verify_check is None else (*self.checks, self.verify_check)
+
     def place_of(self, check: Check) -> tuple[str | int, ...]:
-        """Return the path of one of `checks` in the configuration file."""
+        """Return the path of one of `probed` in the configuration file."""
+        if check is self.verify_check:
+            return ("cluster", "system", self.name, "verify")
         path = ("cluster", "system", self.name, "check")
         return (*path, self.check.index(check)) if isinstance(self.check, tuple) else path
 

@@ -48,8 +48,8 @@ class LeaseTerms:
     """The lease parameters of one exclusive system; times are in seconds.
 
     :ivar margin: the time reserved at the end of the lease for `down` to finish: the hook timeout,
-        the time to kill the hook, and the guard's latency. With a provider no hook runs, and the
-        margin covers the kernel's delay in expiring an address.
+        the time to kill the hook, and the guard's latency. With a provider, it covers the kernel's
+        delay in expiring an address.
     """
 
     voters: tuple[str, ...]
@@ -59,9 +59,9 @@ class LeaseTerms:
     @classmethod
     def of(cls, system: System) -> LeaseTerms:
         """Derive the terms from a system's configuration."""
-        if system.provider is not None:
-            return cls(system.voters, system.lease, lateness(system.lease))
-        return cls(system.voters, system.lease, system.hook_timeout + RESOLUTION)
+        kernel = 0.0 if system.provider is None else lateness(system.lease)
+        hook = system.hook_timeout + RESOLUTION if system.runs_programs else 0.0
+        return cls(system.voters, system.lease, max(kernel, hook))
 
     @property
     def quorum(self) -> int:

@@ -26,7 +26,7 @@ from flip.guard.messages import (
     Run,
     Started,
 )
-from flip.guard.running import PASSED, GuardedPoint, HookStarter, RunningCall, extended
+from flip.guard.running import PASSED, SLACK, GuardedPoint, HookStarter, RunningCall, extended
 from flip.guard.takeover import LockWaiter
 from flip.programs.call import HookCall, failed, no_executable, not_started, pause
 
@@ -321,7 +321,8 @@ class GuardCore:
         # Record the hook before and after the start: if this guard dies in between, its successor
         # relies on the time limit alone. An `alive` normally dies with its guard, but not after it
         # has switched to a different user.
-        self._lock.extend(point, running.limit)
+        # Units have no time limit of flip's, but systemd orders their jobs itself.
+        self._lock.extend(point, self._clock() + SLACK if step.hook.units else running.limit)
         try:
             pid = self._hooks.start(running.number, step, running.limit)
         except (OSError, ValueError) as error:

@@ -47,7 +47,7 @@ Connect = Callable[[Callable[[Report], None], Callable[[], None]], GuardLink]
 def longest_hook(config: Config) -> float | None:
     """Return the longest hook timeout of this node's guarded systems, or None if it has none."""
     systems = (config.systems[name] for name in config.me.systems)
-    timeouts = (one.hook_timeout for one in systems if one.exclusive and one.provider is None)
+    timeouts = (one.hook_timeout for one in systems if one.guarded)
     return max(timeouts, default=None)
 
 
@@ -171,7 +171,8 @@ class RemoteGuard:
 
     def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
         """Observe forced releases; see `Guard.on_let_go`."""
-        self._release_observers.append(observer)
+        if observer not in self._release_observers:  # it may also come through a `ServiceGuard`
+            self._release_observers.append(observer)
 
     def on_trouble(self, observer: Callable[[str | None], None]) -> None:
         """Observe the guard's problems; see `Guard.on_trouble`."""

@@ -164,8 +164,8 @@ def decode_report(line: bytes) -> Report:
 def _plain(value: Any) -> Any:
     if isinstance(value, ReleaseStage):
         return value.value
-    if isinstance(value, Hook) and value.arguments is None:
-        return [value.name, value.argv]  # the form that earlier versions send and expect
+    if isinstance(value, Hook):  # in the forms that earlier versions send and expect
+        return value[: 2 if value.arguments is None else 3]
     if isinstance(value, tuple):
         return [_plain(part) for part in value]
     return value

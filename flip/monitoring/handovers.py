@@ -20,6 +20,7 @@ from flip.wire.messages import RESTART_GRACE, Record, Status
 # The reasons of planned moves. After a request, the previous owner may also be the next one.
 REQUESTED = frozenset({"configuration", "drained", "restarting", "stopped"})
 PLANNED = REQUESTED | {"back", "division", "fit", "penalty", "returned", "undrained"}
+UNIT_JOB = 90.0  # seconds; systemd's default timeout for a start or a stop
 QUEUED = 0.5  # seconds that each hook may delay those behind it
 
 
@@ -177,8 +178,12 @@ class Handovers:
 def _allowance(system: System) -> float:
     """Return the seconds within which a node normally acquires or releases its data points."""
     members = max((len(point.members) for point in system.special.values()), default=1)
-    queued = 0 if system.provider else len(system.data) // system.hook_concurrency
-    return system.delay + members * (system.hook_timeout + queued * QUEUED)
+    queued = len(system.data) // system.hook_concurrency if system.runs_programs else 0
+    return (
+        system.delay
+        + len(system.units) * UNIT_JOB
+        + members * (system.hook_timeout + queued * QUEUED)
+    )
 
 
 def _starts(before: Record | None, after: Record) -> bool:

@@ -24,6 +24,8 @@ PROVIDERS = frozenset(("address",))  # these names cannot collide with an absolu
 # Ends the arguments in a record. No argument can contain NUL, and a version that does not know
 # argument lists fails to start such a hook instead of running it with other arguments.
 _END_OF_ARGUMENTS = "\0"
+_END_OF_SERVICE = "\0service"  # between a service's record and the name of its provider
+UNITS_PROGRAM = "/hooks/_units"  # ends the path of the bundled program for `units`
 
 
 class Hook(NamedTuple):
@@ -34,11 +36,24 @@ class Hook(NamedTuple):
         there is no program.
     :ivar arguments: the configured arguments, which may be secret. None if the program receives
         those of the call: the data point and its config.
+    :ivar service: beside a provider, the program that starts or stops the data point's service.
     """
 
     name: str
     argv: tuple[str, ...]
     arguments: tuple[str, ...] | None = None
+    service: Hook | None = None
+
+    @property
+    def program(self) -> Hook:
+        """The service beside a provider, or else this hook."""
+        return self.service or self
+
+    @property
+    def units(self) -> tuple[str, ...]:
+        """The systemd units that this hook controls."""
+        _, argv, units, _ = self.program
+        return units if units and argv and argv[-1].endswith(UNITS_PROGRAM) else ()
 
     @property
     def provided(self) -> bool:
@@ -48,11 +63,13 @@ class Hook(NamedTuple):
     @property
     def runnable(self) -> bool:
         """True if there is a program or a provider to call."""
-        return bool(self.argv) or self.provided
+        return bool(self.program.argv) or self.program.provided
 
     @property
     def recorded(self) -> tuple[str, ...]:
         """The hook in the form that the journal stores."""
+        if self.service is not None:
+            return (*self.service.recorded, _END_OF_SERVICE, self.name) if self.runnable else ()
         if self.arguments is not None:
             return (*self.arguments, _END_OF_ARGUMENTS, *self.argv)
         return (self.name,) if self.provided else self.argv
@@ -62,10 +79,16 @@ class Hook(NamedTuple):
         """Rebuild a hook from `recorded`. An empty record gives a hook that cannot be run."""
         if len(words) == 1 and words[0] in PROVIDERS:
             return cls(words[0], ())
+        if words[-2:-1] == (_END_OF_SERVICE,):
+            return cls(words[-1], (), service=cls.of_record(words[:-2]))
         if _END_OF_ARGUMENTS in words:
             end = words.index(_END_OF_ARGUMENTS)
             return cls(words[-1], words[end + 1 :], words[:end])
         return cls(words[-1] if words else "?", words)
+
+
+PROBE = Hook("probe", ())  # stands for a system's `verify` in the form of a TCP or HTTP check
+VERIFY_SERVICE = "verify service"  # the key of `verify` if it does not cover the whole data point
 
 
 class HookCall(NamedTuple):
@@ -91,6 +114,16 @@ class HookCall(NamedTuple):
     timeout: float
     members: tuple[str, ...]
     undo: Hook | None = None
+
+    @property
+    def of_service(self) -> HookCall:
+        """The call of the service beside a provider, which runs once for the whole data point."""
+        return self._replace(hook=self.hook.program, members=(self.datum,), undo=None)
+
+    @property
+    def without_service(self) -> HookCall:
+        """The call of the provider alone."""
+        return self._replace(hook=self.hook._replace(service=None))
 
     @property
     def subject(self) -> str:
@@ -235,6 +268,7 @@ def no_executable(call: Call) -> str:
 
 def is_absent(call: Call, message: str) -> bool:
     """Return whether an error message, such as the guard's, says that there was nothing to run."""
+    call = call._replace(hook=call.hook.program)
     if not call.hook.argv:
         return not call.hook.provided
     errors = (OSError(number, "") for number in (errno.ENOENT, errno.ENOEXEC, errno.EACCES))

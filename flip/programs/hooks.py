@@ -9,7 +9,7 @@ import re
 import shlex
 import stat
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from itertools import chain
 from pathlib import Path
 
@@ -17,9 +17,9 @@ from flip.config import Config, Problem, System
 from flip.config.declarations import executable
 from flip.config.locations import JsonPath, ValidationIssue, printable
 from flip.config.sections.keepalived_notify import programs_of
-from flip.config.values import Program
+from flip.config.values import UNITS_HOOK, Program
 from flip.errors import ConfigError, HookNotFound
-from flip.programs.call import Hook
+from flip.programs.call import PROBE, VERIFY_SERVICE, Hook
 
 OWN = Path(__file__).resolve().parent.parent / "hooks"  # the bundled hooks
 FIRST_LINE = 256  # bytes; Linux reads no more of a `#!` line
@@ -35,6 +35,8 @@ __all__ = [
     "find_notified",
     "missing_hook",
     "search_hooks",
+    "wanted_programs",
+    "with_built_in",
 ]
 
 
@@ -52,6 +54,8 @@ def find_hook(hook: Program, *, base: Path, hook_dir: Path | None, path: str) ->
     :raises HookNotFound: no runnable file was found; lists each location with the reason.
     """
     name, arguments = executable(hook), None if isinstance(hook, str) else hook[1:]
+    if name == UNITS_HOOK:
+        return Hook("units", _argv(OWN / name), arguments)
     refused = []
     for place, meant in _candidates(name, base, hook_dir, path):
         reason = _refusal(place)
@@ -121,9 +125,7 @@ def search_hooks(
     for name in config.me.systems:
         system = config.systems[name]
         found[name] = {}
-        if system.provider is not None:
-            found[name] = dict.fromkeys(("alive", "down", "verify"), Hook(system.provider, ()))
-        for event, setting, hook in (*_wanted(system), *programs_of(system, config.id)):
+        for event, setting, hook in (*wanted_programs(system), *programs_of(system, config.id)):
             try:
                 found[name][event] = find_hook(
                     hook, base=config.path.parent, hook_dir=config.hook_dir, path=path
@@ -131,6 +133,7 @@ def search_hooks(
             except HookNotFound as error:
                 found[name][event] = missing_hook(executable(hook))
                 faults.append(ValidationIssue(("cluster", "system", name, *setting), str(error)))
+        found[name] = with_built_in(system, found[name])
         faults += _unrunnable_checks(system, config.path.parent)
     problems: dict[str, tuple[Problem, ...]] = {}
     for fault in (*faults, *_notified(config, path)[1]):
@@ -170,7 +173,7 @@ def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[Validati
 
 def _unrunnable_checks(system: System, base: Path) -> Iterator[ValidationIssue]:
     """Yield an error for each health check whose prerequisites this host lacks."""
-    for check in system.checks:
+    for check in system.probed:
         path = system.place_of(check)
         if check.uses_tls and importlib.util.find_spec("OpenSSL") is None:
             message = "an https check requires pyOpenSSL; run 'pip install pyOpenSSL'"
@@ -194,13 +197,27 @@ def _without_certificate(file: Path) -> str | None:
     return None if found else "has no certificate in PEM format"
 
 
-def _wanted(system: System) -> Iterator[tuple[str, JsonPath, Program]]:
+def with_built_in(system: System, programs: Mapping[str, Hook]) -> dict[str, Hook]:
+    """Return a system's resolved programs together with the hooks that flip implements."""
+    hooks = dict(programs)
+    if system.provider is not None:
+        for event in ("alive", "down", "verify"):
+            hooks[event] = Hook(system.provider, (), service=programs.get(event))
+    if system.verify_check is not None:
+        hooks.setdefault(VERIFY_SERVICE, PROBE)
+    return hooks
+
+
+def wanted_programs(system: System) -> Iterator[tuple[str, JsonPath, Program]]:
     """Yield the event, the setting's path and the name of each of a system's programs."""
-    if system.provider is None:
+    if system.runs_programs:
         yield "alive", ("alive",), system.alive
         yield "down", ("down",), system.down
-        if system.verify is not None:
-            yield "verify", ("verify",), system.verify
+    if system.verify is not None:
+        event = VERIFY_SERVICE if system.provider or system.units else "verify"
+        yield event, ("verify",), system.verify
+    if system.verify_check is not None and system.verify_check.kind == "run":
+        yield VERIFY_SERVICE, ("verify", "run"), system.verify_check.program
     for setting, program in (("on_acquire", system.on_acquire), ("on_release", system.on_release)):
         if program is not None:
             yield setting, (setting,), program

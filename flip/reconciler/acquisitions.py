@@ -11,6 +11,7 @@ from flip.config import System
 from flip.config.declarations import value_of
 from flip.config.hosts import host
 from flip.config.sections.address_settings import OWN
+from flip.programs.call import Hook
 
 PLACE = frozenset(setting.name for setting in OWN)  # settings that locate an address
 
@@ -20,17 +21,31 @@ class Acquisition(NamedTuple):
 
     :ivar config: as JSON.
     :ivar provided: whether the built-in provider activates it, rather than a hook.
+    :ivar service: the units; empty for hooks beside the provider; None if there are neither.
     """
 
     members: tuple[str, ...]
     config: str
     provided: bool
+    service: tuple[str, ...] | None = None
 
 
 def acquisition(system: System, datum: str) -> Acquisition:
     """Return how a system activates one of its data points."""
     point = system.points[datum]
-    return Acquisition(point.members, as_json(point.config), system.provider is not None)
+    provided = system.provider is not None
+    return Acquisition(point.members, as_json(point.config), provided, service_of(system))
+
+
+def service_of(system: System) -> tuple[str, ...] | None:
+    """Return `Acquisition.service` for a system."""
+    return system.units if system.units or (system.provider and system.alive) else None
+
+
+def recorded(down: Hook, members: tuple[str, ...], config: str) -> Acquisition:
+    """Return how a data point was activated, given the hook that releases it."""
+    service = down.units if down.units or down.service else None
+    return Acquisition(members, config, down.provided, service)
 
 
 def carries_over(old: Acquisition, new: Acquisition) -> bool:
@@ -41,6 +56,10 @@ def carries_over(old: Acquisition, new: Acquisition) -> bool:
     """
     if old.members != new.members or (old.provided and not new.provided):
         return False  # the provider maintains an address until its own release
+    if old.service != new.service:
+        return False  # only the recorded hook knows what to stop
+    if old.service and not new.provided:
+        return True  # units do not receive the config
     if old.config == new.config or not old.provided:
         return old.config == new.config
     before, after = _place(old.config), _place(new.config)
@@ -56,8 +75,12 @@ def is_recreated(before: System, after: System) -> bool:
     The guard of an exclusive system holds the release calls for the resources that it started.
     """
     return before.exclusive != after.exclusive or (
-        before.exclusive and before.provider != after.provider
+        before.exclusive and _guarding(before) != _guarding(after)
     )
+
+
+def _guarding(system: System) -> object:
+    return system.provider, system.guarded, system.fence
 
 
 def outdated(before: System, after: System | None) -> set[str]:
@@ -68,7 +91,7 @@ def outdated(before: System, after: System | None) -> set[str]:
     if after is None or is_recreated(before, after):
         return set(before.data)
     candidates: Iterable[str] = before.data
-    if (as_json(before.config), before.provider) == (as_json(after.config), after.provider):
+    if len({(as_json(one.config), one.provider, service_of(one)) for one in (before, after)}) == 1:
         plain = {*after.data}.difference(before.special, after.special)
         candidates = {*before.data} - plain
     return {

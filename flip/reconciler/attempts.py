@@ -21,8 +21,9 @@ from flip.programs.runner import Provider, Runner
 from flip.reconciler.hook_queue import HookQueue
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.replacements import Replacements
-from flip.reconciler.resource_table import Holding, ResourceTable
+from flip.reconciler.resource_table import Holding, ResourceTable, ServiceRepair
 from flip.timers import Timers
+from flip.unit_names import RESTART
 from flip.wire.claims import Phase
 
 NEVER_LIVE_FAILURES = (
@@ -151,7 +152,7 @@ class RunTimes(defaultdict[tuple[str, bool], Durations]):
         """
         if call.event == "alive":
             self.failed.clear()  # the program works again
-        if not call.hook.provided:
+        if not call.hook.program.provided:
             latest = self._latest.setdefault((call.hook, call.event, redundant), {})
             latest.update(dict.fromkeys(call.members, seconds / len(call.members)))
 
@@ -183,6 +184,22 @@ async def release(
         return again
     message = f"{ended.details}; its replacement failed too: {again.details}"
     return HookFailed(message, clean=again.clean, killed=again.killed, refused=again.refused)
+
+
+def _needed(alive: HookCall, holding: Holding) -> HookCall | None:
+    """Return what must run of an `alive`, or None if nothing must.
+
+    Announcing a held data point again leaves its service alone, unless that needs a repair.
+    """
+    hook = alive.hook
+    if holding.phase is not Phase.HELD or not (hook.service or hook.units):
+        return alive
+    if holding.repair is ServiceRepair.NONE:
+        return alive.without_service if hook.provided else None
+    if holding.repair is ServiceRepair.RESTART and hook.units:
+        program = hook.program._replace(arguments=(RESTART, *hook.units))
+        return alive._replace(hook=hook._replace(service=program) if hook.provided else program)
+    return alive
 
 
 def _failed(failure: Failure) -> HookFailed:
@@ -240,7 +257,7 @@ class Attempts:
     @property
     def provided(self) -> bool:
         """True if a built-in provider implements the hooks, so that `together` can be used."""
-        return self._provider is not None and self._resource_table.hooks["down"].provided
+        return self._provider is not None and not self._resource_table.system.runs_programs
 
     async def together(self, jobs: Sequence[Job]) -> list[AttemptResult]:
         """Run a batch of `alive` and `down` jobs, none of them outdated or previously failed."""
@@ -329,7 +346,7 @@ class Attempts:
             never_live
             and error is not None
             and self._suggests_absent(error)
-            and not is_own(call.hook)
+            and not is_own(call.hook.program)
         ):
             return await self._resolve_never_live(datum, holding)
         return end
@@ -350,8 +367,10 @@ class Attempts:
         holding.began = began
         if call.event == "down":
             ended = await release(self._runner, call, self._resource_table.replacements)
+        elif (needed := _needed(call, holding)) is None:
+            ended = HookResult(0.0)
         else:
-            ended = await attempt(self._runner, call)
+            ended = await attempt(self._runner, needed)
         return self._note(call, holding, ended, self._clock.seconds() - began)
 
     def _note(
@@ -369,7 +388,7 @@ class Attempts:
             self.hook_log.done(call.event, call.datum, ended.duration, due)
             return None
         holding.failures += 1
-        blameless = call.hook.provided or ended.refused or self._permit.lapsed(call.datum)
+        blameless = call.hook.program.provided or ended.refused or self._permit.lapsed(call.datum)
         if call.event == "alive" and not blameless:
             self.durations.failed[call.hook][call.datum] = call.members
         holding.took = seconds
@@ -396,7 +415,8 @@ class Attempts:
         Keeping the claim would block every other node. The `verify` hook decides if there is one;
         otherwise the claim is dropped after `NEVER_LIVE_FAILURES` failures.
         """
-        if "verify" in self._resource_table.hooks:
+        hooks = self._resource_table.hooks
+        if "verify" in hooks and hooks["down"].service is None:  # the provider sees only VIPs
             holding.running, holding.began = "check", self._clock.seconds()
             ended = await attempt(self._runner, self._resource_table.verify(datum))
             holding.running = None

@@ -6,6 +6,7 @@ from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import Config, ConfigSource
 from flip.guard.interface import Guard
 from flip.reconciler.eligibility import Eligibility
+from flip.reconciler.service_guard import ServiceGuard
 from flip.wire.eligibility import ExclusionCause
 
 
@@ -44,7 +45,7 @@ class GuardSupervisor:
     def _absence_changed(self, absent: bool) -> None:
         config = self._config.current
         systems = (config.systems[name] for name in config.me.systems)
-        guarded = [one.name for one in systems if one.exclusive and one.provider is None]
+        guarded = [one.name for one in systems if one.guarded]
         self._absent = absent
         self._eligibility.remove(ExclusionCause.UNGUARDED)
         if absent and guarded:
@@ -52,11 +53,13 @@ class GuardSupervisor:
 
 
 def guards_of(config: Config, process: Guard | None, kernel: Guard | None) -> dict[str, Guard]:
-    """Return the guard of each exclusive system: the kernel for VIPs, else the process."""
+    """Return the guard of each exclusive system: the kernel for VIPs, the process for hooks."""
     guards: dict[str, Guard] = {}
     for name in config.me.systems:
         system = config.systems[name]
         guard = kernel if system.provider is not None and kernel is not None else process
+        if system.guarded and guard is not None and process is not None and guard is kernel:
+            guard = ServiceGuard(process, guard)
         if system.exclusive and guard is not None:
             guards[name] = guard
     return guards

@@ -336,7 +336,7 @@ def concurrency(system: System) -> int:
     A built-in provider needs no process per data point, but is still limited: in one batch of a
     thousand, no data point would be ready before the last.
     """
-    return system.hook_concurrency if system.provider is None else SHARE
+    return system.hook_concurrency if system.runs_programs else SHARE
 
 
 def stuck_after(system: System) -> float | None:
@@ -344,4 +344,4 @@ def stuck_after(system: System) -> float | None:
 
     The timeout counts twice, because a group's failed `alive` is rolled back under the same limit.
     """
-    return None if system.provider is not None else 2 * system.hook_timeout + STUCK
+    return 2 * system.time_limit + STUCK if system.runs_programs else None

@@ -13,6 +13,7 @@ from itertools import groupby, islice
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IReactorTime
 
+from flip.config.values import UNLIMITED
 from flip.journal.journal import Held, Journal
 from flip.log import LISTED, Logger
 from flip.process.memories import Memory
@@ -154,8 +155,9 @@ class OrphanedResources:
         if point not in self._left or self._timers.stopped:
             return
         hook = Hook.of_record(held.down)
+        timeout = UNLIMITED if hook.units else TIMEOUT
         call = HookCall(
-            hook, "down", held.system, held.datum, held.config, self._me, TIMEOUT, held.members
+            hook, "down", held.system, held.datum, held.config, self._me, timeout, held.members
         )
         ended = await release(self._runner, call, self._replacements)
         if point not in self._left:
@@ -175,6 +177,6 @@ class OrphanedResources:
 
 def _steps(left: Iterable[Held]) -> Iterator[list[Held]]:
     """Yield release batches: one data point for an external hook, many for a built-in provider."""
-    for provided, alike in groupby(left, lambda held: Hook.of_record(held.down).provided):
+    for provided, alike in groupby(left, lambda held: Hook.of_record(held.down).program.provided):
         while step := list(islice(alike, SHARE if provided else 1)):
             yield step

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from flip.config.resources import resource_of, slots
+from flip.config.resources import resource_of, slots, unit_resource
 from flip.journal.journal import Held
 from flip.membership.roster import Claims
 from flip.programs.call import Hook
@@ -60,6 +60,8 @@ class Overlap:
         for held in filter(self._has_departed, recorded):
             for member in held.members:
                 formers.setdefault(resource_of(member), []).append(held)
+            for unit in Hook.of_record(held.down).units:
+                formers.setdefault(unit_resource(unit, held.datum), []).append(held)
         for name, reconciler in self._systems.items() if formers else ():
             for slot in slots(reconciler.system):
                 for held in formers.get(slot.resource, ()):
@@ -75,6 +77,7 @@ class Overlap:
         return (
             held.datum not in reconciler.points
             or reconciler.configured(held.datum)[0] != held.members
+            or not set(Hook.of_record(held.down).units) <= set(reconciler.system.units)
         )
 
     def _would_undo(self, held: Held, system: str, datum: str) -> bool:
@@ -82,7 +85,8 @@ class Overlap:
         if held.system == system:  # the hooks of a configured data point run in order anyway
             return held.datum != datum or (system, datum) in self._orphaned
         # The built-in provider knows which system has an address.
-        return not (self._hooks[system]["down"].provided and Hook.of_record(held.down).provided)
+        hooks = self._hooks[system]["down"], Hook.of_record(held.down)
+        return not all(hook.program.provided for hook in hooks)
 
     def switch(self, hooks: Hooks) -> None:
         """Recompute the overlaps after the reconcilers have applied a new configuration."""

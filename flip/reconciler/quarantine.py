@@ -43,7 +43,7 @@ from flip.errors import HookFailed
 from flip.journal.journal import EventDetails, Held, Journal, QuarantineRecord
 from flip.log import Logger
 from flip.process.memories import Memory
-from flip.programs.call import Hook
+from flip.programs.call import VERIFY_SERVICE, Hook
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.eligibility import Eligibility, Exclusion
 from flip.reconciler.quarantine_states import (
@@ -69,7 +69,7 @@ from flip.wire.eligibility import EligibilityState, ExclusionCause
 
 LOSSES = 3  # disappearances of a data point, each within `CALM` of the last, before quarantine
 BRIEF = 1.5  # seconds within which disappearances count as one, as in a network restart
-HOLDING_HOOKS = "alive", "down", "verify"  # no other program can be the cause of a quarantine
+HOLDING_HOOKS = "alive", "down", "verify", VERIFY_SERVICE  # the causes of a quarantine
 
 DryRunner = Callable[[str], Deferred[None]]  # a dry run of acquiring a data point
 
@@ -413,7 +413,7 @@ def _checksum(
     if data is not None:
         special = system.special
         configs = [special[one].config if one in special else system.config for one in sorted(data)]
-    used = [hook for event, hook in hooks.items() if event in HOLDING_HOOKS]
+    used = [hook.program for event, hook in hooks.items() if event in HOLDING_HOOKS]
     programs = ((path, _stamp(path)) for hook in used for path in hook.argv)
     arguments = (hook.arguments for hook in used if hook.arguments is not None)
     version = 0

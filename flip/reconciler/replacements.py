@@ -42,7 +42,7 @@ class Replacements:
 
     def recall(self, earlier: Systems) -> None:
         """Note the systems of an earlier configuration."""
-        if any(system.provider is None for system in earlier.values()):
+        if any(system.runs_programs for system in earlier.values()):
             for resource, names in _listers(earlier).items():
                 self._former.update({(name, resource): names for name in names})
 

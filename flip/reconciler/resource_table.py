@@ -2,21 +2,32 @@
 
 from __future__ import annotations
 
+import enum
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from twisted.internet.interfaces import IDelayedCall
 
 from flip.config import System
+from flip.config.values import UNLIMITED
 from flip.journal.journal import Held, Journal
-from flip.programs.call import Hook, HookCall
-from flip.reconciler.acquisitions import Acquisition, as_json, carries_over
+from flip.programs.call import VERIFY_SERVICE, Hook, HookCall
+from flip.reconciler.acquisitions import Acquisition, as_json, carries_over, recorded, service_of
 from flip.reconciler.local_ownership import LocalOwnership
 from flip.reconciler.replacements import Replacements
 from flip.wire.claims import Phase, Phases
 
 CREDIBLE = 3  # consecutive `down` failures that are not considered transient
+SYSTEMD_TIMEOUT = 30.0  # seconds for systemd to report the state of units
+
+
+class ServiceRepair(enum.Enum):
+    """What the next `alive` does to the service of a data point that is held."""
+
+    NONE = enum.auto()
+    START = enum.auto()
+    RESTART = enum.auto()  # its units are active, but it does not work
 
 
 class ResourceTable:
@@ -197,11 +208,13 @@ class ResourceTable:
                 pass  # no hook has run yet
             elif not stays or not self._is_alike(datum, down, *made[datum]):
                 holding.outdated = as_made(datum, holding.phase)
-                holding.timeout = before.hook_timeout
+                holding.timeout = before.time_limit
                 self._changed[datum] = holding.published
             elif not alike:
                 old = holding.unadopted or as_made(datum, holding.phase)
                 holding.unadopted = self._unadopted(old)
+                if replaced and holding.repair is ServiceRepair.NONE:
+                    holding.repair = ServiceRepair.START
                 holding.again = holding.again or holding.begun or holding.phase is Phase.HELD
                 self._record(datum, holding.phase)
             elif made[datum] != self.present(datum):
@@ -227,8 +240,11 @@ class ResourceTable:
         self, datum: str, down: tuple[str, ...], members: tuple[str, ...], config: str
     ) -> bool:
         """Return whether a resource that was acquired like this can stay active."""
-        old = Acquisition(members, config, Hook.of_record(down).provided)
-        return carries_over(old, Acquisition(*self.present(datum), self.hooks["down"].provided))
+        provided, service = self.hooks["down"].provided, service_of(self.system)
+        old = recorded(Hook.of_record(down), members, config)
+        if not down:  # its program was missing
+            old = old._replace(service=service)
+        return carries_over(old, Acquisition(*self.present(datum), provided, service))
 
     def claim(self, datum: str, holding: Holding, phase: Phase) -> None:
         """Create a claim or change its phase, and reset its failure count."""
@@ -242,6 +258,7 @@ class ResourceTable:
         holding.kept = unsure and phase is Phase.TAKING
         holding.phase, holding.failures, holding.error, holding.adopted = phase, 0, None, False
         holding.inherited = holding.superseded = False
+        holding.repair, holding.misses = ServiceRepair.NONE, 0
         if phase is Phase.RELEASING and not self.system.exclusive:
             holding.outdated = holding.outdated or holding.unadopted
         if phase is Phase.TAKING:
@@ -263,7 +280,7 @@ class ResourceTable:
     def announced(self, datum: str) -> None:
         """Record that `alive` succeeded for a data point that is held."""
         holding = self.holdings[datum]
-        holding.unadopted = None
+        holding.unadopted, holding.repair = None, ServiceRepair.NONE
         if holding.adopted:
             holding.adopted = False
         else:
@@ -317,6 +334,22 @@ class ResourceTable:
         """Return the hook call that verifies that a data point is live."""
         return self._call("check", datum, self.hooks["verify"], *self.present(datum))
 
+    def verifications(self, datum: str) -> Iterator[tuple[HookCall, ServiceRepair]]:
+        """Yield the calls that verify a data point, each with the remedy for its failure."""
+        if "verify" in self.hooks:
+            yield self.verify(datum), ServiceRepair.NONE
+        config = self.present(datum)[1]
+        if self.system.units:
+            call = self._call("check", datum, self.hooks["alive"].program, (datum,), config)
+            yield call._replace(timeout=max(call.timeout, SYSTEMD_TIMEOUT)), ServiceRepair.START
+        if VERIFY_SERVICE in self.hooks:
+            call = self._call("check", datum, self.hooks[VERIFY_SERVICE], (datum,), config)
+            check = self.system.verify_check
+            yield (
+                (call if check is None else call._replace(timeout=check.timeout)),
+                ServiceRepair.RESTART,
+            )
+
     def down(self, datum: str, holding: Holding) -> HookCall:
         """Return the call that releases a data point, using the settings that acquired it."""
         hook, (members, config), old = self.hooks["down"], self.present(datum), holding.outdated
@@ -334,6 +367,8 @@ class ResourceTable:
         self, event: str, datum: str, hook: Hook, members: tuple[str, ...], config: str
     ) -> HookCall:
         name, timeout = self.system.name, self.system.hook_timeout
+        if hook.units and event != "check":
+            timeout = UNLIMITED
         return HookCall(hook, event, name, datum, config, self._me, timeout, members)
 
     def _record(self, datum: str, phase: Phase) -> None:
@@ -392,6 +427,8 @@ class Holding:
         maintains a resource that was adopted in a graceful restart.
     :ivar inherited: the data point has been held ever since the previous run's graceful restart.
     :ivar superseded: its claim gave way to a peer's, although the resource may still be active.
+    :ivar repair: what its units, or its hooks beside the provider, need.
+    :ivar misses: the number of consecutive failures of a `verify` check.
     """
 
     phase: Phase | None = None
@@ -419,6 +456,8 @@ class Holding:
     inherited: bool = False
     superseded: bool = False
     unadopted: Held | None = None
+    repair: ServiceRepair = ServiceRepair.NONE
+    misses: int = 0
 
     @property
     def published(self) -> Phase | None:

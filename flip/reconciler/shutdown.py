@@ -100,7 +100,7 @@ def awaited_releases(
 
 def _limit(system: System, holding: Holding) -> float:
     """Return the seconds after which a running hook must have survived SIGKILL."""
-    timeout = max(system.hook_timeout, holding.timeout, LONGEST if system.exclusive else 0.0)
+    timeout = max(system.time_limit, holding.timeout, LONGEST if system.exclusive else 0.0)
     runs = 2 if holding.running == "alive" else 1  # the rollback of a group has its own timeout
     members = max((len(point.members) for point in system.special.values()), default=1)
     return runs * (timeout + members * GRACE) + STUCK

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from flip.config import Config
 from flip.config.declarations import ONE_OWNER
-from flip.config.resources import ResourceSlot, changed_slots, resource_of, slots
+from flip.config.resources import ResourceSlot, changed_slots, resource_of, slots, unit_resource
 from flip.reconciler.cluster_view import ClusterView, Point
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
@@ -66,10 +66,12 @@ class Succession:
     def _infer(self) -> None:
         """Assume that each claimed data point which is no longer configured has been renamed."""
         systems = self._config.systems
+        units = {unit for system in systems.values() for unit in system.units}
         if lost := {
-            ResourceSlot(resource_of(datum), name, datum)
+            ResourceSlot(resource, name, datum)
             for name, datum in self._cluster_view.claimed()
             if name not in systems or datum not in systems[name].points
+            for resource in (resource_of(datum), *(unit_resource(unit, datum) for unit in units))
         }:
             self._lost |= lost
             self._block(one for system in systems.values() for one in slots(system))

@@ -171,7 +171,7 @@ class SystemReconciler:
     @property
     def crowded(self) -> bool:
         """True if enough hook processes are running or queued to batch the claim updates."""
-        return self.system.provider is None and self._hook_queue.exceeds(MANY)
+        return self.system.runs_programs and self._hook_queue.exceeds(MANY)
 
     def claims(self) -> Mapping[str, Phase]:
         """Return this node's claims in this system."""
@@ -401,7 +401,7 @@ class SystemReconciler:
         """Start the queued hooks that may run now; their claims must already be published."""
         together: list[Job] = []
         now, holdings, provided = self._situations(), self.holdings, self._attempts.provided
-        downs = self._handover.room(len(self._points)) if self.system.provider else math.inf
+        downs = math.inf if self.system.runs_programs else self._handover.room(len(self._points))
         for datum in self._hook_queue.ready(together, downs):
             holding = holdings.get(datum)
             if holding is None or holding.running is not None or holding.retry is not None:
@@ -459,7 +459,7 @@ class SystemReconciler:
             # A successful `alive` needs no new decision unless something changed while it ran.
             if end is not AttemptResult.HELD or holding.overtaken or holding.again:
                 due.append(datum)
-        if self.system.provider is not None:
+        if not self.system.runs_programs:
             self._handover.begin(self._awaited(gone))
         self._mark_own(due)
 

@@ -13,7 +13,7 @@ from flip.errors import HookFailed
 from flip.journal.journal import EventDetails, Journal
 from flip.log import LISTED, Logger
 from flip.membership.repeat import repeating
-from flip.programs.call import HookResult
+from flip.programs.call import VERIFY_SERVICE, HookResult
 from flip.programs.runner import Provider, Runner
 from flip.reconciler.attempts import AttemptResult, attempt
 from flip.reconciler.hook_queue import (
@@ -24,7 +24,7 @@ from flip.reconciler.hook_queue import (
     stuck_after,
 )
 from flip.reconciler.quarantine import Quarantine
-from flip.reconciler.resource_table import Holding, ResourceTable
+from flip.reconciler.resource_table import Holding, ResourceTable, ServiceRepair
 from flip.wire.claims import Phase
 
 CHECK = "check"  # the hook event, and the value of `Holding.running` during a verification
@@ -35,7 +35,7 @@ _log = Logger()
 
 
 class Verification:
-    """Verifies the held data points of one system, if it has a "verify" hook.
+    """Verifies the held data points of one system, if it has anything to verify them with.
 
     A verification never delays other work: it is cancelled as soon as its data point needs a
     different hook. Its result never causes a release directly.
@@ -73,20 +73,34 @@ class Verification:
         )
 
     def start(self) -> None:
-        """Start verifying every `check_interval`, if there is a "verify" hook."""
-        if "verify" in self._resource_table.hooks:
+        """Start verifying every `check_interval`, if there is anything to verify."""
+        if self._verifies:
             self._loop.start(self._resource_table.system.check_interval, now=False)
 
     def switch(self) -> None:
         """Apply the resource table's new configuration."""
         table = self._resource_table
-        if "verify" not in table.hooks or self._loop.interval != table.system.check_interval:
+        if not self._verifies or self._loop.interval != table.system.check_interval:
             self._loop.stop()
         if not self._loop.running:
             self.start()
 
+    @property
+    def _verifies(self) -> bool:
+        return "verify" in self._resource_table.hooks or self._verifies_service
+
+    @property
+    def _verifies_service(self) -> bool:
+        return (
+            bool(self._resource_table.system.units) or VERIFY_SERVICE in self._resource_table.hooks
+        )
+
+    @property
+    def _in_bulk(self) -> bool:
+        return self._resource_table.system.provider is not None and not self._verifies_service
+
     def _at_once(self) -> int:
-        return CONCURRENCY if self._resource_table.system.provider is None else PROVIDED
+        return PROVIDED if self._in_bulk else CONCURRENCY
 
     def stop(self) -> None:
         """Stop verifying, and cancel running verifications."""
@@ -127,7 +141,7 @@ class Verification:
         held = [
             datum for datum, phase in self._resource_table.claims().items() if phase is Phase.HELD
         ]
-        if self._resource_table.hooks["verify"].provided and isinstance(self._runner, Provider):
+        if self._in_bulk and isinstance(self._runner, Provider):
             held = self._runner.doubtful(self._resource_table.system.name, held)
         for datum in held:
             self._hook_queue.add(datum, HookPriority.CLEANING)
@@ -155,19 +169,33 @@ class Verification:
             self._quarantine.lost(datum)
 
     async def _verify(self, datum: str, holding: Holding) -> bool | None:
-        """Return whether the resource is present, or None if the verification was cancelled."""
-        holding.running = CHECK
-        running = self._running[datum] = attempt(self._runner, self._resource_table.verify(datum))
-        result = await running
+        """Return whether the resource is present, or None if that remains open."""
+        holding.running, failure, repair = CHECK, None, ServiceRepair.NONE
+        cut_short = False
+        for call, repair in list(self._resource_table.verifications(datum)):  # noqa: B007
+            running = self._running[datum] = attempt(self._runner, call)
+            result = await running
+            cut_short = self._running.pop(datum, None) is None
+            failure = result if isinstance(result, HookFailed) else None
+            if cut_short or failure is not None:
+                break
         holding.running = None
         self._due.mark((datum,))
-        cut_short = self._running.pop(datum, None) is None
-        if isinstance(result, HookResult):
+        if failure is None:
+            holding.misses = 0
             return True
-        if cut_short:
+        if cut_short or self._tolerates(holding, repair):
             return None
-        self._report_missing(datum, result.details)
+        holding.repair = repair
+        self._report_missing(datum, failure.details)
         return False
+
+    def _tolerates(self, holding: Holding, repair: ServiceRepair) -> bool:
+        """Count a failure of a `verify` check; return whether it has failed too few times yet."""
+        check = self._resource_table.system.verify_check
+        counted = check is not None and repair is ServiceRepair.RESTART
+        holding.misses = (holding.misses + 1) % check.fall if check and counted else 0
+        return holding.misses > 0
 
     def _report_missing(self, datum: str, reason: str) -> None:
         self._gone += 1

@@ -14,13 +14,13 @@ from flip.config.build import seen_by
 from flip.config.loading import OWNERS_ONLY, assemble
 from flip.config.parsing.document import Document
 from flip.config.sections.keepalived_notify import programs_of
-from flip.config.values import Program
+from flip.config.values import UNITS_HOOK, Program
 from flip.consensus.host import Programs
 from flip.errors import ConfigError
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets
-from flip.programs.call import Hook
-from flip.programs.hooks import missing_hook
+from flip.programs.call import UNITS_PROGRAM, Hook
+from flip.programs.hooks import missing_hook, wanted_programs, with_built_in
 from flip.reconfiguration.inspection import interfaces_of
 from flip.simulation.machine import Machine
 from flip.simulation.placement import DETECTED, SUBNETS
@@ -63,9 +63,10 @@ class SimulatedHost:
         hooks, missing = found_hooks(config), dict[str, tuple[Problem, ...]]()
         for name, found in hooks.items():
             for event, hook in found.items():
-                if hook.name in self._machine.lacks:
-                    found[event] = missing_hook(hook.name)
-                    problem = Problem(f"cluster.system.{name}.{event}", f"no {hook.name}")
+                if (lacking := hook.program.name) in self._machine.lacks:
+                    absent = missing_hook(lacking)
+                    found[event] = hook._replace(service=absent) if hook.service else absent
+                    problem = Problem(f"cluster.system.{name}.{event}", f"no {lacking}")
                     missing[name] = (*missing.get(name, ()), problem)
         return Programs(hooks, {}), missing
 
@@ -122,17 +123,15 @@ def found_hooks(config: Config) -> dict[str, dict[str, Hook]]:
 
 
 def _hooks(system: System, id: str) -> dict[str, Hook]:
-    programs = {"on_acquire": system.on_acquire, "on_release": system.on_release}
-    programs |= {key: program for key, _, program in programs_of(system, id)}
-    found = {}
-    if system.provider is None:
-        programs |= {"alive": system.alive, "down": system.down, "verify": system.verify}
-    else:
-        found = dict.fromkeys(("alive", "down", "verify"), Hook(system.provider, ()))
-    return found | {event: _hook(program) for event, program in programs.items() if program}
+    checks = {check.hook_key for check in system.checks}  # the simulated prober runs no programs
+    programs = (*wanted_programs(system), *programs_of(system, id))
+    found = {key: _hook(program) for key, _, program in programs if key not in checks}
+    return with_built_in(system, found)
 
 
 def _hook(program: Program) -> Hook:
+    if program[0] == UNITS_HOOK:
+        return Hook("units", (UNITS_PROGRAM,), tuple(program[1:]))
     if isinstance(program, str):
         return Hook(program, (program,))
     return Hook(program[0], program[:1], program[1:])

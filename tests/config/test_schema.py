@@ -206,7 +206,7 @@ class NameTests(ConfigurationCase):
     def test_each_missing_setting_is_reported_once(self) -> None:
         self.systems["ip"] = {}
         self.servers["flip1"] = {"systems": ["ip"]}
-        place, provider = "cluster.system.ip", '"provider": "address"'
+        place, provider = "cluster.system.ip", '"units", or "provider": "address"'
         program = "a program name, path or argument list"
         assert_that(
             self.problems(),

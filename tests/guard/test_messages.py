@@ -35,7 +35,7 @@ NUMBER = st.integers(0, 2**40)
 SECONDS = st.floats(0, 1e9)
 POINT = st.tuples(TEXT, TEXT)
 MEMBERS = st.lists(TEXT, max_size=3).map(tuple)
-HOOK = st.builds(Hook, TEXT, MEMBERS, st.none() | MEMBERS)
+HOOK = st.builds(Hook, TEXT, MEMBERS, st.none() | MEMBERS, st.none())
 CALL = st.builds(HookCall, HOOK, TEXT, TEXT, TEXT, TEXT, TEXT, SECONDS, MEMBERS, st.none() | HOOK)
 
 

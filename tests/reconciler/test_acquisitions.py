@@ -31,7 +31,9 @@ class AddressTests(SynchronousTestCase):
 class OutdatedTests(SynchronousTestCase):
     def test_change_outdates_only_the_affected_data_points(self):
         hooked = system(data="ab")
-        provided = replace(hooked, provider="address")
+        provided = replace(hooked, provider="address", alive="", down="")
+        beside = replace(hooked, provider="address")
+        units = replace(hooked, units=("a@.service",))
         grouped = replace(hooked, special={"a": Point("a", ("a", "x"), None, hooked.config)})
 
         def exclusive(one):
@@ -45,6 +47,12 @@ class OutdatedTests(SynchronousTestCase):
                 (grouped, hooked, "a"),
                 (hooked, provided, ""),
                 (provided, hooked, "ab"),
+                (provided, beside, "ab"),
+                (beside, provided, "ab"),
+                (hooked, units, "ab"),
+                (units, replace(units, units=("b@.service",)), "ab"),
+                (units, replace(units, config={"unused": 1}), ""),
+                (exclusive(units), replace(exclusive(units), fence="watchdog"), "ab"),
                 (hooked, exclusive(hooked), "ab"),
                 (exclusive(hooked), hooked, "ab"),
                 (exclusive(hooked), exclusive(provided), "ab"),

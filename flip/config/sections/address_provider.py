@@ -28,6 +28,7 @@ from flip.config.sections.address_settings import (
     WHOLE_SECOND,
 )
 from flip.config.sections.points import id_of, members_at, written_points
+from flip.config.sections.units import has_service
 from flip.config.validation.conformance import conforms
 from flip.config.validation.partial import PartialDocument, Section, listed
 from flip.config.values import Addressing
@@ -72,10 +73,16 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
             continue
         if "provider" in system:
             yield from _faults(parts, name, path)
+        if "units" in system or (*path, "units") in parts.lost:
+            continue
+        if "provider" in system and not has_service(system):
             continue
         for event in ("alive", "down"):
             if event not in system and (*path, event) not in parts.lost:
-                message = f'missing; expected {HOOK["description"]}, or "provider": "address"'
+                otherwise = '"units", or "provider": "address"'
+                if "provider" in system:
+                    otherwise = "neither hook: beside the provider, they start and stop a service"
+                message = f"missing; expected {HOOK['description']}, or {otherwise}"
                 yield ValidationIssue((*path, event), message)
 
 
@@ -101,8 +108,9 @@ def _server_settings(parts: PartialDocument) -> Iterator[ValidationIssue]:
 
 def _faults(parts: PartialDocument, name: str, path: JsonPath) -> Iterator[ValidationIssue]:
     system = parts.systems[name]
+    service = has_service(system) and system.get("alive") != "ip_up"
     for setting in NEEDLESS:
-        if setting in system:
+        if setting in system and not service:
             message = 'not allowed with "provider", which replaces the hooks; remove it'
             yield ValidationIssue((*path, setting), message)
     yield from _unknown_settings(system.get("config", {}), (*path, "config"), CONFIG)

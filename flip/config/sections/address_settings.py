@@ -184,7 +184,7 @@ SHARED = (
 CONFIG = (*OWN, *SHARED)
 # Peers and clients rely on these being the same on every node, so a server cannot override them.
 UNIFORM = ("kernel_lease", "wait_for_lease", "virtual_mac")
-NEEDLESS = ("alive", "down", "hook_timeout", "hook_concurrency")  # not allowed with a provider
+NEEDLESS = ("alive", "down", "hook_timeout", "hook_concurrency")  # need a service, with a provider
 SWEEP = 15e-9  # seconds that the kernel spends per remaining address when it removes one
 
 

@@ -23,8 +23,9 @@ from flip.config.declarations import (
 )
 from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.sections.address_settings import INTERFACE
+from flip.config.sections.units import CHECK_INTERVAL, has_service
 from flip.config.validation.partial import PartialDocument, Section
-from flip.config.values import Check
+from flip.config.values import VERIFY_NAME, Check
 
 # The check types. Each check has exactly one.
 KINDS = ("run", "tcp", "http", "link")
@@ -36,6 +37,7 @@ PENALTY_ROOM = 2048  # bytes of a node's gossiped record that its penalties may 
 PORTS = 65535
 WELL = 200  # the default expected HTTP status
 LONGEST_TEXT = 1000  # maximum characters in `send` and `expect`
+VERIFY_INTERVAL = 30_000  # milliseconds
 
 STATUS = whole(100, 599)
 TEXT = {
@@ -197,6 +199,10 @@ CHECKS = {
     ],
     "description": f"{_ONE['description']}, or a list of such objects",
 }
+VERIFY = {
+    "anyOf": [*HOOK["anyOf"], _ONE],
+    "description": f"{HOOK['description']}, or an object with one of run, tcp and http",
+}
 _FAILBACK = '"auto", "manual" or {"after": milliseconds}'
 FAILBACK = {
     "anyOf": [
@@ -219,6 +225,21 @@ def check(system: Section) -> Check | tuple[Check, ...] | None:
     if given is None:
         return None
     return tuple(map(_check, given)) if isinstance(given, list) else _check(given)
+
+
+def verify_check(system: Section) -> Check | None:
+    """Return a validated system's `verify` if it has the form of a check."""
+    given = system.get("verify")
+    return _check({**given, "name": VERIFY_NAME}) if isinstance(given, dict) else None
+
+
+def check_interval(system: Section) -> float:
+    """Return the milliseconds between two verifications of a data point."""
+    verify = system.get("verify")
+    default = CHECK_INTERVAL if "units" in system else VERIFY_INTERVAL
+    if isinstance(verify, dict):
+        default = value_of(CHECK, verify, "interval")
+    return float(system.get("check_interval", default))
 
 
 def _check(given: Section) -> Check:
@@ -279,13 +300,28 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
             if room < 0 <= before:
                 message = "too many systems have penalties; shorten their names, or merge systems"
                 yield ValidationIssue((*path, "check"), message)
-        if "verify" in system and "provider" in system:
+        if isinstance(system.get("verify"), dict):
+            yield from _verify_faults(parts, (*path, "verify"), system)
+        elif "verify" in system and "provider" in system and not has_service(system):
             message = 'not allowed with "provider", which verifies its own addresses; remove it'
             yield ValidationIssue((*path, "verify"), message)
-        looks = "verify" in system or "provider" in system
+        looks = not system.keys().isdisjoint(("verify", "provider", "units"))
         if "check_interval" in system and not looks and (*path, "verify") not in parts.lost:
             message = "has no effect without `verify`; set `verify` or remove this setting"
             yield ValidationIssue((*path, "check_interval"), message)
+
+
+def _verify_faults(
+    parts: PartialDocument, path: JsonPath, system: Section
+) -> Iterator[ValidationIssue]:
+    given = system["verify"]
+    yield from _faults(parts, path, given)
+    for name in filter(given.__contains__, ("link", "name", "penalty", "rise", "role")):
+        message = 'allowed only in a health check; remove it, or use "check"'
+        yield ValidationIssue((*path, name), message)
+    if "interval" in given and "check_interval" in system:
+        message = 'means the same as "check_interval"; remove one of them'
+        yield ValidationIssue((*path, "interval"), message)
 
 
 def _list_faults(

@@ -21,17 +21,18 @@ from flip.config.sections.address_settings import (
     WHOLE_SECOND,
 )
 from flip.config.sections.points import ids
+from flip.config.sections.units import has_service
 from flip.config.settings import ping_timeout
 from flip.config.validation.partial import PartialDocument, Section
 
 MAX_DATUM = 256  # bytes; a lease request for one data point must fit the smallest `max_packet`
-OWN = ("lease", "voters")  # the settings that only exclusive systems have
+OWN = ("lease", "voters", "fence")  # the settings that only exclusive systems have
 
 
 def hook_timeout(system: Section) -> float:
     """Return a system's `hook_timeout` or its default, in milliseconds."""
-    default = EXCLUSIVE_HOOK_TIMEOUT if system.get("exclusive") else 10_000
-    return float(system.get("hook_timeout", default))
+    short = system.get("exclusive") and "units" not in system
+    return float(system.get("hook_timeout", EXCLUSIVE_HOOK_TIMEOUT if short else 10_000))
 
 
 def lease(top: Section, system: Section) -> float:
@@ -49,10 +50,11 @@ def shortest_lease(top: Section, system: Section) -> float:
 
     With a provider, the kernel enforces the lease. It counts whole seconds and may be late.
     """
-    if "provider" in system:
-        return max(SHORTEST_EXCLUSIVE_LEASE, ping_timeout(top) + WHOLE_SECOND + KERNEL_DELAY)
-    hook = hook_timeout(system)
-    return ping_timeout(top) + hook + max(hook, GUARD_DELAY)
+    ping, hook = ping_timeout(top), hook_timeout(system)
+    if "provider" not in system:
+        return ping + hook + max(hook, GUARD_DELAY)
+    margin = max(KERNEL_DELAY, hook + GUARD_DELAY if has_service(system) else 0)
+    return max(SHORTEST_EXCLUSIVE_LEASE, ping + WHOLE_SECOND + margin)
 
 
 def voters(servers: Sequence[str], system: Section) -> tuple[str, ...]:
@@ -121,7 +123,10 @@ def _lease(
         terms = f"ping_timeout {ping:g} + hook_timeout {hook:g} + {max(hook, GUARD_DELAY):g}"
         if "provider" in system:
             terms = f"the larger of {SHORTEST_EXCLUSIVE_LEASE} and ping_timeout {ping:g}"
-            terms += f" + kernel rounding {WHOLE_SECOND} + kernel delay {KERNEL_DELAY}"
+            margin = f"kernel delay {KERNEL_DELAY}"
+            if has_service(system) and hook + GUARD_DELAY > KERNEL_DELAY:
+                margin = f"hook_timeout {hook:g} + {GUARD_DELAY}"
+            terms += f" + kernel rounding {WHOLE_SECOND} + {margin}"
         yield ValidationIssue(
             (*path, "lease"), f"expected at least {least:g} ({terms}), not {given:g}"
         )

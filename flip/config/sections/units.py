@@ -1,0 +1,95 @@
+"""Declaration and validation of `units`, the systemd units that a system's data points run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from flip.config.declarations import program
+from flip.config.locations import JsonPath, ValidationIssue, place, shown
+from flip.config.sections.points import id_of, ids
+from flip.config.validation.partial import PartialDocument, Section
+from flip.config.values import UNITS_HOOK, Program
+from flip.unit_names import LONGEST_NAME, instance, is_template
+
+MAX_UNITS = 32  # per system
+CHECK_INTERVAL = 2000  # milliseconds; the default for systems with units
+KINDS = "service|mount|automount|timer|socket|path|target|swap"
+UNITS = {
+    "type": "array",
+    "items": {
+        "type": "string",
+        "pattern": rf"^[A-Za-z0-9:_.\\][A-Za-z0-9:_.\\-]*(@[A-Za-z0-9:_.\\-]*)?\.({KINDS})$",
+        "not": {"pattern": r"\n"},
+        "maxLength": LONGEST_NAME,
+        "description": 'a systemd unit name with its suffix, such as "nginx.service"',
+    },
+    "uniqueItems": True,
+    "minItems": 1,
+    "maxItems": MAX_UNITS,
+    "description": f"a list of 1 to {MAX_UNITS} unique systemd unit names",
+}
+
+
+def hook(system: Section, event: str) -> Program:
+    """Return the `alive` or `down` program of a validated system; empty if it has none."""
+    if "units" in system:
+        return (UNITS_HOOK, *system["units"])
+    return program(system, event) or ""
+
+
+def has_service(system: Section) -> bool:
+    """Return whether a system has units or hooks."""
+    return not system.keys().isdisjoint(("units", "alive", "down"))
+
+
+def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
+    """Yield the errors in each system's `units`."""
+    users: dict[str, JsonPath] = {}  # by unit, with templates instantiated
+    for name, system in parts.systems.items():
+        if "units" in system:
+            path = ("cluster", "system", name)
+            yield from _conflicts(path, system)
+            if not any(lost[:4] == (*path, "data") for lost in parts.lost):
+                yield from _instances(path, system, users)
+
+
+def _conflicts(path: JsonPath, system: Section) -> Iterator[ValidationIssue]:
+    for event in ("alive", "down"):
+        if event in system:
+            message = 'not allowed with "units"; remove it, or run the program from a unit'
+            yield ValidationIssue((*path, event), message)
+    if system.get("remove_on_start") is False:
+        message = 'not allowed with "units", which must not run on two nodes; remove it'
+        yield ValidationIssue((*path, "remove_on_start"), message)
+    for at, one in enumerate(system.get("data", ()) if "provider" not in system else ()):
+        members = one.get("members", ()) if isinstance(one, dict) else one
+        if isinstance(members, list) and members != [id_of(one)]:
+            message = 'with "units", only VIPs can be members of a group; use a plain name'
+            yield ValidationIssue((*path, "data", at), message)
+
+
+def _instances(
+    path: JsonPath, system: Section, users: dict[str, JsonPath]
+) -> Iterator[ValidationIssue]:
+    """Yield an error for each unit that is invalid, or that two data points would share."""
+    data = [id for _, id in ids(system)]
+    for at, unit in enumerate(system["units"]):
+        here = (*path, "units", at)
+        if not is_template(unit) and len(data) > 1:
+            yield ValidationIssue(
+                here,
+                f"{shown(unit)} would be shared by {len(data)} data points; make them one group"
+                ' ("data": [[...]]), or use a template such as "name@.service"',
+            )
+            continue
+        for datum in data:
+            name = instance(unit, datum)
+            if len(name) > LONGEST_NAME or is_template(name):
+                limit = f"its name must have 1 to {LONGEST_NAME - len(unit)} bytes when escaped"
+                message = f"cannot be instantiated for data point {shown(datum)}; {limit}"
+            elif users.setdefault(name, here) != here:
+                message = f"{shown(name)} already belongs to {place(users[name])}; list it once"
+            else:
+                continue
+            yield ValidationIssue(here, message)
+            break

@@ -1,0 +1,151 @@
+"""Starts, stops and checks the systemd units of one data point.
+
+The state of a unit decides whether a job has worked. The exit status of `systemctl stop` does not:
+it is 0 if processes are left over, and not 0 for a unit that does not exist.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from flip.hooks.failure import HookError
+from flip.unit_names import RESTART, instance
+
+PROPERTIES = "LoadState,ActiveState,Result,Job,TasksCurrent,ControlGroup,Triggers"
+CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")
+BOOTED = "/run/systemd/system"  # exists if systemd manages this host
+UNKNOWN_COUNT = str(2**64 - 1)
+
+
+class Unit:
+    """A unit's state, from the output of `systemctl show`."""
+
+    def __init__(self, name: str, shown: str) -> None:
+        self.name = name
+        self.properties = dict(line.partition("=")[::2] for line in shown.splitlines())
+
+    def __getitem__(self, name: str) -> str:
+        return self.properties.get(name, "")
+
+    def __str__(self) -> str:
+        state = self["ActiveState"]
+        if state in ("inactive", "failed") and self.populated:
+            return f"{self.name} is {state}, but its processes still run"
+        if state == "inactive" and self["LoadState"] != "loaded":
+            return f"{self.name} is {self['LoadState'].replace('-', ' ')}"
+        return f"{self.name} is {state}" + (f" ({self['Result']})" if state == "failed" else "")
+
+    @property
+    def active(self) -> bool:
+        """True if the unit has started, and is not stopping or waiting for a restart."""
+        return self["ActiveState"] in ("active", "reloading", "refreshing")
+
+    @property
+    def stopped(self) -> bool:
+        """True if nothing of the unit runs or is about to."""
+        idle = self["ActiveState"] in ("inactive", "failed") and self["Job"] in ("", "0")
+        return idle and not self.populated
+
+    @property
+    def populated(self) -> bool:
+        """True if processes remain in the unit's control group."""
+        tasks, group = self["TasksCurrent"], self["ControlGroup"]
+        if tasks.isdigit() and tasks != UNKNOWN_COUNT:
+            return tasks != "0"
+        for root in CGROUPS if group else ():
+            try:
+                with open(f"{root}{group}/cgroup.events", "rb") as events:
+                    return b"populated 1" in events.read()
+            except OSError:
+                continue
+        return False
+
+
+def main(event: str, datum: str, arguments: list[str]) -> int:
+    """Handle `alive`, `down` or `check`, and return the exit status."""
+    names = [instance(unit, datum) for unit in arguments if unit != RESTART]
+    try:
+        if event == "down" or RESTART in arguments:
+            stop(names)
+        if event != "down":
+            (start if event == "alive" else check)(names)
+    except HookError as failure:
+        print(failure, file=sys.stderr)
+        return failure.status
+    return 0
+
+
+def start(names: list[str]) -> None:
+    """Start the units in order, from the first that is not active.
+
+    Later units are stopped first, because they have been running without that one.
+    """
+    units = show(names)
+    first = next((at for at, unit in enumerate(units) if not unit.active), len(units))
+    stop([unit.name for unit in units[first + 1 :] if not unit.stopped])
+    for unit in units[first:]:
+        if unit["ActiveState"] == "failed":
+            systemctl("reset-failed", "--", unit.name)  # or its start limit may refuse the job
+        status, output = systemctl("start", "--", unit.name)
+        if status:
+            raise HookError(f"cannot start {unit.name}: {_first_line(output)}")
+    check(names)
+
+
+def stop(names: list[str]) -> None:
+    """Stop the units in reverse order, up to the first that does not stop.
+
+    A timer, socket or path unit is followed by the unit that it triggers, which may still run.
+    """
+    try:
+        units = show(names)
+    except HookError:
+        if os.path.isdir(BOOTED):
+            raise
+        return  # without systemd, no unit can be active
+    for unit in reversed(units):
+        for name in (unit.name, *unit["Triggers"].replace('"', "").replace("\\\\", "\\").split()):
+            status, output = systemctl("stop", "--", name)
+            (after,) = show([name])
+            if not after.stopped:
+                raise HookError(f"cannot stop {name}: {_first_line(output) if status else after}")
+
+
+def check(names: list[str]) -> None:
+    """Raise `HookError` unless all units are active."""
+    inactive = [str(unit) for unit in show(names) if not unit.active]
+    if inactive:
+        raise HookError("; ".join(inactive))
+
+
+def show(names: list[str]) -> list[Unit]:
+    """Return the state of each unit."""
+    if not names:
+        return []
+    status, output = systemctl("show", f"--property={PROPERTIES}", "--", *names)
+    sections = output.strip().split("\n\n")
+    if status or len(sections) != len(names):
+        raise HookError(f"cannot read the state of {', '.join(names)}: {_first_line(output)}")
+    return [Unit(name, section) for name, section in zip(names, sections, strict=True)]
+
+
+def systemctl(*arguments: str) -> tuple[int, str]:
+    """Run systemctl until it exits, and return its exit status and all of its output."""
+    reader, writer = os.pipe()
+    outputs = [(os.POSIX_SPAWN_DUP2, writer, target) for target in (1, 2)]
+    command = ["systemctl", "--no-ask-password", "--no-pager", *arguments]
+    with open(reader, errors="replace") as pipe:
+        try:
+            pid = os.posix_spawnp(command[0], command, os.environ, file_actions=outputs)
+        except OSError as error:
+            raise HookError(f"cannot run systemctl: {error.strerror}") from None
+        finally:
+            os.close(writer)
+        output = pipe.read()
+    return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), output
+
+
+def _first_line(output: str) -> str:
+    lines = (line for line in output.splitlines() if line and not line.startswith("Warning"))
+    return next(lines, "systemctl gave no reason")

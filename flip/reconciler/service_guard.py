@@ -1,0 +1,60 @@
+"""The guard of an exclusive system that has both a service and VIPs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+
+from twisted.internet.defer import Deferred, succeed
+
+from flip.guard.interface import Deadline, ForcedRelease, Guard, GuardHealth, Point
+from flip.programs.call import HookCall, HookResult
+from flip.programs.services import run_with_service
+
+
+@dataclass(frozen=True)
+class ServiceGuard:
+    """A `Guard` that gives each deadline to two others, which are started and stopped elsewhere.
+
+    :param process: the guard process, which runs the service's hooks.
+    :param kernel: expires the VIPs.
+    """
+
+    process: Guard
+    kernel: Guard
+
+    def run(self, call: HookCall) -> Deferred[HookResult]:
+        return run_with_service(call, self.process.run, self.kernel.run)
+
+    def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
+        self.process.arm(
+            {point: Deadline(at, down.of_service) for point, (at, down) in deadlines.items()}
+        )
+        self.kernel.arm(deadlines)
+
+    def disarm(self, points: Iterable[Point]) -> None:
+        points = tuple(points)
+        self.process.disarm(points)
+        self.kernel.disarm(points)
+
+    def kill(self, point: Point) -> None:
+        self.process.kill(point)
+        self.kernel.kill(point)
+
+    def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
+        self.process.on_let_go(observer)
+
+    def on_trouble(self, observer: Callable[[str | None], None]) -> None:
+        self.process.on_trouble(observer)
+
+    def on_absence(self, observer: Callable[[bool], None]) -> None:
+        self.process.on_absence(observer)
+
+    @property
+    def condition(self) -> GuardHealth:
+        return self.process.condition
+
+    def start(self) -> None: ...
+
+    def stop(self) -> Deferred[None]:
+        return succeed(None)

@@ -1,0 +1,27 @@
+"""The names of systemd units: templates and their instances."""
+
+from __future__ import annotations
+
+LONGEST_NAME = 255  # bytes; systemd's limit
+RESTART = "--restart"  # before the names, makes `alive` stop the units first
+_PLAIN = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789:_.")
+
+
+def is_template(unit: str) -> bool:
+    """Return whether a name has the form ``name@.service``."""
+    return unit.rpartition(".")[0].endswith("@")
+
+
+def escape(text: str) -> str:
+    """Return a text as `systemd-escape` writes it in a unit name."""
+    escaped = "".join(
+        chr(byte) if byte in _PLAIN else "-" if byte == ord("/") else f"\\x{byte:02x}"
+        for byte in text.encode(errors="surrogatepass")
+    )
+    return f"\\x2e{escaped[1:]}" if escaped.startswith(".") else escaped
+
+
+def instance(unit: str, datum: str) -> str:
+    """Return the unit that a data point runs: an instance of a template, or the unit itself."""
+    stem, _, kind = unit.rpartition(".")
+    return f"{stem}{escape(datum)}.{kind}" if is_template(unit) else unit
