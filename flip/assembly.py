@@ -31,6 +31,7 @@ from flip.wire.seal import Cipher, Ciphers
 
 if TYPE_CHECKING:
     from flip.guard.daemon import RemoteGuard
+    from flip.reconfiguration.move_command import MoveCommand
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -109,6 +110,13 @@ class ReconfigurableNode(Node):
             ticket=ticket,
             is_local=env.host.has_address,
         )
+
+    @property
+    def move_command(self) -> MoveCommand:
+        """The node's side of ``flip move``."""
+        from flip.reconfiguration.move_command import MoveCommand  # most runs never need it
+
+        return MoveCommand(self, self.config_commands, self._env.in_thread)
 
     def startService(self) -> None:
         """Start the node, and then watch its file."""

@@ -151,6 +151,8 @@ class Daemon(MultiService):
             "first-revision": node.config_commands.first_revision,
             "revisions": history.answer,
             "drop-key": node.config_commands.drop_key,
+            "move": lambda request: node.move_command.commit(request),
+            "move-progress": lambda request: node.move_command.progress(request),
             "restart": restart,
         }
         self.control = ControlService(

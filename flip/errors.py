@@ -223,6 +223,10 @@ class CannotRelease(FlipError):
     """The claim was not released."""
 
 
+class CannotMove(FlipError):
+    """Nothing was moved."""
+
+
 class CannotConfirm(FlipError):
     """No node was confirmed down."""
 

@@ -27,6 +27,7 @@ GROUPS = {
     "maintenance and recovery": {
         "drain": "maintenance.node_commands",
         "undrain": "maintenance.node_commands",
+        "move": "changes.move",
         "restart": "maintenance.restart",
         "retry": "maintenance.node_commands",
         "release": "maintenance.node_commands",

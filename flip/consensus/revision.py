@@ -57,7 +57,7 @@ class Revision(msgspec.Struct, frozen=True):
     :ivar sealing: whether the file's key encrypts traffic. `old_key` does until all present nodes
         know both keys.
     :ivar homes: the default owner of each data point, for systems in which these differ from a
-        fresh placement.
+        fresh placement. A `prefer` overrides its data point's entry.
     :ivar earlier: the digests of the preceding revisions, oldest first.
     :ivar files: the digests of the files up to and including this revision's, oldest first.
     :ivar revoked: every key that the cluster has stopped accepting, oldest first.
@@ -65,6 +65,7 @@ class Revision(msgspec.Struct, frozen=True):
         continued on their own, so the cluster keeps looking for them.
     :ivar withdrawn: by digest, the values that the cluster has given up, each with the revision
         that last did so; see `flip.config.changes.withdrawn`. Older nodes drop it.
+    :ivar moves: how many of the latest changes of the file were moves. Older nodes drop it.
     """
 
     number: int
@@ -82,6 +83,7 @@ class Revision(msgspec.Struct, frozen=True):
     lost: dict[str, tuple[str, int]] = {}
     fences: tuple[Fence, ...] = ()
     withdrawn: dict[str, int] = {}
+    moves: int = 0
 
     @property
     def wanted(self) -> dict[str, Any]:

@@ -11,6 +11,7 @@ old data point nor any that has gained the resource. docs/internals/leases.md ha
 from __future__ import annotations
 
 from collections.abc import Collection, Container, Iterable, Mapping
+from types import MappingProxyType
 from typing import Any
 
 import msgspec
@@ -111,9 +112,10 @@ def forced_revision(before: Revision, document: bytes, members: Mapping[str, str
     )
 
 
-def with_file(before: Revision, document: bytes, file: Values) -> Revision:
+def with_file(before: Revision, document: bytes, file: Values, move: bool = False) -> Revision:
     """Return the successor with a new file. Nodes join and leave in separate, later steps.
 
+    :param move: whether `flip move` has made the file. Undoing the latest moves is a move too.
     :raises CannotAgree: the file is incomplete.
     """
     check_whole(file)
@@ -129,7 +131,9 @@ def with_file(before: Revision, document: bytes, file: Values) -> Revision:
     reused = {(one.ip, one.port) for one in layout(file).servers.values()}
     lost = {id: at for id, at in before.lost.items() if id in servers or at not in reused}
     changes = {"file": dict(file), "leaving": leaving, "left": left, "files": files, "lost": lost}
-    now = after(before, document, **changes, **_key_rotation(before, file))
+    move = move or files[-1] in before.files[-1 - before.moves : -1]
+    moves = before.moves + 1 if move else 0
+    now = after(before, document, moves=moves, **changes, **_key_rotation(before, file))
     return msgspec.structs.replace(now, fences=fences_after(before, now))
 
 
@@ -200,7 +204,17 @@ def default_owners_after(before: Revision, now: Revision) -> dict[str, dict[str,
         if _is_reordered(former, current, name):
             continue
         old = before.homes.get(name) or _default_owners(former, before.members, name, {})
-        found = _default_owners(current, now.members.keys() - {*now.newcomers}, name, old)
+        # A moved data point keeps its entry, and counts there, so that no other one compensates.
+        sharing = {*former.systems[name].placement_order(former.servers)} & before.members.keys()
+        sharing -= {*before.newcomers}
+        was, moving = former.systems[name].special, now.moves > before.moves
+        counted = {
+            id: old[id]
+            for id, one in system.special.items()
+            if id in old
+            and (moving or (id in was and was[id].prefer == one.prefer and one.prefer in sharing))
+        }
+        found = _default_owners(current, now.members.keys() - {*now.newcomers}, name, old, counted)
         if found != _default_owners(current, now.members, name, {}):
             owners[name] = found
     return owners
@@ -215,12 +229,17 @@ def _is_reordered(former: Layout, current: Layout, name: str) -> bool:
 
 
 def _default_owners(
-    cluster: Layout, members: Container[str], name: str, old: Mapping[str, str]
+    cluster: Layout,
+    members: Container[str],
+    name: str,
+    old: Mapping[str, str],
+    counted: Mapping[str, str] = MappingProxyType({}),
 ) -> dict[str, str]:
     system, servers = cluster.systems[name], cluster.servers
     weights = {id: servers[id].weight for id in system.placement_order(servers) if id in members}
     if not weights:
         return {}
     prefer = {id: one.prefer for id, one in system.special.items() if one.prefer in weights}
+    prefer |= {id: on for id, on in counted.items() if id in prefer and on in weights}
     preferences = PlacementPreferences(weights if len({*weights.values()}) > 1 else {}, prefer)
     return assign_default_owners(system.data, [*weights], preferences, old)

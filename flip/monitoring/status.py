@@ -99,7 +99,7 @@ def availability(node: NodeParts) -> Availability:
     alarm = None if node.consensus is None else node.consensus.alarm
     if alarm is not None and alarm.code is AlarmCode.NODE_REMOVED:
         return Availability(Assessment({}, []), [])  # its former peers tell it nothing
-    hosts = {member.id: _server_view(node, member) for member in node.membership.roster}
+    hosts = {member.id: server_view(node, member) for member in node.membership.roster}
     configured = Layout(dict(config.servers), dict(config.systems))
     revision = None if node.consensus is None else node.consensus.revision
     if revision is not None and revision.number == config.revision:
@@ -110,7 +110,8 @@ def availability(node: NodeParts) -> Availability:
     return Availability(verdict(config, configured, hosts, transitions), absent)
 
 
-def _server_view(node: NodeParts, member: Member) -> ServerView:
+def server_view(node: NodeParts, member: Member) -> ServerView:
+    """Return what this node knows of a member, which may be itself."""
     config, membership, record = node.config, node.membership, member.record
     if member.id == config.id:
         # The record lags until the reconciliation pass ends. A release counts only once it is

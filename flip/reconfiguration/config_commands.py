@@ -118,16 +118,25 @@ class ConfigCommands:
         return Deferred.fromCoroutine(submitted).addCallback(lambda one: one | {"ignored": ignored})
 
     async def submit(
-        self, target: Target, seen: object = None, *, dry: bool = False, force: bool = False
+        self,
+        target: Target,
+        seen: object = None,
+        *,
+        dry: bool = False,
+        force: bool = False,
+        move: bool = False,
+        vet: Callable[[Answer], None] = lambda review: None,
     ) -> Answer:
         """Review and commit the file that `target` derives from the committed one; see `apply`.
 
+        :param move: see `with_file`.
+        :param vet: gets the result of the review, and raises an error to prevent the change.
         :raises ConfigError: the file is invalid, or cannot follow the committed one.
         :raises CannotAgree: it is refused.
         """
         consensus = self.consensus
         for _ in range(ATTEMPTS):
-            now = self._predecessor()
+            now = self.predecessor()
             file, unchanged = await self._reloader.in_thread(self._resolve, target, now)
             answer: Answer = {"changes": [], "doubts": [], "moves": [], "seen": now.files[-1]}
             answer |= {"releases": [], "uncertain": [], "revision": consensus.number}
@@ -135,22 +144,23 @@ class ConfigCommands:
                 decision = await consensus.confirm()
                 if decision.outcome is not Outcome.DECIDED:
                     return answer | self._decision_fields(decision)
-                if self._predecessor().file == now.file:
+                if self.predecessor().file == now.file:
                     return answer | {"outcome": IN_FORCE, "revision": consensus.number}
                 continue
             if seen not in (None, now.files[-1]):
                 break
-            answer |= (await self.review(file, now)).answer
+            answer |= (await self.review(file, now, move)).answer
+            vet(answer)
             if dry:
                 return answer | {"outcome": NOT_ASKED}
             if answer["refusals"] and not force:
                 raise refusal(answer["refusals"])
-            if (committed := await self._commit(now, file)) is not None:
+            if (committed := await self._commit(now, file, move)) is not None:
                 return answer | self._decision_fields(committed)
         nothing: Answer = {"changes": [], "moves": [], "releases": [], "uncertain": []}
         return nothing | {"outcome": OVERTAKEN, "revision": consensus.number}
 
-    def _predecessor(self) -> Revision:
+    def predecessor(self) -> Revision:
         """Return the base of the next change; before the first revision, what that would be."""
         consensus, config = self.consensus, self._node.parts.config
         if not consensus.number:
@@ -173,15 +183,15 @@ class ConfigCommands:
         check_whole(file)
         return file, equivalent(file, now.file)
 
-    async def review(self, file: Values, now: Revision | None = None) -> Review:
+    async def review(self, file: Values, now: Revision | None = None, move: bool = False) -> Review:
         """Check the effect of a valid file on this host and on every other present one.
 
         :raises ConfigError: it cannot follow the committed configuration, even by force.
         :raises CannotAgree: it has a revoked key.
         """
         consensus, parts = self.consensus, self._node.parts
-        now = with_revoked(now or self._predecessor(), await self._former_keys())
-        wanted = await self._reloader.in_thread(with_file, now, encode(now), file)
+        now = with_revoked(now or self.predecessor(), await self._former_keys())
+        wanted = await self._reloader.in_thread(with_file, now, encode(now), file, move)
         if not {*wanted.keys}.isdisjoint(now.revoked):
             raise CannotAgree(REVOKED)
         before = parts.config
@@ -239,14 +249,16 @@ class ConfigCommands:
         answer["uncertain"] = prediction.uncertain
         return Review(answer, outages)
 
-    async def _commit(self, reviewed: Revision, file: Values) -> Decision | None:
+    async def _commit(self, reviewed: Revision, file: Values, move: bool) -> Decision | None:
         """Commit a file; return None if the cluster has changed since it was reviewed."""
         former_keys, stale = await self._former_keys(), False
 
         def amend(now: Revision, document: bytes) -> Revision | None:
             nonlocal stale
             stale = _review_inputs(now) != _review_inputs(reviewed)
-            return None if stale else with_file(with_revoked(now, former_keys), document, file)
+            return (
+                None if stale else with_file(with_revoked(now, former_keys), document, file, move)
+            )
 
         decision = await self.consensus.change(amend, force=True)
         return None if stale else decision
@@ -269,7 +281,7 @@ class ConfigCommands:
         deadline = clock.seconds() + KEY_WAIT
         while self._is_rotating() and clock.seconds() < deadline:
             await deferLater(clock, KEY_POLL)
-        reviewed, away = self._predecessor(), consensus.behind()
+        reviewed, away = self.predecessor(), consensus.behind()
         if len(reviewed.keys) == 1:
             return {"outcome": IN_FORCE, "revision": consensus.number, "away": []}
         if not reviewed.sealing:

@@ -5,7 +5,14 @@ from __future__ import annotations
 import json
 from signal import SIGTERM
 
-from hamcrest import assert_that, contains_string, empty, equal_to, string_contains_in_order
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_length,
+    string_contains_in_order,
+)
 
 from flip.cli.changes.apply import OUTCOMES
 from flip.demo.scenario import ALL_ACTIVE, IDS
@@ -69,6 +76,15 @@ class ApplyTests(DaemonTestCase):
         reloaded = cluster.flip("reload", "-c", edited, "--id", "flip1")
         assert_that(reloaded.stdout, contains_string(f"{phrases.COMMITTED}: revision 4"))
         cluster.wait(lambda: self.revisions(cluster) == [4, 4, 4], 5, "all run revision 4")
+
+    def test_move_returns_when_the_target_serves(self):
+        cluster = self.start_cluster()
+        options, before = ("-c", str(cluster.write()), "--id", "flip2"), len(cluster.runs())
+        done = cluster.flip("move", "192.168.0.1", "flip1", *options)
+        assert_that((done.returncode, done.stderr), equal_to((0, "")))
+        runs = cluster.runs()[before:]
+        assert_that({run.datum for run in runs if run.event == "down"}, equal_to({"192.168.0.1"}))
+        assert_that(cluster.status("flip1")["systems"]["ip"]["held"], has_length(2))
 
     def test_key_file_keeps_the_key_out_of_printed_configurations(self):
         cluster = self.cluster()

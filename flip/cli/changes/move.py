@@ -1,0 +1,116 @@
+"""``flip move``: move a data point or a failover system, and wait until it is served."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+from flip.cli.arguments import add_node, control_socket
+from flip.cli.changes.apply import REQUEST_TIMEOUT, UNKNOWN, report_outcome
+from flip.cli.help_text import add_command
+from flip.control import client
+from flip.errors import ControlUnavailable
+from flip.escaping import escape_line
+
+NOT_SERVED = 5
+POLL = 0.1  # seconds between requests for the progress
+REMINDER = 10.0  # seconds after which an unchanged progress is printed again
+PATIENCE = 30.0  # seconds for which the node may be silent, as in a restart
+
+
+def add(subparsers: Any) -> None:
+    parser = add_command(
+        subparsers,
+        "move",
+        help="move a data point or a failover system to a node",
+        description="Move one data point, or a failover system, and wait until NODE serves it."
+        ' Nothing else moves. The command commits "prefer" or "order" on all nodes, so \'flip'
+        " config' shows the choice and 'flip revert' undoes it. It refuses a node that cannot"
+        " serve. Interrupting the wait does not cancel the move.",
+        notes=[
+            "exit status: 0 served by NODE, 1 refused or not committed, 3 outcome unknown, 4"
+            " conflict with a concurrent change, 5 committed but not served by NODE"
+        ],
+        examples=["flip move 192.0.2.10 web2", "flip move db db2 --dry-run"],
+    )
+    parser.add_argument(
+        "name", metavar="NAME", help="a data point, one of its members, or a failover system"
+    )
+    parser.add_argument("target", metavar="NODE", help="ID of the new owner")
+    parser.add_argument("--system", metavar="SYSTEM", help="look for NAME only in this system")
+    add_node(parser)
+    parser.add_argument("--dry-run", action="store_true", help="only show the changes")
+    parser.add_argument("--json", action="store_true", help="print the result as JSON")
+    parser.set_defaults(run=run)
+
+
+def run(args: argparse.Namespace) -> int:
+    path = control_socket(args)
+    request = {"name": args.name, "target": args.target, "system": args.system}
+    client.request(path, "where", what=args.target)  # fails plainly if the node is not running
+    try:
+        answer = client.request(path, "move", timeout=REQUEST_TIMEOUT, dry=args.dry_run, **request)
+    except ControlUnavailable as error:
+        print(f"flip move: {error}", file=sys.stderr)
+        return report_outcome(args, {"outcome": "unheard"})
+    if answer["outcome"] not in ("decided", "in force", "not asked"):
+        return report_outcome(args, answer)
+    if not args.json:
+        _describe(args, answer)
+    status = 0
+    if not args.dry_run:
+        answer |= _wait(args, path, answer)
+        status = {"served": 0, "failed": NOT_SERVED}.get(answer["state"], UNKNOWN)
+    if args.json:
+        print(json.dumps(answer, indent=2))
+    return status
+
+
+def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
+    from flip.log import few
+
+    lines = [*answer["changes"], *(f"warning: {one}" for one in answer["doubts"])]
+    if pinned := [*answer["pinned"]]:
+        lines.append(
+            f'warning: {few(pinned)} would move too, and gets a "prefer" for its present owner;'
+            " it does not fail back until you remove that"
+        )
+    if answer["outcome"] == "decided":
+        lines.append(f"Committed revision {answer['revision']}; 'flip revert' undoes it.")
+    elif answer["outcome"] == "in force":
+        lines.append(f"The configuration already places it on {args.target}; nothing to commit.")
+    for line in lines:
+        print(escape_line(line), flush=True)
+
+
+def _wait(args: argparse.Namespace, path: Path, answer: dict[str, Any]) -> dict[str, str]:
+    """Print the progress until the move has ended; return its last `state` and `text`."""
+    request = {key: answer[key] for key in ("system", "data", "revision")}
+    began = heard = printed = time.monotonic()
+    last = None
+    while True:
+        try:
+            now: dict[str, str] = client.request(
+                path, "move-progress", target=args.target, **request
+            )
+            heard = time.monotonic()
+        except ControlUnavailable as error:
+            if time.monotonic() - heard > PATIENCE:
+                print(f"flip move: the move is committed. {error}", file=sys.stderr)
+                return {"state": "unknown", "text": str(error)}
+            now = {"state": "moving", "text": "this node does not respond"}
+        if now["state"] == "failed":
+            text = f"flip move: {args.name} is not served by {args.target}. {now['text']}"
+            print(escape_line(text), file=sys.stderr)
+            print("The move stays committed, and may complete later.", file=sys.stderr)
+            return now
+        if not args.json and (now != last or time.monotonic() - printed > REMINDER):
+            last, printed = now, time.monotonic()
+            print(escape_line(f"{args.name}: {now['text']} ({printed - began:.1f} s)"), flush=True)
+        if now["state"] == "served":
+            return now
+        time.sleep(POLL)

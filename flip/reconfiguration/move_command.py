@@ -1,0 +1,187 @@
+"""The node's side of ``flip move``: commits a move, and reports its progress."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any
+
+from twisted.internet.defer import Deferred
+
+from flip.config.build import layout
+from flip.config.locations import shown, suggestion
+from flip.consensus.revision import Revision
+from flip.errors import BadRequest, CannotMove
+from flip.log import few
+from flip.monitoring.parts import NodeParts, RunningNode
+from flip.monitoring.status import server_view
+from flip.reconfiguration.config_commands import OVERTAKEN, Answer, ConfigCommands
+from flip.reconfiguration.move_edit import Selection, edit, owners, select
+from flip.wire.claims import Phase
+from flip.wire.eligibility import EligibilityState, ExclusionCause, exclusion_cause
+
+ATTEMPTS = 3  # while concurrent changes come first
+SERVED, MOVING, FAILED = "served", "moving", "failed"
+REMEDIES = {
+    ExclusionCause.RETURNED: "it waits for failback. Run 'flip undrain {system}' there first",
+    ExclusionCause.DRAINED: "it is drained. Run 'flip undrain {system}' there first",
+    ExclusionCause.ALIVE_FAILED: "{why}. Repair it, and run 'flip retry {system}' there",
+    ExclusionCause.VANISHING: "{why}. Repair them, and run 'flip retry {system}' there",
+}
+REMEDY = "{why}. 'flip status' on that node has the details"
+
+
+class MoveCommand:
+    """Answers the requests of ``flip move``.
+
+    :param in_thread: runs blocking work.
+    """
+
+    def __init__(
+        self, node: RunningNode, changes: ConfigCommands, in_thread: Callable[..., Deferred[Any]]
+    ) -> None:
+        self._node = node
+        self._changes = changes
+        self._in_thread = in_thread
+
+    def commit(self, request: Mapping[str, Any]) -> Deferred[Answer]:
+        """Commit the move of `name`, which may be qualified by `system`, to `target`.
+
+        :returns: the fields of `ConfigCommands.apply`, `Selection` and `MoveEdit`, except `file`.
+        :raises CannotMove: with the reason.
+        """
+        name, target = _text(request, "name"), _text(request, "target")
+        within = None if request.get("system") is None else _text(request, "system")
+        return Deferred.fromCoroutine(
+            self._commit(name, within, target, request.get("dry") is True)
+        )
+
+    async def _commit(self, name: str, within: str | None, target: str, dry: bool) -> Answer:
+        for _ in range(ATTEMPTS):
+            now = self._changes.predecessor()
+            what = await self._in_thread(_selected, now, name, within)
+            eligible = self._candidates(what, target)
+            move = await self._in_thread(edit, self._node.parts.config, now, what, target, eligible)
+            answer = await self._changes.submit(
+                lambda _, file=move.file: file,  # type: ignore[misc]
+                now.files[-1],
+                dry=dry,
+                move=True,
+                vet=partial(self._vet, what, target, eligible),
+            )
+            if answer["outcome"] != OVERTAKEN:
+                break
+        return answer | what._asdict() | {"pinned": move.pinned}
+
+    def _candidates(self, what: Selection, target: str) -> frozenset[str]:
+        """Return the nodes among which the data points are placed, if `target` can serve."""
+        parts = self._node.parts
+        if parts.config.revision != self._changes.consensus.number:
+            raise CannotMove("This node does not run the latest revision; use a different node.")
+        if not parts.membership.ready:
+            raise CannotMove("This node has no quorum or is not ready; see 'flip status'.")
+        if (why := obstacle(parts, what.system, target)) is not None:
+            raise CannotMove(why)
+        return parts.reconciler.cluster_view.candidates(what.system).servers
+
+    def _vet(self, what: Selection, target: str, eligible: frozenset[str], review: Answer) -> None:
+        """Refuse a move that the hosts' review does not bear out."""
+        if self._candidates(what, target) != eligible:
+            raise CannotMove("The eligible nodes have just changed; run the command again.")
+        if review["refusals"]:
+            raise CannotMove("\n  ".join(("The change is unsafe:", *review["refusals"])))
+        moves = (one for one in review["moves"] if one["system"] == what.system)
+        arriving = {one["datum"] for one in moves if one["target"] == target}
+        claims = _claims(self._node.parts, what, target)
+        if missing := [id for id in what.data if id not in arriving and id not in claims]:
+            raise CannotMove(
+                f"{target} predicts that it cannot acquire {few(missing)}. Run 'flip check' and"
+                " 'flip status' there."
+            )
+
+    def progress(self, request: Mapping[str, Any]) -> Answer:
+        """Return the `state` of the move of `data` in `system` to `target`, and a `text`.
+
+        The request's `revision` is the one that has committed the move.
+        """
+        data, revision = request.get("data"), request.get("revision")
+        if not isinstance(data, list) or not all(isinstance(one, str) for one in data):
+            raise BadRequest(f"data must be a list of strings, not {data!r}.")
+        if not isinstance(revision, int):
+            raise BadRequest(f"revision must be a number, not {revision!r}.")
+        what = Selection(_text(request, "system"), tuple(data))
+        state, text = progress(self._node.parts, what, _text(request, "target"), revision)
+        return {"state": state, "text": text}
+
+
+def _selected(now: Revision, name: str, within: str | None) -> Selection:
+    return select(layout(now.cluster_settings()).systems, name, within)
+
+
+def _text(request: Mapping[str, Any], name: str) -> str:
+    value = request.get(name)
+    if not isinstance(value, str):
+        raise BadRequest(f"{name} must be a string, not {value!r}.")
+    return value
+
+
+def obstacle(node: NodeParts, system: str, target: str) -> str | None:
+    """Return why a node cannot be given a system's data points, and the remedy; else None."""
+    config, view = node.config, node.reconciler.cluster_view
+    if target not in config.servers:
+        return f"There is no node {shown(target)}{suggestion(target, config.servers)}"
+    prefix = f"{target} cannot serve {system}:"
+    if target not in config.servers_of(system):
+        listing = few(config.servers_of(system))
+        return f'{prefix} its "systems" do not list it. Add it there, or choose from {listing}.'
+    member = node.membership.roster[target]
+    if (absence := server_view(node, member).absence) is not None or member.record is None:
+        return f"{prefix} it {absence}. Wait until 'flip status' shows it as alive and active."
+    state, chosen = view.eligibility_states(system)[target], view.candidates(system).servers
+    if state <= EligibilityState.RETURNED and target in chosen:
+        return None
+    if state is EligibilityState.FIT:
+        return (
+            f"{prefix} a failing health check demotes it by a penalty of"
+            f" {view.penalty(target, system)}. 'flip status' on that node names the check."
+        )
+    cause = exclusion_cause(member.record, system)
+    why = state.name.lower() if cause is ExclusionCause.UNTOLD else cause.message
+    return f"{prefix} {REMEDIES.get(cause, REMEDY).format(system=system, why=why)}."
+
+
+def progress(node: NodeParts, what: Selection, target: str, revision: int) -> tuple[str, str]:
+    """Return the state of a committed move, and its description."""
+    config, name = node.config, what.system
+    if config.revision < revision:
+        problem = node.consensus and node.consensus.problem
+        return (FAILED, problem) if problem else (MOVING, "this node is activating the revision")
+    if not node.membership.ready:
+        return MOVING, "this node has no quorum or is not ready, and cannot follow the move"
+    homes = owners(config, name) if name in config.systems else {}
+    if any(homes.get(datum) != target for datum in what.data):
+        return FAILED, "A later change of the configuration has replaced it."
+    if (why := obstacle(node, name, target)) is not None:
+        return FAILED, why
+    points = {(name, datum) for datum in what.data}
+    for id in config.servers_of(name):
+        if id == target or not node.membership.roster.present(id):
+            continue
+        if claims := _claims(node, what, id):
+            failing = server_view(node, node.membership.roster[id]).impairments.defects.failing
+            if any((name, one) in failing for one in claims if claims[one] is Phase.RELEASING):
+                return FAILED, f"The release is failing on {id}; see 'flip status' there."
+            return MOVING, f"waiting for {id} to release it"
+    claims = _claims(node, what, target)
+    defects = server_view(node, node.membership.roster[target]).impairments.defects
+    if points & (defects.failing | defects.missing):
+        return MOVING, f"{target} has failed to start it, and is retrying"
+    if all(claims.get(datum) is Phase.HELD for datum in what.data):
+        return SERVED, f"served by {target}"
+    return MOVING, f"{target} is acquiring it" if claims else f"waiting for {target} to claim it"
+
+
+def _claims(node: NodeParts, what: Selection, id: str) -> dict[str, Phase]:
+    """Return a member's claims on the data points."""
+    claims = server_view(node, node.membership.roster[id]).claims.get(what.system, {})
+    return {datum: claims[datum] for datum in what.data if datum in claims}

@@ -1,0 +1,154 @@
+"""The edit of the configuration that moves some data points and no others; pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from itertools import count
+from typing import Any, NamedTuple
+
+from flip.allocation.preferences import preferences_of
+from flip.allocation.topology import TOPOLOGIES
+from flip.config import Config, System
+from flip.config.build import layout
+from flip.config.declarations import ONE_OWNER
+from flip.config.locations import shown, suggestion
+from flip.config.resources import resource_of, slots
+from flip.config.sections.points import Written, id_of
+from flip.consensus.revision import Revision, Values, encode
+from flip.consensus.successors import with_file
+from flip.errors import CannotMove
+from flip.log import few
+from flip.reconciler.candidates import compute_owners
+
+SINGLY = 6  # rounds that pin only what would move; the next pins all that could
+
+
+class Selection(NamedTuple):
+    """The data points of one system that are to move."""
+
+    system: str
+    data: tuple[str, ...]
+
+
+class MoveEdit(NamedTuple):
+    """The settings that make a move.
+
+    :ivar pinned: the other data points that get a `prefer`, because they would move without it.
+    """
+
+    file: Values
+    pinned: dict[str, str]
+
+
+def select(systems: Mapping[str, System], name: str, within: str | None = None) -> Selection:
+    """Return what a name stands for: a system, or a data point by its ID or a member.
+
+    :param within: the system that has the data point.
+    :raises CannotMove: the name is unknown or ambiguous, or cannot move by itself.
+    """
+    if within is not None:
+        if within not in systems:
+            raise CannotMove(f"There is no system {shown(within)}{suggestion(within, systems)}")
+        systems = {within: systems[within]}
+    found = [Selection(one.name, (id,)) for one in systems.values() for id in _matches(one, name)]
+    if name in systems and not (within and found):
+        found.append(Selection(name, systems[name].data))
+    if not found:
+        known = [*systems, *(id for one in systems.values() for id in one.data)]
+        raise CannotMove(f"There is no data point or system {shown(name)}{suggestion(name, known)}")
+    if len({*found}) > 1:
+        meanings = [f"{one.system}: {few(one.data, 3)}" for one in dict.fromkeys(found)]
+        raise CannotMove(
+            f"{shown(name)} is ambiguous ({'; '.join(meanings)}). Give the ID of one data point"
+            " and --system, or the name of a failover system and --system."
+        )
+    _check_unit(systems[found[0].system], found[0].data)
+    return found[0]
+
+
+def _matches(system: System, name: str) -> Iterator[str]:
+    if name in system.points:
+        return iter((name,))
+    resource = resource_of(name)
+    return (one.datum for one in slots(system) if one.resource == resource)
+
+
+def _check_unit(system: System, data: tuple[str, ...]) -> None:
+    name = system.name
+    if system.type not in ONE_OWNER:
+        raise CannotMove(f"{name} is replicated, so every eligible node serves it.")
+    if not data:
+        raise CannotMove(f"{name} has no data points.")
+    if system.type == "failover" and data != system.data:
+        raise CannotMove(
+            f"The data points of the failover system {name} stay together. To move all of them,"
+            " give the name of the system."
+        )
+    if system.type != "failover" and len(data) > 1:
+        raise CannotMove(f"{name} is sharded. Name one of its data points: {few(data)}.")
+
+
+def placement(config: Config, revision: Revision, name: str) -> Config:
+    """Return `config` with the settings that place one system under a revision."""
+    servers, systems = layout(revision.cluster_settings())
+    system = replace(systems[name], homes=revision.homes.get(name, {}))
+    return replace(config, servers=servers, systems={name: system})
+
+
+def owners(config: Config, name: str, eligible: frozenset[str] | None = None) -> dict[str, str]:
+    """Return the owners in a system if these nodes are eligible; by default, all are."""
+    system, servers = config.systems[name], config.servers_of(name)
+    eligible = frozenset(servers) if eligible is None else eligible
+    preferences = preferences_of(config, name)
+    return compute_owners(TOPOLOGIES[system.type], system.data, servers, eligible, preferences)
+
+
+def edit(
+    config: Config, now: Revision, what: Selection, target: str, eligible: frozenset[str]
+) -> MoveEdit:
+    """Return the settings that place `what` on `target`, and all else where it is.
+
+    A move changes no other default owner. But the data points of ineligible nodes are spread by
+    load, which it does change. Those that would shift are pinned to the nodes that have them.
+
+    :param eligible: the present candidates, which include `target`.
+    """
+    name = what.system
+    before = placement(config, now, name)
+    if before.systems[name].type == "failover":
+        order = now.file["cluster"]["system"][name].get("order", ())
+        return MoveEdit(_with(now.file, name, order=[*dict.fromkeys((target, *order))]), {})
+    moved = dict.fromkeys(what.data, target)
+    wanted, pinned = owners(before, name, eligible) | moved, dict[str, str]()
+    homes = owners(before, name)
+    displaced = {id: on for id, on in wanted.items() if homes[id] != on and id not in moved}
+    for round in count():
+        file = _preferring(now.file, name, moved | pinned)
+        after = placement(config, with_file(now, encode(now), file, move=True), name)
+        placed = owners(after, name, eligible)
+        pins = {datum: id for datum, id in wanted.items() if placed[datum] != id}
+        if not pins:
+            break
+        pinned |= pins if round < SINGLY else displaced | pins
+    return MoveEdit(file, pinned)
+
+
+def _preferring(file: Values, name: str, prefer: Mapping[str, str]) -> Values:
+    def rewritten(written: Written) -> Written:
+        id = id_of(written)
+        if id not in prefer:
+            return written
+        if isinstance(written, str):
+            return {"id": id, "prefer": prefer[id]}
+        if isinstance(written, list):
+            return {"id": id, "members": written, "prefer": prefer[id]}
+        return {**written, "prefer": prefer[id]}
+
+    return _with(file, name, data=[*map(rewritten, file["cluster"]["system"][name]["data"])])
+
+
+def _with(file: Values, name: str, **settings: Any) -> Values:
+    systems = file["cluster"]["system"]
+    changed = {**systems, name: {**systems[name], **settings}}
+    return {**file, "cluster": {**file["cluster"], "system": changed}}

@@ -1,0 +1,167 @@
+"""`flip move` against simulated nodes, from the command line to the hooks."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+
+from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, less_than
+from twisted.internet.defer import maybeDeferred
+from twisted.python.failure import Failure
+
+from flip.cli.changes import move
+from flip.control import client
+from flip.control.commands import commands
+from flip.errors import ControlUnavailable, FlipError, RequestRefused
+from flip.simulation.distributions import Uniform
+from flip.simulation.faults import language
+from tests.cli.case import CommandCase
+from tests.cluster.case import holdings, larger
+from tests.cluster.test_consensus import ConsensusCase
+
+START = {"n0": {"d0", "d3"}, "n1": {"d1", "d4"}, "n2": {"d2", "d5"}}
+
+
+class CommandLineCase(ConsensusCase, CommandCase):
+    """Runs commands on the simulated node that ``--socket`` names."""
+
+    def start(self, data=6, **settings):
+        description = larger(3, data)
+        description["cluster"]["system"]["ip"] |= settings
+        self.launch(description)
+
+    def launch(self, description):
+        self.world = world = self.running(description)
+        self.patch(client, "request", self.request)
+        self.patch(move, "time", SimpleNamespace(sleep=world.run, monotonic=lambda: world.now))
+
+    def request(self, path, command, *, timeout=5, **request):
+        node, results = self.world[str(path)].node, []
+        if node is None:
+            raise ControlUnavailable("not running")
+        further = {"move": node.move_command.commit, "move-progress": node.move_command.progress}
+        further |= {"apply": node.config_commands.apply, "config": node.config_commands.config}
+        known = commands(node, node.file_watch.reload, further)
+        maybeDeferred(known[command], request).addBoth(results.append)
+        self.world.run_until(lambda: bool(results), timeout)
+        if isinstance(results[0], Failure):
+            results[0].trap(FlipError)
+            raise RequestRefused(str(results[0].value))
+        return json.loads(json.dumps(results[0]))
+
+    def on(self, id, line):
+        return self.flip(*line.split(), "--socket", id)
+
+    def fault(self, text, seconds=6):
+        language.read(f"{text}@0").impose(self.world)
+        self.world.run(seconds)
+
+    def hooks_since(self, began):
+        machines = self.world.machines.values()
+        return {(one.id, *run[1:]) for one in machines for run in one.runs if run[0] >= began}
+
+
+class MoveTests(CommandLineCase):
+    def expect_refusal(self, line, reason):
+        assert_that(self.on("n2", line), equal_to(1))
+        assert_that(self.err.getvalue(), contains_string(reason))
+        assert_that(self.consensus(self.world, "n2").number, equal_to(0))
+
+    def test_one_data_point_moves_and_a_revert_brings_it_back(self):
+        self.start()
+        began = self.world.now
+        assert_that(self.on("n2", "move d0 n1"), equal_to(0), self.err.getvalue())
+        assert_that(
+            holdings(self.world), equal_to(START | {"n0": {"d3"}, "n1": {"d0", "d1", "d4"}})
+        )
+        self.world.run(5)
+        assert_that({one[2] for one in self.hooks_since(began)}, equal_to({"d0"}))
+        assert_that(self.on("n0", "revert --yes"), equal_to(0))
+        self.world.run(5)
+        self.expect(self.world, START)
+        assert_that({one[2] for one in self.hooks_since(began)}, equal_to({"d0"}))
+
+    def test_nothing_else_moves_while_a_node_is_drained(self):
+        self.start(data=9)
+        self.fault("drain n2")
+        began = self.world.now
+        assert_that(self.on("n2", "move d0 n1"), equal_to(0))
+        self.world.run(5)
+        assert_that({one[2] for one in self.hooks_since(began)}, equal_to({"d0"}))
+
+    def test_command_waits_for_a_slow_start(self):
+        self.start(data=2, type="failover", hook_timeout=60_000)
+        self.world["n1"].hook_time, began = Uniform(25, 25), self.world.now
+        assert_that(self.on("n0", "move ip n1 --json"), equal_to(0))
+        assert_that(self.world.now - began, greater_than(25))
+        assert_that(json.loads(self.out.getvalue())["state"], equal_to("served"))
+
+    def test_move_that_is_in_effect_commits_once_and_runs_no_hook(self):
+        self.start()
+        began = self.world.now
+        assert_that([self.on("n2", "move d0 n0") for _ in range(2)], equal_to([0, 0]))
+        assert_that(self.consensus(self.world, "n2").number, equal_to(2))
+        assert_that(self.hooks_since(began), empty())
+
+    def test_dry_run_commits_nothing(self):
+        self.start()
+        assert_that(self.on("n2", "move d0 n1 --dry-run"), equal_to(0))
+        self.world.run(2)
+        self.expect(self.world, START)
+
+    def test_target_that_gives_up_fails_the_command(self):
+        self.start(data=1, type="failover")
+        self.world["n1"].failing.add(("alive", "d0"))
+        began = self.world.now
+        assert_that(self.on("n2", "move d0 n1"), equal_to(move.NOT_SERVED))
+        assert_that(self.world.now - began, less_than(10))
+        assert_that(self.err.getvalue(), contains_string("flip retry ip"))
+
+    def test_failing_release_fails_the_command(self):
+        self.start(data=1, type="failover")
+        self.world["n0"].failing.add(("down", "d0"))
+        assert_that(self.on("n2", "move d0 n1"), equal_to(move.NOT_SERVED))
+        assert_that(self.err.getvalue(), contains_string("release is failing on n0"))
+
+    def test_later_move_ends_the_wait(self):
+        self.start(data=1, type="failover")
+        self.world["n0"].hook_time = Uniform(5, 5)
+        other = self.world["n1"].running_node.move_command
+        self.world.schedule(2, lambda: other.commit({"name": "ip", "target": "n2"}))
+        assert_that(self.on("n2", "move d0 n1"), equal_to(move.NOT_SERVED))
+        assert_that(self.err.getvalue(), contains_string("later change"))
+
+    def test_outcome_is_unknown_if_the_local_node_dies(self):
+        self.start(data=1, type="failover")
+        self.world["n0"].hook_time = Uniform(5, 5)
+        self.world.schedule(2, self.world["n2"].kill)
+        assert_that(self.on("n2", "move d0 n1"), equal_to(move.UNKNOWN))
+
+    def test_target_that_cannot_serve_is_refused(self):
+        checks = [{"name": "a", "run": "a"}]
+        self.start(failback="manual", check=checks)
+        self.expect_refusal("move d0 n7", "no node")
+        self.fault("drain n1", 1)
+        self.expect_refusal("move d0 n1", "is drained")
+        self.world["n0"].check_faults.fails.add("ip")
+        self.world.run(10)
+        self.expect_refusal("move d1 n0", "check is failing")
+        self.world["n0"].check_faults.fails.clear()
+        self.world.run(10)
+        self.expect_refusal("move d1 n0", "waits for failback")
+        self.world["n0"].reboot()
+        self.world.run(5)
+        self.expect_refusal("move d1 n0", "is down")
+        self.world["n1"].reboot()
+        self.world.run(8)
+        self.expect_refusal("move d1 n2", "no quorum")
+
+    def test_demoted_target_and_one_without_the_system_are_refused(self):
+        description = larger(3, 2)
+        del description["servers"]["n2"]["systems"]
+        description["cluster"]["system"]["ip"]["check"] = [{"name": "a", "run": "a", "penalty": 5}]
+        self.launch(description)
+        self.expect_refusal("move d0 n2", "do not list it")
+        self.world["n1"].check_faults.fails.add("ip")
+        self.world.run(10)
+        self.expect_refusal("move d0 n1", "penalty of 5")
