@@ -1,7 +1,8 @@
 """Keeps the names of released versions importable after modules and classes are renamed.
 
-`flip` installs `Moved` as an import hook. Aliases in a module that has moved are added only when
-a program imports it by one of its old names.
+`flip` installs `Moved` as an import hook. The old names in a module that has moved are added when a
+program imports it by one of its old names. The members of its classes are added in any case,
+because a program may receive their instances from elsewhere.
 """
 
 from __future__ import annotations
@@ -65,7 +66,9 @@ class Moved:
         if name in MOVED:
             loader: Loader = self  # type: ignore[assignment]
             return ModuleSpec(name, loader)
-        aliased = name.startswith("flip.") and (name in _ADAPTED or f"\n{name}\n" in MEMBERS)
+        aliased = name.startswith("flip.") and any(
+            one in _ADAPTED or f"\n{one}\n" in MEMBERS for one in (name, *_former_names(name))
+        )
         spec = PathFinder.find_spec(name, path) if aliased else None
         if spec is not None and isinstance(spec.loader, SourceFileLoader):
             spec.loader = _AliasingLoader(name, spec.loader.path)
@@ -78,8 +81,7 @@ class Moved:
         """Make the released name refer to the current module."""
         name = module.__name__
         current = importlib.import_module(MOVED[name])
-        names = [one for one in MOVED if MOVED[one] == MOVED[name]]
-        _add_aliases(current, names)
+        _add_aliases(current, _Table(_former_names(MOVED[name])))
         # Its package is separate too, because an import makes the module an attribute of that.
         if any(path.startswith(f"{name}.") for path in REPLACED):
             _replace_names(module, current)
@@ -94,7 +96,10 @@ class _AliasingLoader(SourceFileLoader):
 
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
-        _add_aliases(module, [self.name])
+        _add_aliases(module, _Table([self.name]))
+        former = _Table(_former_names(self.name))
+        former.paths = [path for path in former.paths if _is_member(path)]
+        _add_aliases(module, former)
 
 
 class _Adapter:
@@ -109,6 +114,16 @@ class _Adapter:
         return member if bind is None else bind(instance, owner)
 
 
+def _former_names(module: str) -> list[str]:
+    return [released for released, current in MOVED.items() if current == module]
+
+
+def _is_member(path: str) -> bool:
+    """Return whether a path names a member that a program can use on an instance."""
+    parent, _, name = path.rpartition(".")
+    return parent != _module_of(path) and not name.startswith("_")
+
+
 def _module_of(path: str) -> str:
     """Return the module in a path that ends in a function, a class or a member of a class."""
     parent = path.rpartition(".")[0]
@@ -121,9 +136,7 @@ for _path in (*SIGNATURES, *DECORATED, *TAKE_NODE):
     _ADAPTED.setdefault(_module_of(_path), []).append(_path)
 
 
-def _add_aliases(module: ModuleType, released: Sequence[str]) -> None:
-    """Add to a module the old names of what it contains of the given released modules."""
-    table = _Table(released)
+def _add_aliases(module: ModuleType, table: _Table) -> None:
     lazy: dict[str, str] = {}  # imported on first use
     for path in table.paths:
         parent, _, old = path.rpartition(".")
@@ -152,6 +165,8 @@ def _add_aliases(module: ModuleType, released: Sequence[str]) -> None:
             setattr(owner, old, _forwarding(new))
 
     def moved(name: str) -> object:
+        if name == "__all__":
+            return sorted({*vars(moved)["lazy"], *(one for one in vars(module) if one[0] != "_")})
         if name not in lazy:
             return fallback(name)
         return _resolve(lazy[name])
@@ -161,6 +176,7 @@ def _add_aliases(module: ModuleType, released: Sequence[str]) -> None:
 
     if lazy:
         fallback = vars(module).get("__getattr__", missing)
+        vars(moved)["lazy"] = (*lazy, *getattr(fallback, "lazy", ()))
         vars(module)["__getattr__"] = moved
 
 

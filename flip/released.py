@@ -998,6 +998,8 @@ flip.holdings.guard.watch
     Turn TakeoverLock
     Watch flip.adapters.lease_guard.Watch
 flip.holdings.holding
+    LONGEST_PAUSE flip.programs.call.LONGEST_PAUSE
+    pause flip.programs.call.pause
     trouble flip.adapters.programs.trouble
 flip.holdings.keeper
     CANNOT_SETTLE flip.adapters.eligibility.CANNOT_SETTLE
@@ -1053,9 +1055,11 @@ flip.journal.grant_store
     GrantStore.trouble alarm
     GroupCommit.__init__ elsewhere=in_thread
 flip.journal.journal
+    About EventDetails
     Journal.__init__ elsewhere=in_thread
     Journal.tend write_pending
     Journal.trouble grant_store_alarm
+    Trust QuarantineRecord
 flip.journal.register
     Commits GroupCommit
     Register GrantStore
@@ -1569,6 +1573,7 @@ flip.simulation.invariants
     Obeyed DrainHonoured
     PutBack AddressRestored
     Regained RegainAfterStall
+    Violation flip.simulation.world.Violation
     Remembered ClaimsPersisted
     Returned FailbackRespected
     Spared HealthyOwnerKept
@@ -1581,6 +1586,7 @@ flip.simulation.invariants.addresses
     PUT_BACK RESTORE_TIME
     PutBack AddressRestored
     Regained RegainAfterStall
+    Violation flip.simulation.world.Violation
     Waited WaitForLease
 flip.simulation.invariants.claims
     Remembered ClaimsPersisted

@@ -104,3 +104,26 @@ assert Fitness.__base__ is Eligibility
         )
         assert_that(result.returncode, equal_to(1))
         assert_that(result.stderr, contains_string("not enough values to unpack"))
+
+
+def run(program):
+    """Run a program in a new process, in which nothing has been imported by an old name."""
+    result = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, check=False
+    )
+    assert_that(result.stderr, equal_to(""))
+
+
+class ImportOrderTests(SynchronousTestCase):
+    def test_instance_from_a_different_module_has_its_released_members(self):
+        run("from flip.kernel.blocking import table_of; table_of([], []).put_all")
+
+    def test_star_import_includes_names_that_are_now_in_other_modules(self):
+        run("from flip.config.loading import *; load_file, load")
+
+    def test_names_that_a_release_exported_from_a_second_module_are_importable(self):
+        run(
+            "from flip.journal.journal import About, Trust\n"
+            "from flip.holdings.holding import pause, LONGEST_PAUSE\n"
+            "from flip.simulation.invariants import Violation"
+        )

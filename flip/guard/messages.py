@@ -187,8 +187,8 @@ def _call(plain: Any) -> HookCall:
 
 
 def _hook(plain: Any) -> Hook:
-    name, *lists = plain
-    return Hook(name, *map(tuple, lists))
+    name, argv, *arguments = plain
+    return Hook(name, tuple(argv), tuple(arguments[0]) if arguments else None)
 
 
 def _point(plain: Any) -> Point:
