@@ -96,10 +96,10 @@ class _AliasingLoader(SourceFileLoader):
 
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
-        _add_aliases(module, _Table([self.name]))
         former = _Table(_former_names(self.name))
         former.paths = [path for path in former.paths if _is_member(path)]
         _add_aliases(module, former)
+        _add_aliases(module, _Table([self.name]))
 
 
 class _Adapter:

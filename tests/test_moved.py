@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 from pkgutil import resolve_name
 
-from hamcrest import assert_that, contains_string, empty, equal_to, instance_of, same_instance
+from hamcrest import assert_that, contains_string, empty, equal_to, instance_of, not_, same_instance
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.moved import ARGUMENTS, RENAMED
@@ -45,6 +45,17 @@ class MovedTests(SynchronousTestCase):
                 assert_that(getattr(owner, old).__bases__, equal_to((getattr(owner, name),)))
             elif not isinstance(getattr(owner, old), property) and path not in wrapped:
                 assert_that(getattr(owner, old), same_instance(getattr(owner, name)))
+
+    def test_no_released_name_hides_a_current_member(self):
+        sources = {}
+        for path in RENAMED:
+            parent, _, old = path.rpartition(".")
+            owner = resolve_name(parent)
+            if inspect.isclass(owner) and not owner.__module__.startswith("flip.adapters"):
+                source = sources[owner] = sources.get(owner) or inspect.getsource(owner)
+                assert_that(source, not_(contains_string(f"\n    def {old}(")), path)
+                if isinstance(vars(owner).get(old), property):
+                    assert_that(source, not_(contains_string(f"self.{old} = ")), path)
 
     def test_released_keywords_map_to_existing_parameters(self) -> None:
         for path, keywords in ARGUMENTS.items():

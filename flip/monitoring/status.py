@@ -273,7 +273,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
             if (why := why_waiting(node, reconciler, datum)) is not None
         },
         "ineligible": node.reconciler.eligibility.reasons(name),
-        "standing": node.reconciler.eligibility.standing(name),
+        "standing": node.reconciler.eligibility.state_name(name),
         "penalty": node.reconciler.eligibility.penalty(name),
         "check": None if worst is None else _check(node, worst),
         "checks": [

@@ -122,7 +122,7 @@ class Eligibility:
         found = (one.cause.state for one in self.exclusions if one.system == system)
         return max(found, default=EligibilityState.FIT)
 
-    def standing(self, system: str) -> str:
+    def state_name(self, system: str) -> str:
         """Return the name under which operators are shown this node's state."""
         return state_name(self.state(system), self.advertised_cause(system))
 

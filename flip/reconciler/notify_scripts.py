@@ -376,7 +376,7 @@ class NotifyScriptRunner:
                 continue
             state = self._reconciler.eligibility.state(name)
             # keepalived reports a deleted instance as FAULT.
-            if system.removed or self._reconciler.eligibility.standing(name) == "unfit":
+            if system.removed or self._reconciler.eligibility.state_name(name) == "unfit":
                 state = EligibilityState.UNFIT
             for role in transitions(system.role, name in held, state):
                 self._enqueue(name, role)
