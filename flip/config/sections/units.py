@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.config.declarations import program
+from flip.config.declarations import executable, program
 from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.sections.points import id_of, ids
 from flip.config.validation.partial import PartialDocument, Section
@@ -46,8 +46,12 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield the errors in each system's `units`."""
     users: dict[str, JsonPath] = {}  # by unit, with templates instantiated
     for name, system in parts.systems.items():
+        path = ("cluster", "system", name)
+        for event in ("alive", "down"):
+            if executable(program(system, event) or "") == UNITS_HOOK:
+                message = f'the name {UNITS_HOOK} is reserved; use "units", or write a path'
+                yield ValidationIssue((*path, event), message)
         if "units" in system:
-            path = ("cluster", "system", name)
             yield from _conflicts(path, system)
             if not any(lost[:4] == (*path, "data") for lost in parts.lost):
                 yield from _instances(path, system, users)
