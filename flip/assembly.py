@@ -149,17 +149,19 @@ class ReconfigurableNode(Node):
             self.activate(loaded)
 
     def _provide_guard(self, config: Config) -> None:
-        """Create the lease watchdog, or raise its timeout, if an exclusive system has hooks."""
-        if not any(config.systems[name].exclusive for name in config.me.systems):
+        """Create the lease watchdog if a system needs one, and give it the new settings."""
+        systems = [config.systems[name] for name in config.me.systems]
+        if self.guard is None and not any(one.guarded for one in systems):
             return
         from flip.guard.daemon import longest_hook  # slow to import
 
-        if (longest := longest_hook(config)) is None:
-            return
+        longest = longest_hook(config) or 0.0
         if self.guard is None:
             self.guard = self._env.guard(config, longest)
         else:
             self.guard.switch(longest)
+        leases = {one.name: one.lease for one in systems if one.fence is not None}
+        self.guard.use_device(config.watchdog_device, leases)
 
 
 def _acceptor_store(env: NodeEnvironment, stored: AcceptorState) -> AcceptorStore:

@@ -320,6 +320,8 @@ class Daemon(MultiService):
 def _guard(reactor: Any, runner: HookRunner, config: Config, longest: float) -> RemoteGuard:
     """Return the lease watchdog, imported lazily because only exclusive systems need it."""
     from flip.guard.daemon import RemoteGuard
+    from flip.guard.device import LinuxWatchdog, device_path
+    from flip.guard.fencing import DeviceAccess
     from flip.guard.link import ProcessLink
     from flip.guard.lock import GuardLock
 
@@ -333,6 +335,9 @@ def _guard(reactor: Any, runner: HookRunner, config: Config, longest: float) -> 
         runner,
         GuardLock(lock, lambda text: _log.warn("lease watchdog: {text}", text=text), daemon=None),
         longest,
+        DeviceAccess(
+            LinuxWatchdog(str(config.state_dir)), partial(device_path, environ=os.environ)
+        ),
     )
 
 

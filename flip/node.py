@@ -42,6 +42,7 @@ from flip.process.lifecycle import Component, OrderedService
 from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
+from flip.reconciler.fence_supervisor import FenceSupervisor
 from flip.reconciler.guard_supervisor import GuardSupervisor, guards_of
 from flip.reconciler.hook_retries import resumed_late
 from flip.reconciler.lifecycle import Departure
@@ -145,6 +146,7 @@ class Node(OrderedService):
         self._supervisor = GuardSupervisor(
             self._config, parts.reconciler.eligibility, parts.alarms.set
         )
+        self._fences = FenceSupervisor(self.reactor, parts.reconciler, parts.alarms.set)
         reactor, membership, reconciler = self.reactor, parts.membership, parts.reconciler
         runner, alarm = self._runner, parts.alarms.set
         self._scripts = scripts = NotifyScriptRunner(reactor, runner, reconciler, membership, alarm)
@@ -174,6 +176,9 @@ class Node(OrderedService):
 
         def start_guard() -> None:
             self._supervisor.start(self._guard)
+
+        def follow_fences() -> None:
+            self._fences.follow(self._guard)
 
         return [
             Component("state database", stop=self.journal.close),
@@ -210,6 +215,7 @@ class Node(OrderedService):
                 switch=self._switch_systems,
                 remembers=reconciler.remembering,
             ),
+            Component("fences", start=follow_fences, stop=self._fences.stop, switch=follow_fences),
             Component("hook retries", remembers=partial(resumed_late, self.reactor, reconciler)),
             Component("local moves", start=local_moves.start, stop=local_moves.stop),
             Component(

@@ -3,8 +3,10 @@
 from hypothesis import HealthCheck, settings
 
 from tests.overhead import reduce_overhead
+from tests.watchdog import hide_real_devices
 
 reduce_overhead()
+hide_real_devices()
 
 # A busy machine can be slow or stall for half a second, which must not fail a test.
 settings.register_profile("flip", deadline=None, suppress_health_check=[HealthCheck.too_slow])

@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from flip.demo.cluster import environment
+from tests.watchdog import NO_WATCHDOG
 
 BIN = Path(sys.executable).parent  # where pip puts twistd and flip
 FOREGROUND = ("-n", "--pidfile=")
@@ -66,7 +67,9 @@ class Process:
                 stdout=output or file,
                 stderr=subprocess.STDOUT,
                 cwd=log.parent,
-                env=(environment(os.environ) if inherit else {}) | dict(environ or {}),
+                env=(environment(os.environ) if inherit else {})
+                | NO_WATCHDOG
+                | dict(environ or {}),
                 preexec_fn=tie_to_parent,
                 process_group=0 if group else None,
             )

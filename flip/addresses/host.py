@@ -31,6 +31,8 @@ class KernelGuard:
     otherwise there is no daemon to report to.
     """
 
+    fencing = None
+
     def __init__(
         self, provider: AddressProvider, lifetimes: Lifetimes, renewals: RenewalScheduler
     ) -> None:

@@ -66,6 +66,7 @@ def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
         notify=program(parts.top, "notify"),
         joining="cluster" not in parts.top,
         log_format=value("log_format"),
+        watchdog_device=value("watchdog_device"),
         key_file=key_path and key_file.location(key_path, file.parent),
     )
 

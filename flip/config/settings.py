@@ -36,6 +36,12 @@ REALTIME: dict[str, Any] = {
     "anyOf": [{"type": "boolean"}, {"type": "integer", "minimum": 1, "maximum": 99}],
     "description": "true, false, or a priority from 1 to 99",
 }
+DEVICE: dict[str, Any] = {
+    "type": "string",
+    "pattern": r"^/[A-Za-z0-9_./:+-]+$",
+    "not": {"pattern": r"\n"},
+    "description": 'an absolute path, such as "/dev/watchdog1"',
+}
 MOST_WITNESSES = 8  # each address is pinged continuously
 
 WITNESS = (
@@ -203,6 +209,14 @@ TOP = (
         " 10. Hooks and other child processes do not inherit it. Requires CAP_SYS_NICE or a"
         " sufficient RLIMIT_RTPRIO; otherwise the node raises an alarm and runs at normal priority."
         " See [Concepts](../start/concepts.md).",
+    ),
+    Setting(
+        "watchdog_device",
+        DEVICE,
+        None,
+        "Specifies the watchdog device that this node arms for systems with a `fence`. A change"
+        " takes effect when the device is next armed.",
+        "`$FLIP_WATCHDOG_DEVICE`, or `/dev/watchdog`",
     ),
     Setting(
         "http",

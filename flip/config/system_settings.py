@@ -151,7 +151,7 @@ SYSTEM = (
         "Sets the maximum run time of a hook. A hook that exceeds it is terminated, and killed one"
         " second later. In an exclusive system, it is killed no later than the timeout. For"
         " `units`, systemd's timeouts apply, and this is the time that a lease allows for a stop.",
-        f"`10000`; `{EXCLUSIVE_HOOK_TIMEOUT}` in an exclusive system without `units`",
+        f"`10000`; `{EXCLUSIVE_HOOK_TIMEOUT}` in an exclusive system without `units` or `fence`",
     ),
     Setting(
         "hook_concurrency",
@@ -276,7 +276,8 @@ SYSTEM = (
         one_of("watchdog"),
         None,
         "Makes the owner in an exclusive system arm the watchdog device, which resets its host"
-        " before the lease ends unless the release has finished.",
+        " before the lease ends unless the release has finished. See"
+        " [Split brain](../guides/split-brain.md#fencing-with-the-watchdog-device).",
         "none",
     ),
     Setting(

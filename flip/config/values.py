@@ -366,6 +366,7 @@ class Config:
     :ivar systems: sorted by name.
     :ivar path: the configuration file; relative hook paths are resolved against its directory.
     :ivar realtime: the real-time priority to request, from 1 to 99; 0 disables it.
+    :ivar watchdog_device: as configured; see `flip.guard.device.device_path`.
     :ivar http: the settings of the HTTP API, or None if it is disabled.
     :ivar notify: the program that is run for every event.
     :ivar revision: the number of the committed revision, or 0 for a configuration from a file. A
@@ -401,6 +402,7 @@ class Config:
     joining: bool = False
     log_format: str = "text"
     key_file: Path | None = None
+    watchdog_device: str | None = None
 
     @property
     def current(self) -> Config:

@@ -318,6 +318,16 @@ class Claimant:
         batch = self._batches.of.get(datum)
         return None if batch is None or batch.deadline == NEVER else batch.deadline
 
+    def lease_end(self, datum: str) -> float:
+        """Return a time until which a quorum certainly keeps its grants; requires a `deadline`.
+
+        It is not derived from the deadline, which may stem from different terms.
+        """
+        batch, quorum = self._batches.of[datum], self.terms.quorum
+        if len(batch.granted) < quorum:
+            return batch.deadline
+        return sorted(batch.granted.values())[-quorum] + self.terms.lease
+
     def alike(self) -> Iterator[Collection[str]]:
         """Iterate over the data points by batch; those in a batch have the same lease state."""
         return (batch.claims.keys() for batch in self._batches)

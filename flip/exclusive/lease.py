@@ -14,6 +14,7 @@ import msgspec
 
 from flip.config import System
 from flip.config.kernel_expiry import lateness
+from flip.guard.fence import SERVING
 from flip.guard.interface import RESOLUTION
 from flip.wire.messages import ClaimNumber, Datum
 
@@ -49,16 +50,20 @@ class LeaseTerms:
 
     :ivar margin: the time reserved at the end of the lease for `down` to finish: the hook timeout,
         the time to kill the hook, and the guard's latency. With a provider, it covers the kernel's
-        delay in expiring an address.
+        delay in expiring an address. With a fence, it is a fixed part of the lease.
+    :ivar fenced: whether the watchdog device enforces the end of the lease.
     """
 
     voters: tuple[str, ...]
     lease: float
     margin: float
+    fenced: bool = False
 
     @classmethod
     def of(cls, system: System) -> LeaseTerms:
         """Derive the terms from a system's configuration."""
+        if system.fence is not None:
+            return cls(system.voters, system.lease, system.lease * (1 - SERVING), fenced=True)
         kernel = 0.0 if system.provider is None else lateness(system.lease)
         hook = system.hook_timeout + RESOLUTION if system.runs_programs else 0.0
         return cls(system.voters, system.lease, max(kernel, hook))

@@ -86,11 +86,13 @@ class LeasePermit:
 
     def arm(self, data: Collection[str]) -> None:
         """Send the guard the new deadline for the started data points of a batch."""
-        at, downs = self.claimant.deadline(next(iter(data))), self._downs
+        first = next(iter(data))
+        at, downs = self.claimant.deadline(first), self._downs
         if len(data) < self.claimant.count:
             downs = {datum: downs[datum] for datum in data if datum in downs}
         if at is not None and downs:
-            self.guard.arm(CommonDeadline(self._system, downs, at))
+            end = self.claimant.lease_end(first) if self.claimant.terms.fenced else None
+            self.guard.arm(CommonDeadline(self._system, downs, at, end))
 
     def _batches(self) -> Iterator[tuple[str, Collection[str]]]:
         """Yield (a started data point, its batch) for each batch that has one."""

@@ -3,6 +3,7 @@
 At most one hook runs per data point. An armed data point is released when its deadline passes or
 the daemon exits: a running `alive` is killed, and `down` is retried until it succeeds. No hook
 starts before this guard holds the takeover lock, because an earlier guard may still be releasing.
+The `alive` of a fenced data point also requires an armed watchdog device; see `flip.guard.fence`.
 """
 
 from __future__ import annotations
@@ -10,9 +11,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import assert_never
 
+from flip.guard.fence import Fence, WatchdogDevice
 from flip.guard.interface import ForcedRelease, Point, ReleaseStage
 from flip.guard.messages import (
     Arm,
+    ArmFenced,
     Begin,
     Disarm,
     Ended,
@@ -25,6 +28,7 @@ from flip.guard.messages import (
     Report,
     Run,
     Started,
+    UseDevice,
 )
 from flip.guard.running import PASSED, SLACK, GuardedPoint, HookStarter, RunningCall, extended
 from flip.guard.takeover import LockWaiter
@@ -43,6 +47,7 @@ class GuardCore:
     :param clock: returns the node's time in seconds.
     :param lock: acquires the lock that permits running hooks.
     :param report: sends a report to the daemon.
+    :param device: is not used before the daemon names one.
     """
 
     def __init__(
@@ -51,7 +56,9 @@ class GuardCore:
         hooks: HookStarter,
         lock: LockWaiter,
         report: Callable[[Report], None],
+        device: WatchdogDevice | None = None,
     ) -> None:
+        self._fence = Fence(clock, device, report)
         self._clock = clock
         self._hooks = hooks
         self._lock = lock
@@ -77,12 +84,14 @@ class GuardCore:
 
         A host that is shutting down signals its remaining processes last, and waits for them.
         """
+        if self._fence.holds_device:
+            return False  # at the end of a shutdown, systemd would open it and postpone the reset
         return not self.armed or (self._host_stopping and self._lost and not self._running)
 
     @property
     def finished(self) -> bool:
         """True if the daemon has exited and nothing is left to release."""
-        return self._lost and not self.armed
+        return self._lost and not self.armed and not self._fence.needs_lock
 
     def receive(self, order: Order) -> None:
         """Handle an order from the daemon."""
@@ -91,14 +100,21 @@ class GuardCore:
                 self._lock.longest = order.longest
             case Arm():
                 self._arm(order)
+            case ArmFenced():
+                self._fence.extend(dict(order.ends))
+                self._arm(order.arm)
+            case UseDevice():
+                self._fence.extend(dict(order.ends))
+                self._fence.use(order.path, order.timeout)
             case Disarm():
+                self._fence.forget(order.points)
                 self._disarm(order.points)
             case Run():
                 self._run(order)
             case Kill():
                 self._kill(order.point)
             case HostStopping():
-                self._host_stopping = True
+                self._host_stopping = self._fence.keep_open = True
             case GuardPing():
                 self._report(GuardPong(order.number))
             case _:
@@ -107,6 +123,7 @@ class GuardCore:
     def lost(self) -> None:
         """Handle the daemon's exit: release every armed data point and drop queued orders."""
         self._lost = True
+        self._fence.retire()
         for point, state in list(self._points.items()):
             state.orders.clear()
             state.release_duration = None
@@ -143,13 +160,17 @@ class GuardCore:
         for point in [point for point, at in self._deferred.items() if at <= now]:
             del self._deferred[point]
             self._pending[point] = None
-        if self._needs_lock():
-            if self._lock.take(now, self._note):
-                self._start(now)
-            elif self._lost and not self._running and self._lock.denied(now):
-                self._abandon()
+        wanted = self._needs_lock()
+        locked = wanted and self._lock.take(now, self._note)
+        self._fence.act(locked=locked)
+        if locked:
+            self._start(now)
+            self._fence.act(locked=True)  # an `alive` may have armed the device
+        elif wanted and self._lost and not self._running and self._lock.denied(now):
+            self._abandon()
         if not self._needs_lock():
             self._lock.give_up()
+            self._fence.unlocked()
 
     def due(self) -> float | None:
         """Return when `act` must be called next, or None if only an event can create work."""
@@ -159,6 +180,8 @@ class GuardCore:
             times.append(self._earliest)
         if self._needs_lock() and (self._pending or not self._lock.held):
             times.append(self._lock.next_attempt(self._clock()))
+        if (device := self._fence.due(locked=self._lock.held)) is not None:
+            times.append(device)
         return min(times, default=None)
 
     def _arm(self, order: Arm) -> None:
@@ -303,15 +326,24 @@ class GuardCore:
         """Start the next program of a call, or finish the call if none is left."""
         point = running.call.system, running.call.datum
         while (step := running.proceed(self._clock())) is not None:
-            refusal = self._points[point].refusal(self._clock()) if step.event == "alive" else None
+            refusal = self._refusal(point) if step.event == "alive" else None
             if refusal is not None:  # the state changed while earlier members of the group ran
                 failure: str | None = f"{step.hook.name}: {refusal}"
+            elif step.hook.provided:  # fenced VIPs without a service, which the kernel removes
+                running.group_call.ended(None)
+                continue
             else:
                 failure = self._begin(running, step)
             if failure is None:
                 return
             running.group_call.ended(failure)
         self._finish(running, running.group_call.failure)
+
+    def _refusal(self, point: Point) -> str | None:
+        """Arm the device for a fenced data point; return why `alive` must not start, or None."""
+        state = self._points[point]
+        refusal = state.refusal(self._clock()) or self._fence.admit(point)
+        return refusal or state.refusal(self._clock())  # arming takes time
 
     def _begin(self, running: RunningCall, step: HookCall) -> str | None:
         """Start one program and report its PID; return the error if it cannot be started."""
@@ -344,6 +376,8 @@ class GuardCore:
             self._timeouts[kind] = self._timeouts.get(kind, 0) + 1
         elif reason is None:
             self._timeouts.pop(kind, None)
+        if call.event == "down" and reason is None:
+            self._fence.released(point)
         for order in running.orders:
             self._report(Ended(order.number, reason, now - running.began))
         if call.event == "down":
@@ -374,13 +408,14 @@ class GuardCore:
     def _needs_lock(self) -> bool:
         # Once the daemon has exited, the lock is released between retries so that a new guard can
         # take over.
-        if self._running or self._pending:
+        if self._running or self._pending or self._fence.needs_lock:
             return True
         return not self._lost and (bool(self._deferred) or self.armed)
 
     def _abandon(self) -> None:
         if self.armed:
             self._note("a newer instance has taken over and will release the remaining resources")
+        self._fence.hand_over()
         self._points.clear()
         self._pending.clear()
         self._deferred.clear()

@@ -13,6 +13,8 @@ from flip.config import Config
 from flip.errors import HookFailed
 from flip.guard import messages
 from flip.guard.fallback import FallbackGuard
+from flip.guard.fence import KEEPALIVES, LEFTOVER, DeviceState
+from flip.guard.fencing import DeviceAccess, Fencing
 from flip.guard.handle import GuardHandle, GuardLink
 from flip.guard.interface import PATIENCE, Deadline, ForcedRelease, GuardHealth, Point, ReleaseStage
 from flip.guard.messages import (
@@ -82,6 +84,8 @@ class RemoteGuard:
     :param runner: runs hooks in this process.
     :param lock: this process's handle on the lock that it shares with the guards.
     :param longest: the longest hook timeout of all exclusive systems, in seconds.
+    :param device: the daemon's access to the watchdog device.
+    :ivar fencing: None without that access.
     """
 
     def __init__(
@@ -91,11 +95,15 @@ class RemoteGuard:
         runner: Runner,
         lock: TakeoverLock,
         longest: float,
+        device: DeviceAccess | None = None,
     ) -> None:
+        self.fencing = fencing = None if device is None else Fencing(clock.seconds, device)
         self._clock = clock
         self._connect = connect
         self._longest = longest
-        self._fallback = FallbackGuard(clock, runner, lock, longest, self._on_fallback_release)
+        self._fallback = FallbackGuard(
+            clock, runner, lock, longest, self._on_fallback_release, fencing
+        )
         self._active: GuardHandle | None = None  # the guard that runs the hooks
         self._standby: GuardHandle | None = None  # started in case the active guard never responds
         self._no_standby_before = 0.0  # the earliest time at which to start another standby
@@ -119,6 +127,13 @@ class RemoteGuard:
         for handle in self._handles():
             handle.link.send(Begin(longest))
 
+    def use_device(self, configured: str | None, leases: Mapping[str, float]) -> None:
+        """Apply the settings of the fenced systems; see `Fencing.switch`."""
+        if self.fencing is not None:
+            self.fencing.switch(configured, leases)
+            for handle in self._handles():
+                self._brief(handle)
+
     def run(self, call: HookCall) -> Deferred[HookResult]:
         """Run a hook; see `Guard.run`."""
         if call.event == "down" and (call.system, call.datum) in self._released_here:
@@ -138,8 +153,9 @@ class RemoteGuard:
         self._armed.update(deadlines)
         for point in deadlines:
             self._released_here.pop(point, None)
+        ends = self._extend_leases(deadlines)
         for handle in self._handles():
-            handle.arm(deadlines)
+            handle.arm(deadlines, ends)
         self._schedule_check()
 
     def disarm(self, points: Iterable[Point]) -> None:
@@ -149,6 +165,7 @@ class RemoteGuard:
             self._armed.pop(point, None)
             self._released_by_guard.discard(point)
             self._released_here.pop(point, None)
+        self._forget_leases(points)
         for handle in self._handles():
             handle.disarm(points)
         self._schedule_check()
@@ -166,6 +183,8 @@ class RemoteGuard:
 
     def host_stopping(self) -> None:
         """Let the guard exit at the end of the host's shutdown, even if a `down` still fails."""
+        if self.fencing is not None:
+            self.fencing.fence.keep_open = True
         for handle in self._handles():
             handle.link.send(messages.HostStopping())
 
@@ -197,6 +216,7 @@ class RemoteGuard:
     def stop(self) -> Deferred[None]:
         """Disconnect from the guard; see `Guard.stop`."""
         self._timers.stop()
+        self._stand_in()  # the last release may have left the device to be disarmed
         self._fallback.drop_queued()
         active, self._active = self._active, None
         self._dismiss_standby()
@@ -204,6 +224,42 @@ class RemoteGuard:
 
     def _handles(self) -> list[GuardHandle]:
         return [handle for handle in (self._active, self._standby) if handle is not None]
+
+    def _brief(self, handle: GuardHandle) -> None:
+        if self.fencing is not None and (order := self.fencing.order()) is not None:
+            handle.send(order)
+            self._schedule_check()
+
+    def _extend_leases(self, deadlines: Mapping[Point, Deadline]) -> dict[Point, float]:
+        """Note and return the ends of the fenced leases among some deadlines."""
+        if self.fencing is None:
+            return {}
+        ends = {point: one.end for point, one in deadlines.items() if one.end is not None}
+        if ends:
+            self.fencing.fence.extend(ends)
+            self._timers.ensure(self.fencing.timeout / KEEPALIVES, self._ping_feeder)
+        return ends
+
+    def _forget_leases(self, points: Iterable[Point]) -> None:
+        if self.fencing is not None:
+            self.fencing.fence.forget(points)
+
+    def _ping_feeder(self) -> None:
+        """Ping the guard as often as it must feed the watchdog device."""
+        if self.fencing is not None and self.fencing.fence.ends:
+            self._timers.start(self.fencing.timeout / KEEPALIVES, self._ping_feeder)
+            if self._active is not None:
+                self._active.ping()
+            self._schedule_check()
+
+    def _stand_in(self) -> None:
+        """Take the watchdog device from a guard that does not respond, before it expires."""
+        active, fencing = self._active, self.fencing
+        if active is None or not active.ready or active.dismissed:
+            self._fallback.stand_in()
+        elif fencing is not None and active.ping_age >= fencing.timeout / 3 and fencing.armed:
+            self._set_problem("does not feed the watchdog device; restarting it")
+            active.dismiss()
 
     def _start(self) -> None:
         """Start a guard and send it all outstanding orders."""
@@ -223,6 +279,7 @@ class RemoteGuard:
             return None
         handle = GuardHandle(self._clock, link, self._longest)
         spawned.append(handle)
+        self._brief(handle)
         handle.arm(self._armed)
         handle.ping()
         return handle
@@ -254,6 +311,8 @@ class RemoteGuard:
                 return
         late = {point: one.down for point, one in self._armed.items() if one.at <= now}
         self._count_absence(now)
+        if self._missing >= PATIENCE:
+            self._stand_in()
         if self._missing >= ABSENCE:
             self._refuse_alives()
         starting = active is None or not active.ready
@@ -373,7 +432,9 @@ class RemoteGuard:
         if self._problem is not None:
             self._set_problem(None)
 
-    def _handle_report(self, report: Started | OutputLine | Ended | ForcedRelease | Note) -> None:
+    def _handle_report(
+        self, report: Started | OutputLine | Ended | ForcedRelease | Note | DeviceState
+    ) -> None:
         match report:
             case Started(number, pid):
                 if number in self._ordered:
@@ -390,6 +451,9 @@ class RemoteGuard:
                 self._on_release(report)
             case Note(text):
                 _log.warn("lease watchdog: {text}", text=text)
+            case DeviceState():
+                if self.fencing is not None:
+                    self.fencing.reported(report)
             case _:
                 assert_never(report)
 
@@ -398,6 +462,9 @@ class RemoteGuard:
         if ordered is None:
             return
         if ended.failure is None:
+            ends = {} if self.fencing is None else self.fencing.fence.ends
+            if ordered.call.event == "down" and ends.get(ordered.point) == LEFTOVER:
+                self.disarm((ordered.point,))
             ordered.done.callback(HookResult(ended.duration))
         else:
             ordered.done.errback(HookFailed(ended.failure))
@@ -412,6 +479,7 @@ class RemoteGuard:
             self._active.send(Kill(step.point))  # in case the guard wakes up
         elif step.stage is ReleaseStage.ENDED:
             self._released_here[step.point] = step.duration
+            self._forget_leases((step.point,))
             for handle in self._handles():
                 handle.disarm((step.point,))
         for number, ordered in list(self._ordered.items()):

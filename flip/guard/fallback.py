@@ -2,7 +2,8 @@
 
 When a deadline passes, the guard may be dead, still starting or starved of CPU. A daemon that
 notices this is running, so it can run `down`. It takes the lock like any guard (`LockWaiter`), so
-it waits until the previous guard has died and that guard's hooks have exited.
+it waits until the previous guard has died and that guard's hooks have exited. As the holder
+of the lock, it also tends the watchdog device, so that the loss of a guard alone resets no host.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from collections.abc import Callable, Mapping
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.guard.fencing import Fencing
 from flip.guard.interface import ForcedRelease, Point, ReleaseStage
 from flip.guard.running import SLACK, extended, grace
 from flip.guard.takeover import POLL, LockWaiter, TakeoverLock
@@ -20,6 +22,7 @@ from flip.programs.runner import Runner
 from flip.timers import Timers
 
 UNRESPONSIVE = "the lease watchdog did not respond in time"
+TENDING = 0.05  # seconds between looks at the watchdog device
 BATCH = 8  # hooks started per event-loop iteration
 
 
@@ -37,7 +40,10 @@ class FallbackGuard:
         lock: TakeoverLock,
         longest: float,
         report: Callable[[ForcedRelease], None],
+        fencing: Fencing | None = None,
     ) -> None:
+        self._fencing = fencing
+        self._standing_in = False  # for a guard, at the watchdog device
         self._clock = clock
         self._runner = runner
         self._report = report
@@ -66,6 +72,24 @@ class FallbackGuard:
         """Drop the queued releases, because a guard is available again."""
         self._waiting.clear()
         self._failures.clear()
+        self._standing_in = False
+        self._unlock_if_idle()
+
+    def stand_in(self) -> None:
+        """Tend the watchdog device, if it is armed, until `drop_queued` is called."""
+        if not self._standing_in and self._fencing is not None and self._fencing.armed:
+            self._standing_in = True
+            self._tend()
+
+    def _tend(self) -> None:
+        if self._fencing is None or not self._fencing.armed:
+            self._standing_in = False
+        else:
+            if self._standing_in:
+                self._lock.take(self._clock.seconds(), lambda text: None)
+            if self._lock.held:
+                self._fencing.fence.act(locked=True)
+            self._timers.start(TENDING, self._tend)
         self._unlock_if_idle()
 
     def _act(self) -> None:
@@ -82,16 +106,22 @@ class FallbackGuard:
             self._unlock_if_idle()
 
     def _unlock_if_idle(self) -> None:
-        if not self._waiting:
+        if self._waiting:
+            return
+        self._timers.cancel(self._act)
+        if not (self._running or self._standing_in):
             self._timers.clear()
-            if not self._running:
-                self._lock.give_up()
+            if self._fencing is not None:
+                self._fencing.fence.hand_over()
+            self._lock.give_up()
 
     def _start(self, point: Point, down: HookCall) -> None:
         now = self._clock.seconds()
         failures, _ = self._failures.get(point, (0, now))
         timeout = extended(down.timeout, failures)
         self._running.add(point)
+        if self._fencing is not None and self._fencing.armed:
+            self._timers.ensure(0, self._tend)
         self._lock.extend(point, now + timeout + SLACK)
         # The runner sends SIGTERM at the timeout, whereas a guard sends SIGKILL by then.
         call = down._replace(timeout=timeout - grace(timeout))
@@ -112,4 +142,4 @@ class FallbackGuard:
         self._running.discard(point)
         self._lock.ended(point)
         self._report(step)  # before unlocking, because a guard may have the same order queued
-        self._unlock_if_idle()
+        self._tend()

@@ -8,6 +8,7 @@ from typing import Protocol
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
+from flip.guard import messages
 from flip.guard.interface import Deadline, Point
 from flip.guard.messages import Arm, Begin, Disarm, GuardPing, Order
 from flip.programs.call import HookCall
@@ -54,8 +55,13 @@ class GuardHandle:
         self._ping_deferred = False  # whether orders were sent after the outstanding ping
         link.send(Begin(longest))
 
-    def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
-        """Set deadlines. Only new or changed hooks are sent, which keeps renewals small."""
+    def arm(
+        self, deadlines: Mapping[Point, Deadline], ends: Mapping[Point, float] | None = None
+    ) -> None:
+        """Set deadlines. Only new or changed hooks are sent, which keeps renewals small.
+
+        :param ends: the ends of the leases of the fenced data points.
+        """
         if not deadlines:
             return
         new = {
@@ -65,7 +71,8 @@ class GuardHandle:
         }
         self._known.update(new)
         times = tuple((point, deadline.at) for point, deadline in deadlines.items())
-        self.send(Arm(times, tuple(new.values())))
+        order = Arm(times, tuple(new.values()))
+        self.send(messages.ArmFenced(order, tuple(ends.items())) if ends else order)
 
     def disarm(self, points: Iterable[Point]) -> None:
         """Remove deadlines."""

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
+    from flip.guard.fencing import Fencing
     from flip.programs.call import HookCall, HookResult
 
 PATIENCE = 0.2  # seconds that a guard may take to respond before it counts as unresponsive
@@ -25,10 +26,13 @@ class Deadline(NamedTuple):
 
     :ivar at: the time at which the guard starts `down`, in seconds on the node's clock.
     :ivar down: the `down` hook. A renewal with an unchanged hook is very cheap.
+    :ivar end: in a fenced system, the end of the lease, before which the watchdog device resets
+        the host unless `down` has succeeded.
     """
 
     at: float
     down: HookCall
+    end: float | None = None
 
 
 class CommonDeadline(Mapping[Point, Deadline]):
@@ -37,15 +41,18 @@ class CommonDeadline(Mapping[Point, Deadline]):
     :param downs: the `down` hooks, by data point.
     """
 
-    def __init__(self, system: str, downs: Mapping[str, HookCall], at: float) -> None:
+    def __init__(
+        self, system: str, downs: Mapping[str, HookCall], at: float, end: float | None = None
+    ) -> None:
         self.system = system
         self.downs = downs
         self.at = at
+        self.end = end
 
     def __getitem__(self, point: Point) -> Deadline:
         if point[0] != self.system:
             raise KeyError(point)
-        return Deadline(self.at, self.downs[point[1]])
+        return Deadline(self.at, self.downs[point[1]], self.end)
 
     def __iter__(self) -> Iterator[Point]:
         return ((self.system, datum) for datum in self.downs)
@@ -145,6 +152,10 @@ class Guard(Protocol):
     @property
     def condition(self) -> GuardHealth:
         """The guard's current state."""
+
+    @property
+    def fencing(self) -> Fencing | None:
+        """The fenced systems and their watchdog device; None if this guard has no device."""
 
     def start(self) -> None:
         """Start a guard without waiting for it, and restart it whenever it dies."""

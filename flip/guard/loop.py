@@ -9,6 +9,8 @@ import socket
 from collections.abc import Callable, Mapping
 
 from flip.guard.core import GuardCore
+from flip.guard.device import LinuxWatchdog
+from flip.guard.fence import DeviceState
 from flip.guard.forked import ForkedHooks
 from flip.guard.interface import ForcedRelease, ReleaseStage
 from flip.guard.lock import GuardLock
@@ -143,7 +145,8 @@ class Loop:
         self._selector = selectors.DefaultSelector()
         self._hooks = ForkedHooks(clock, self._selector, environ, self._report, prepare)
         guard_lock = GuardLock(lock, lambda text: self._report(Note(text)), os.getppid())
-        self._core = GuardCore(clock, self._hooks, LockWaiter(guard_lock), self._report)
+        device = LinuxWatchdog(os.path.dirname(lock))
+        self._core = GuardCore(clock, self._hooks, LockWaiter(guard_lock), self._report, device)
         self._channel = Channel(connection, self._selector, self._received, self._core.lost)
         self._stop_requested = False
         self._listen_to_signals()
@@ -218,5 +221,7 @@ def _text(report: Report) -> str:
             return f"{system}: {event} {datum} output: {line}"
         case Note(text):
             return text
+        case DeviceState(armed=armed):
+            return f"the watchdog device is {'armed' if armed else 'not armed'}"
         case Started() | Ended() | GuardPong():
             return ""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from typing import Any, NamedTuple
 
+from flip.guard.fence import DeviceState
 from flip.guard.interface import ForcedRelease, Point, ReleaseStage
 from flip.programs.call import Hook, HookCall
 
@@ -30,6 +31,25 @@ class Arm(NamedTuple):
 
     deadlines: tuple[tuple[Point, float], ...]
     downs: tuple[HookCall, ...]
+
+
+class ArmFenced(NamedTuple):
+    """An `Arm` with the ends of the leases of those data points that are fenced."""
+
+    arm: Arm
+    ends: tuple[tuple[Point, float], ...]
+
+
+class UseDevice(NamedTuple):
+    """The settings of the watchdog device; see `Fence.use`.
+
+    :ivar ends: the ends of all fenced leases. They must arrive with the settings, because a guard
+        that knows of no lease disarms the device.
+    """
+
+    path: str | None
+    timeout: int
+    ends: tuple[tuple[Point, float], ...]
 
 
 class Disarm(NamedTuple):
@@ -102,8 +122,8 @@ class Note(NamedTuple):
     text: str
 
 
-Order = Begin | Arm | Disarm | Run | Kill | HostStopping | GuardPing
-Report = Started | OutputLine | Ended | ForcedRelease | GuardPong | Note
+Order = Begin | Arm | ArmFenced | UseDevice | Disarm | Run | Kill | HostStopping | GuardPing
+Report = Started | OutputLine | Ended | ForcedRelease | GuardPong | Note | DeviceState
 
 # After an upgrade, a daemon of an earlier version may start this version's guard.
 WIRE_NAMES: dict[type, str] = {
@@ -127,8 +147,11 @@ def decode_order(line: bytes) -> Order:
         case "Begin", [longest]:
             return Begin(longest)
         case "Arm", [deadlines, downs]:
-            times = tuple((_point(point), at) for point, at in deadlines)
-            return Arm(times, tuple(map(_call, downs)))
+            return Arm(_times(deadlines), tuple(map(_call, downs)))
+        case "ArmFenced", [[deadlines, downs], ends]:
+            return ArmFenced(Arm(_times(deadlines), tuple(map(_call, downs))), _times(ends))
+        case "UseDevice", [path, timeout, ends]:
+            return UseDevice(path, timeout, _times(ends))
         case "Disarm", [points]:
             return Disarm(tuple(map(_point, points)))
         case "Run", [number, call]:
@@ -158,6 +181,8 @@ def decode_report(line: bytes) -> Report:
             return GuardPong(number)
         case "Note", [text]:
             return Note(text)
+        case "DeviceState", [armed, timeout, wanted, problem]:
+            return DeviceState(armed, timeout, wanted, problem)
     raise ValueError(f"invalid report: {line[:80]!r}")
 
 
@@ -189,6 +214,10 @@ def _call(plain: Any) -> HookCall:
 def _hook(plain: Any) -> Hook:
     name, argv, *arguments = plain
     return Hook(name, tuple(argv), tuple(arguments[0]) if arguments else None)
+
+
+def _times(plain: Any) -> tuple[tuple[Point, float], ...]:
+    return tuple((_point(point), at) for point, at in plain)
 
 
 def _point(plain: Any) -> Point:

@@ -298,6 +298,7 @@ def _peer_problems(status: NodeStatus) -> Iterator[Alarm]:
 def _local_problems(status: NodeStatus) -> Iterator[Alarm]:
     """Yield the problems that prevent this node from serving its data points."""
     explained = {alarm["system"] for alarm in _active(status) if alarm["code"] in ROOT_CAUSES}
+    explained |= {one["subject"] for one in _active(status) if one["code"] == AlarmCode.NO_WATCHDOG}
     for name, system in status["systems"].items():
         alarmed = name in explained
         for check in (one for one in checks_of(system) if one["fit"] is False):

@@ -1,4 +1,4 @@
-"""The guard of an exclusive system that has both a service and VIPs."""
+"""The guard of an exclusive system that has VIPs, and a service or a fence."""
 
 from __future__ import annotations
 
@@ -22,13 +22,16 @@ class ServiceGuard:
 
     process: Guard
     kernel: Guard
+    fencing = None  # `process` has it
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
+        if call.hook.service is None:  # a fenced system, whose VIPs wait for the watchdog device
+            call = call._replace(hook=call.hook._replace(service=call.hook))
         return run_with_service(call, self.process.run, self.kernel.run)
 
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
         self.process.arm(
-            {point: Deadline(at, down.of_service) for point, (at, down) in deadlines.items()}
+            {point: one._replace(down=one.down.of_service) for point, one in deadlines.items()}
         )
         self.kernel.arm(deadlines)
 

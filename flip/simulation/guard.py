@@ -10,6 +10,7 @@ from twisted.internet.defer import Deferred, succeed
 
 from flip.guard.core import GuardCore
 from flip.guard.daemon import RemoteGuard
+from flip.guard.fencing import DeviceAccess
 from flip.guard.interface import Point
 from flip.guard.messages import Order, Report
 from flip.guard.running import SLACK, grace
@@ -18,6 +19,7 @@ from flip.programs.call import HookCall
 from flip.simulation.hooks import NARROWLY, SimulatedHooks, begin, finish, is_affected
 from flip.simulation.machine import DAEMON, Machine
 from flip.simulation.reactor import VirtualReactor
+from flip.simulation.watchdog import PATH, WatchdogHandle
 from flip.timers import Timers
 
 
@@ -36,6 +38,7 @@ def simulated_guard(
         runner,
         SimulatedGuardLock(machine, DAEMON),
         longest,
+        DeviceAccess(WatchdogHandle(machine.watchdog, reactor.at_end), lambda path: path or PATH),
     )
 
 
@@ -65,7 +68,8 @@ class GuardProcess:
         self._timers = Timers(self.reactor)
         self._hooks = GuardedHooks(machine, self)
         lock = LockWaiter(SimulatedGuardLock(machine, self.name))
-        self._core = GuardCore(self.reactor.seconds, self._hooks, lock, self._send_report)
+        device = WatchdogHandle(machine.watchdog, self.reactor.at_end)
+        self._core = GuardCore(self.reactor.seconds, self._hooks, lock, self._send_report, device)
         self.reactor.at_end.append(self._ended)
         daemon.at_end.append(self._daemon_ended)
 

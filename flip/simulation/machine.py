@@ -26,10 +26,12 @@ from flip.simulation.environment import Environment
 from flip.simulation.placement import Placement, Point, interfaces
 from flip.simulation.reactor import WORK, VirtualReactor
 from flip.simulation.stack import Stack
+from flip.simulation.watchdog import Watchdog
 from flip.wire.eligibility import EligibilityState, eligibility_state
 
 START = 1_700_000_000.0  # wall-clock time when the virtual clock reads 0
 DAEMON = "flip"  # the process that runs the node
+BOOT_TIME = 10.0  # seconds from a reset by the watchdog device to the start of the daemon
 HOOK_TIME = Uniform(0.005, 0.04)  # duration of a hook that adds an address
 
 
@@ -112,6 +114,7 @@ class Machine:
         self.left_running: dict[Point, OrphanedHook] = {}
         self.guarded_hooks: set[int] = set()
         self.running_hooks: dict[Callable[[bool], None], VirtualReactor] = {}
+        self.watchdog = Watchdog(self.clock, self._reset)
         self.stack = Stack(
             world.agenda,
             self.clock,
@@ -275,15 +278,31 @@ class Machine:
         self.state_calls, self.ticket = {}, None
         for name in list(self.processes):
             self.end(name, silently=True)
+        self.watchdog.lose_power()
         self.disk.lose_power(self.rng)
         self.stack.lose_power()
         for point in sorted(self.served):
             self.cease(point)
 
+    def _reset(self) -> None:
+        """Reboot because the watchdog device has expired; a daemon that was up starts again."""
+        self.world.note(f"{self.id} is reset by its watchdog device")
+        for reset in self.world.observers.reset:
+            reset(self)
+        restarts, starts = self.node is not None, self._starts
+        self.reboot()
+
+        def boot() -> None:
+            if restarts and starts == self._starts:
+                self.start()
+
+        self.world.schedule(BOOT_TIME, boot)
+
     def lose_disk(self) -> None:
         """Replace the disk with an empty one."""
         self.drain_acknowledged.clear()
         self.disks_lost += 1
+        self.watchdog.arming = None
         self.disk.lose()
 
     def leave(self) -> Deferred[None]:

@@ -39,6 +39,9 @@ class WorldObserver:
     def process_changed(self, machine: Machine) -> None:
         """Handle a process starting, exiting, freezing, resuming or receiving SIGTERM."""
 
+    def reset(self, machine: Machine) -> None:
+        """Handle the expiry of a machine's watchdog device, just before the machine reboots."""
+
     def reconfigured(self, machine: Machine) -> None:
         """Handle a machine being added or switching to a different configuration."""
 

@@ -49,6 +49,8 @@ Kind = TypeVar("Kind", bound=GrantMessage)
 class FakeGuard:
     """A lease watchdog that only records its calls."""
 
+    fencing = None
+
     def __init__(self) -> None:
         self.deadlines: dict[Point, float] = {}
         self.disarmed: list[Point] = []

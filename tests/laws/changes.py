@@ -226,6 +226,7 @@ GENERATORS = {
         "control": one_of("/run/other/{id}.sock"),
         "witness": one_of({"ping": [states.WITNESS]}),
         "realtime": one_of(True, 20),
+        "watchdog_device": one_of("/dev/simulated-watchdog1"),
         "http": one_of({}),
         "servers": servers,
         "cluster": cluster,

@@ -26,18 +26,23 @@ from flip.config.settings import ping_timeout
 from flip.config.validation.partial import PartialDocument, Section
 
 MAX_DATUM = 256  # bytes; a lease request for one data point must fit the smallest `max_packet`
+# A fenced lease has three equal parts: renewal, and two for the release and the watchdog device.
+FENCED_PARTS = 3
+FENCED_LEASE, SHORTEST_FENCED_LEASE = 12_000, 4000  # for device timeouts of 3 s and 1 s
 OWN = ("lease", "voters", "fence")  # the settings that only exclusive systems have
 
 
 def hook_timeout(system: Section) -> float:
     """Return a system's `hook_timeout` or its default, in milliseconds."""
-    short = system.get("exclusive") and "units" not in system
+    short = system.get("exclusive") and "units" not in system and "fence" not in system
     return float(system.get("hook_timeout", EXCLUSIVE_HOOK_TIMEOUT if short else 10_000))
 
 
 def lease(top: Section, system: Section) -> float:
     """Return an exclusive system's `lease` or its default, in milliseconds."""
     default = 2 * ping_timeout(top) + 2 * hook_timeout(system)
+    if "fence" in system:
+        default = max(FENCED_LEASE, FENCED_PARTS * (2 * ping_timeout(top) + WHOLE_SECOND))
     return float(system.get("lease", max(default, shortest_lease(top, system))))
 
 
@@ -49,8 +54,11 @@ def shortest_lease(top: Section, system: Section) -> float:
     as long as the failure detector tolerates an unresponsive peer.
 
     With a provider, the kernel enforces the lease. It counts whole seconds and may be late.
+    With a fence, no hook has to finish in time.
     """
     ping, hook = ping_timeout(top), hook_timeout(system)
+    if "fence" in system:
+        return max(SHORTEST_FENCED_LEASE, FENCED_PARTS * (ping + WHOLE_SECOND))
     if "provider" not in system:
         return ping + hook + max(hook, GUARD_DELAY)
     margin = max(KERNEL_DELAY, hook + GUARD_DELAY if has_service(system) else 0)
@@ -114,14 +122,17 @@ def _voters(
 def _lease(
     parts: PartialDocument, path: tuple[str, str, str], system: Section
 ) -> Iterator[ValidationIssue]:
-    timings = ((*path, "hook_timeout"), (*path, "lease"), ("ping_timeout",))
+    timings = ((*path, "hook_timeout"), (*path, "lease"), (*path, "fence"), ("ping_timeout",))
     if any(timing in parts.lost for timing in timings):
         return
     ping, hook = ping_timeout(parts.top), hook_timeout(system)
     least, given = shortest_lease(parts.top, system), lease(parts.top, system)
     if given < least:
         terms = f"ping_timeout {ping:g} + hook_timeout {hook:g} + {max(hook, GUARD_DELAY):g}"
-        if "provider" in system:
+        if "fence" in system:
+            terms = f"with a fence, the larger of {SHORTEST_FENCED_LEASE} and"
+            terms += f" {FENCED_PARTS} x (ping_timeout {ping:g} + {WHOLE_SECOND})"
+        elif "provider" in system:
             terms = f"the larger of {SHORTEST_EXCLUSIVE_LEASE} and ping_timeout {ping:g}"
             margin = f"kernel delay {KERNEL_DELAY}"
             if has_service(system) and hook + GUARD_DELAY > KERNEL_DELAY:

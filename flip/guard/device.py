@@ -1,0 +1,184 @@
+"""The Linux watchdog device, and the file that records that this node has armed it."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import json
+import os
+import stat
+import struct
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+
+from flip.guard.fence import IN_USE, Arming, Inspection, UnusableDevice
+
+DEFAULT = "/dev/watchdog"
+VARIABLE = "FLIP_WATCHDOG_DEVICE"
+RECORD = "watchdog"  # the file in the state directory
+ALIAS = 10, 130  # the device number of /dev/watchdog, which stands for watchdog0
+BOOT_ID = "/proc/sys/kernel/random/boot_id"
+
+INFO, NUMBER = struct.Struct("II32s"), struct.Struct("i")
+MAGIC_CLOSE, DISABLE = 0x0100, 0x0001  # WDIOF_MAGICCLOSE and WDIOS_DISABLECARD
+
+
+def _request(number: int, size: int, *, writes: bool = False) -> int:
+    """Return the number of a watchdog ioctl that reads a structure, and may also write it."""
+    unusual = os.uname().machine.startswith(("ppc", "mips", "sparc", "alpha"))
+    read, write = (1 << 30, 1 << 31) if unusual else (1 << 31, 1 << 30)
+    return read | (write if writes else 0) | size << 16 | ord("W") << 8 | number
+
+
+GET_SUPPORT, SET_OPTIONS = _request(0, INFO.size), _request(4, NUMBER.size)
+SET_TIMEOUT, GET_TIMEOUT = _request(6, NUMBER.size, writes=True), _request(7, NUMBER.size)
+
+
+def device_path(configured: str | None, environ: Mapping[str, str]) -> str:
+    """Return the path of the watchdog device, given the setting `watchdog_device`."""
+    return configured or environ.get(VARIABLE) or DEFAULT
+
+
+def inspect(path: str) -> Inspection:
+    """Examine a device through sysfs, because opening it would arm or feed it.
+
+    :raises UnusableDevice: it is missing, or is not known to be one that can be disarmed.
+    """
+    with _explained(path):
+        found = os.stat(path)
+    if not stat.S_ISCHR(found.st_mode):
+        raise UnusableDevice(f"{path} is not a character device")
+    number = os.major(found.st_rdev), os.minor(found.st_rdev)
+    directory = "/sys/dev/char/{}:{}".format(*number)
+    if number == ALIAS:
+        directory = "/sys/class/watchdog/watchdog0"
+    try:
+        nowayout, state = _attribute(directory, "nowayout"), _attribute(directory, "state")
+        timeout = int(_attribute(directory, "timeout"))
+    except (OSError, ValueError):
+        raise UnusableDevice(
+            f"{path} is not a watchdog device that {directory} describes, so it may be nowayout"
+            " (the kernel needs CONFIG_WATCHDOG_SYSFS)"
+        ) from None
+    if nowayout != "0":
+        raise UnusableDevice(
+            f"{path} is nowayout, so it could never be disarmed; load its driver with nowayout=0"
+        )
+    shortest = 0
+    with suppress(OSError, ValueError):  # older kernels lack this attribute
+        shortest = int(_attribute(directory, "min_timeout"))
+    return Inspection(state != "inactive", timeout, shortest)
+
+
+class LinuxWatchdog:
+    """A `flip.guard.fence.WatchdogDevice`.
+
+    :param directory: the node's state directory.
+    """
+
+    def __init__(self, directory: str) -> None:
+        self._file = os.path.join(directory, RECORD)
+        self._path = ""
+        self._fd = -1
+
+    def inspect(self, path: str) -> Inspection:
+        """Examine a device, and this process's permission to open it."""
+        found = inspect(path)
+        if not os.access(path, os.W_OK):
+            raise UnusableDevice(_explanation(path, errno.EACCES))
+        return found
+
+    def open(self, path: str) -> None:
+        """Open a device that stays armed if this process dies. Hooks do not inherit it."""
+        with _explained(path):
+            self._path, self._fd = path, os.open(path, os.O_WRONLY | os.O_CLOEXEC)
+        options = 0
+        with suppress(OSError):
+            options, _, _ = INFO.unpack(fcntl.ioctl(self._fd, GET_SUPPORT, bytes(INFO.size)))
+        if not options & MAGIC_CLOSE:
+            self.close(disarm=True)
+            raise UnusableDevice(
+                f"{path} lacks the magic close feature, so it would stop when flip is killed"
+            )
+
+    def set_timeout(self, seconds: int) -> int:
+        """Set the shortest timeout from `seconds` on that the driver accepts, and return it."""
+        with _explained(self._path):
+            present = self._ask(GET_TIMEOUT)
+            for request in range(seconds, max(present, seconds + 1)):
+                with suppress(OSError):  # out of range, or the timeout is fixed
+                    self._ask(SET_TIMEOUT, request)
+                    break
+            return self._ask(GET_TIMEOUT)
+
+    def feed(self) -> None:
+        """Send a keepalive."""
+        with _explained(self._path):
+            os.write(self._fd, b"\0")
+
+    def close(self, *, disarm: bool) -> None:
+        """Close the device."""
+        if disarm:
+            # The magic character takes effect late if a hook is between fork and exec.
+            with suppress(OSError):
+                self._ask(SET_OPTIONS, DISABLE)
+            with suppress(OSError):
+                os.write(self._fd, b"V")
+        fd, self._fd = self._fd, -1
+        with suppress(OSError):
+            os.close(fd)
+
+    def recorded(self) -> Arming | None:
+        """Return the record, unless it is from before the host started."""
+        with suppress(OSError, ValueError, TypeError), open(self._file, "rb") as file:
+            boot, path, points = json.load(file)
+            if boot == _boot():
+                return Arming(path, frozenset((system, datum) for system, datum in points))
+        return None
+
+    def record(self, arming: Arming | None) -> None:
+        """Replace the record atomically. It need not survive a power loss, so it is not synced."""
+        try:
+            if arming is None:
+                os.unlink(self._file)
+                return
+            with open(f"{self._file}.new", "w", encoding="ascii") as file:
+                json.dump([_boot(), arming.path, sorted(arming.points)], file)
+            os.replace(file.name, self._file)
+        except OSError as error:
+            raise UnusableDevice(f"{self._file} cannot be written: {error.strerror}") from None
+
+    def _ask(self, request: int, value: int = 0) -> int:
+        return int(NUMBER.unpack(fcntl.ioctl(self._fd, request, NUMBER.pack(value)))[0])
+
+
+def _boot() -> str:
+    return _attribute(*os.path.split(BOOT_ID))
+
+
+def _attribute(directory: str, name: str) -> str:
+    with open(os.path.join(directory, name), encoding="ascii") as file:
+        return file.read().strip()
+
+
+@contextmanager
+def _explained(path: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise UnusableDevice(_explanation(path, error.errno or errno.EIO)) from None
+
+
+def _explanation(path: str, number: int) -> str:
+    match number:
+        case errno.ENOENT:
+            return (
+                f"{path} does not exist, or the service's sandbox hides it; load a watchdog driver,"
+                " for example with 'modprobe softdog', or set watchdog_device"
+            )
+        case errno.EACCES | errno.EPERM:
+            return f"{path} cannot be opened by flip's user, or in the service's sandbox"
+        case errno.EBUSY:
+            return f"{path} {IN_USE}"
+        case _:
+            return f"{path}: {os.strerror(number)}"

@@ -1,0 +1,61 @@
+"""Keeps a node out of the fenced systems that its watchdog device cannot protect."""
+
+from __future__ import annotations
+
+from twisted.internet.interfaces import IReactorTime
+
+from flip.alarms import AlarmCode, ReportAlarm
+from flip.guard.interface import Guard, Point
+from flip.reconciler.reconciler import Reconciler
+from flip.timers import Timers
+from flip.wire.eligibility import ExclusionCause
+
+POLL = 0.1  # seconds between looks at the leftovers for which the device is armed
+
+
+class FenceSupervisor:
+    """Connects the guard's `flip.guard.fencing.Fencing` with the reconciler."""
+
+    def __init__(self, clock: IReactorTime, reconciler: Reconciler, alarm: ReportAlarm) -> None:
+        self._reconciler = reconciler
+        self._alarm = alarm
+        self._timers = Timers(clock)
+        self._guard: Guard | None = None
+        self._problems: dict[str, str] = {}
+
+    def follow(self, guard: Guard | None) -> None:
+        """Update the eligibility, after the reconciler has started or applied a configuration."""
+        if self._guard is None and guard is not None and guard.fencing is not None:
+            self._guard = guard
+            guard.fencing.on_change(self._update)
+            self._watch(guard, frozenset(filter(self._is_claimed, guard.fencing.leftovers)))
+        self._update()
+
+    def stop(self) -> None:
+        """Stop following the guard."""
+        self._timers.stop()
+
+    def _update(self) -> None:
+        if self._guard is None or self._guard.fencing is None or self._timers.stopped:
+            return
+        eligibility, cause = self._reconciler.eligibility, ExclusionCause.NO_WATCHDOG
+        before, self._problems = self._problems, self._guard.fencing.problems()
+        for system in sorted(before.keys() - self._problems.keys()):
+            eligibility.remove(cause, system)
+            self._alarm(AlarmCode.NO_WATCHDOG, None, system)
+        for system, problem in self._problems.items():
+            if problem != before.get(system) or not eligibility.has(cause, system):
+                eligibility.add(cause, (system,), message=f"{cause.message}: {problem}")
+                text = f"{system}: this node cannot own fenced data points, because {problem}"
+                self._alarm(AlarmCode.NO_WATCHDOG, text, system)
+
+    def _is_claimed(self, point: Point) -> bool:
+        return point[1] in self._reconciler.claims().get(point[0], ())
+
+    def _watch(self, guard: Guard, claimed: frozenset[Point]) -> None:
+        """Tell the guard of the leftovers that end without it, such as those of removed systems."""
+        left = claimed.intersection(guard.fencing.leftovers if guard.fencing else ())
+        if ended := [point for point in sorted(left) if not self._is_claimed(point)]:
+            guard.disarm(ended)
+        if left:
+            self._timers.start(POLL, self._watch, guard, left)
