@@ -2,20 +2,28 @@
 
 The state of a unit decides whether a job has worked. The exit status of `systemctl stop` does not:
 it is 0 if processes are left over, and not 0 for a unit that does not exist.
+
+The logic is free of I/O, so that the simulator shares it: see `Steps`.
 """
 
 from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Generator
+from typing import TypeVar
 
-from flip.hooks.failure import HookError
+from flip.hooks.failure import FAILED, HookError
 from flip.unit_names import RESTART, instance
 
 PROPERTIES = "LoadState,ActiveState,Result,Job,TasksCurrent,ControlGroup,Triggers"
 CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")
 BOOTED = "/run/systemd/system"  # exists if systemd manages this host
 UNKNOWN_COUNT = str(2**64 - 1)
+
+T = TypeVar("T")
+# Yields the arguments of each systemctl command, and receives its exit status and its output.
+Steps = Generator[tuple[str, ...], tuple[int, str], T]
 
 
 class Unit:
@@ -64,66 +72,87 @@ class Unit:
 
 def main(event: str, datum: str, arguments: list[str]) -> int:
     """Handle `alive`, `down` or `check`, and return the exit status."""
-    names = [instance(unit, datum) for unit in arguments if unit != RESTART]
     try:
-        if event == "down" or RESTART in arguments:
-            stop(names)
-        if event != "down":
-            (start if event == "alive" else check)(names)
+        run(handle(event, datum, arguments))
     except HookError as failure:
         print(failure, file=sys.stderr)
         return failure.status
     return 0
 
 
-def start(names: list[str]) -> None:
+def run(steps: Steps[T]) -> T:
+    """Run the commands of `steps` on this host, and return its result."""
+    try:
+        command = next(steps)
+        while True:
+            command = steps.send(systemctl(*command))
+    except StopIteration as end:
+        result: T = end.value
+        return result
+
+
+def handle(event: str, datum: str, arguments: list[str]) -> Steps[None]:
+    """Handle `alive`, `down` or `check`; raise `HookError` on failure."""
+    names = [instance(unit, datum) for unit in arguments if unit != RESTART]
+    if event == "down" or RESTART in arguments:
+        yield from stop(names)
+    if event != "down":
+        yield from (start if event == "alive" else check)(names)
+
+
+def start(names: list[str]) -> Steps[None]:
     """Start the units in order, from the first that is not active.
 
     Later units are stopped first, because they have been running without that one.
     """
-    units = show(names)
+    units = yield from states(names)
     first = next((at for at, unit in enumerate(units) if not unit.active), len(units))
-    stop([unit.name for unit in units[first + 1 :] if not unit.stopped])
+    yield from stop([unit.name for unit in units[first + 1 :] if not unit.stopped])
     for unit in units[first:]:
         if unit["ActiveState"] == "failed":
-            systemctl("reset-failed", "--", unit.name)  # or its start limit may refuse the job
-        status, output = systemctl("start", "--", unit.name)
+            yield "reset-failed", "--", unit.name  # or its start limit may refuse the job
+        status, output = yield "start", "--", unit.name
         if status:
             raise HookError(f"cannot start {unit.name}: {_first_line(output)}")
-    check(names)
+    yield from check(names)
 
 
-def stop(names: list[str]) -> None:
+def stop(names: list[str]) -> Steps[None]:
     """Stop the units in reverse order, up to the first that does not stop.
 
     A timer, socket or path unit is followed by the unit that it triggers, which may still run.
     """
     try:
-        units = show(names)
+        units = yield from states(names)
     except HookError:
         if os.path.isdir(BOOTED):
             raise
         return  # without systemd, no unit can be active
     for unit in reversed(units):
         for name in (unit.name, *unit["Triggers"].replace('"', "").replace("\\\\", "\\").split()):
-            status, output = systemctl("stop", "--", name)
-            (after,) = show([name])
+            status, output = yield "stop", "--", name
+            (after,) = yield from states([name])
             if not after.stopped:
                 raise HookError(f"cannot stop {name}: {_first_line(output) if status else after}")
 
 
-def check(names: list[str]) -> None:
+def check(names: list[str]) -> Steps[None]:
     """Raise `HookError` unless all units are active."""
-    inactive = [str(unit) for unit in show(names) if not unit.active]
+    inactive = [str(unit) for unit in (yield from states(names)) if not unit.active]
     if inactive:
         raise HookError("; ".join(inactive))
 
 
 def show(names: list[str]) -> list[Unit]:
+    """Return the state of each unit on this host."""
+    return run(states(names))
+
+
+def states(names: list[str]) -> Steps[list[Unit]]:
     """Return the state of each unit."""
     if not names:
         return []
-    status, output = systemctl("show", f"--property={PROPERTIES}", "--", *names)
+    status, output = yield ("show", f"--property={PROPERTIES}", "--", *names)
     sections = output.strip().split("\n\n")
     if status or len(sections) != len(names):
         raise HookError(f"cannot read the state of {', '.join(names)}: {_first_line(output)}")
@@ -139,7 +168,7 @@ def systemctl(*arguments: str) -> tuple[int, str]:
         try:
             pid = os.posix_spawnp(command[0], command, os.environ, file_actions=outputs)
         except OSError as error:
-            raise HookError(f"cannot run systemctl: {error.strerror}") from None
+            return FAILED, f"cannot run systemctl: {error.strerror}"
         finally:
             os.close(writer)
         output = pipe.read()
