@@ -4,7 +4,8 @@ The first result takes effect immediately; until then, a starting node acquires 
 `fall` consecutive failures make the node unhealthy and `rise` consecutive successes make it
 healthy. A failure during a stall of this node says nothing about the service and is ignored, but at
 most `fall` times in a row, so that constant stalls cannot hide a real failure. A link check has no
-schedule: kernel events are its results, and each takes effect immediately.
+schedule: kernel events are its results, and each takes effect immediately. A pause voids
+every result of a probe, except the first.
 """
 
 from __future__ import annotations
@@ -69,6 +70,7 @@ class HealthCheck:
     :param stalled: returns whether this node has stalled since the given time.
     :param note: records an event; see `Journal.note_event`.
     :param others_pass: returns whether the system's other checks leave this node healthy.
+    :param paused: returns whether the system has been paused at any time since the given one.
     """
 
     def __init__(
@@ -82,6 +84,7 @@ class HealthCheck:
         stalled: Callable[[float], bool],
         note: Callable[[str, str, EventDetails], None],
         others_pass: Callable[[HealthCheck], bool] = lambda check: True,
+        paused: Callable[[float], bool] = lambda since: False,
     ) -> None:
         self.condition = CheckResults(None, clock.seconds(), 0, 0, "")
         self.check = check
@@ -92,6 +95,7 @@ class HealthCheck:
         self._prober = prober
         self._eligibility = eligibility
         self._stalled = stalled
+        self._paused = paused
         self._note = note
         self._began = self._watched = 0.0
         self._excused = 0  # consecutive failures ignored because of stalls
@@ -178,7 +182,8 @@ class HealthCheck:
         # Schedule the next probe first, so that an exception below cannot stop the checks.
         elapsed = self._clock.seconds() - self._began
         self._wait(self.check.interval - elapsed, self._begin)
-        self._judge(reason)
+        if not self._is_paused(self._began):
+            self._judge(reason)
 
     def _overdue(self) -> None:
         """Count a stuck probe as a failure, without starting another that would also hang."""
@@ -187,7 +192,15 @@ class HealthCheck:
         if self._stalled(watched):
             return  # the probe may have finished; its result is read after the overdue timers
         elapsed = self._clock.seconds() - self._began
-        self._judge(f"still running after {elapsed:.0f} s and cannot be killed")
+        if not self._is_paused(watched):
+            self._judge(f"still running after {elapsed:.0f} s and cannot be killed")
+
+    def _is_paused(self, since: float) -> bool:
+        """Return whether a pause voids a result, which also ends the series before it."""
+        if self.condition.fit is None or not self._paused(since):
+            return False
+        self.condition = self.condition._replace(successes=0, failures=0)
+        return True
 
     def _wait(self, seconds: float, call: Callable[[], None]) -> None:
         """Schedule the only pending call: the next probe, or the deadline of the running one."""

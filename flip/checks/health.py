@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
+from functools import partial
 from itertools import chain
 from types import MappingProxyType
 
@@ -32,6 +33,7 @@ class HealthChecks:
 
     :param prober: runs the probes.
     :param note: records an event; see `Journal.note_event`.
+    :param paused: see `Pauses.overlaps`.
     """
 
     def __init__(
@@ -41,12 +43,14 @@ class HealthChecks:
         prober: Prober,
         eligibility: Eligibility,
         note: Callable[[str, str, EventDetails], None],
+        paused: Callable[[str, float], bool] = lambda system, since: False,
     ) -> None:
         self._config = config
         self._clock = clock
         self._prober = prober
         self._eligibility = eligibility
         self._note = note
+        self._paused = paused
         self._last_stall = float("-inf")
         self._resumed: dict[tuple[str, str], CheckMemory] = {}
         self._lag_monitor = LagMonitor(clock, PERIOD, self._late)
@@ -70,6 +74,7 @@ class HealthChecks:
             stalled=self._stalled,
             note=self._note,
             others_pass=others_pass,
+            paused=partial(self._paused, system),
         )
 
     def switch(self, config: Config, prober: Prober, before: Collection[str]) -> None:

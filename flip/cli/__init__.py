@@ -28,6 +28,8 @@ GROUPS = {
         "drain": "maintenance.node_commands",
         "undrain": "maintenance.node_commands",
         "move": "changes.move",
+        "pause": "maintenance.node_commands",
+        "resume": "maintenance.node_commands",
         "restart": "maintenance.restart",
         "retry": "maintenance.node_commands",
         "release": "maintenance.node_commands",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import sys
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 
 
 T = TypeVar("T")
+UNITS = {"": 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 604800}
 
 
 def add_config(parser: argparse.ArgumentParser, required: bool = True) -> None:
@@ -151,3 +153,11 @@ def invalid(command: str, problem: object) -> int:
     """Print what is wrong with the input of a command, and return the exit status."""
     print(f"flip {command}: {problem}", file=sys.stderr)
     return BAD_CONFIGURATION
+
+
+def duration(text: str) -> float:
+    """Parse a duration such as 90s, 30m, 1h or 2d into seconds."""
+    match = re.fullmatch(r"(\d{1,9}(?:\.\d+)?) ?([a-z]*)", text)
+    if match is None or match[2] not in UNITS:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 90s, 30m, 1h or 2d")
+    return float(match[1]) * UNITS[match[2]]

@@ -15,6 +15,7 @@ from flip.monitoring.ownership import where
 from flip.monitoring.parts import RunningNode
 from flip.monitoring.status import status
 from flip.programs.queue import ProgramControl
+from flip.reconciler import pauses
 
 
 def commands(
@@ -43,6 +44,15 @@ def commands(
 
     def undrain(request: Mapping[str, Any]) -> Deferred[bool]:
         return running.parts.reconciler.failback.undrain(systems(request))
+
+    def pause(request: Mapping[str, Any]) -> dict[str, Any]:
+        seconds = request.get("seconds", pauses.DEFAULT)
+        if type(seconds) not in (int, float) or not 1 <= seconds <= pauses.LONGEST:
+            raise BadRequest(f"A pause lasts between 1 s and 7 days, not {seconds!r} s.")
+        if not running.parts.reconciler.systems:
+            raise BadRequest("This node is an arbiter: it has no systems.")
+        paused = running.parts.reconciler.pauses.begin(systems(request), seconds)
+        return {"systems": paused, "seconds": seconds}
 
     def systems(request: Mapping[str, Any]) -> list[str] | None:
         """Return the system named in the request, or None for the whole node."""
@@ -91,6 +101,8 @@ def commands(
         "retry": retry,
         "drain": drain,
         "undrain": undrain,
+        "pause": pause,
+        "resume": lambda request: running.parts.reconciler.pauses.end(systems(request)),
         "release": release,
         "confirm-down": confirm_down,
         "reload": lambda request: reload(),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import shlex
 from collections.abc import Iterator
 
@@ -48,6 +49,14 @@ def _eligibility(node: NodeParts) -> Iterator[Alarm]:
     for name, message in node.reconciler.no_healthy_node.alarms.items():
         yield Alarm(AlarmCode.NO_HEALTHY_NODE, message, name, name)
     for name, system in node.reconciler.systems.items():
+        if (left := node.reconciler.pauses.left(name)) is not None:
+            message = (
+                f"{name}: paused for another {math.ceil(left / 60)} min, so this node does not"
+                " react to a failure of the service"
+            )
+            yield Alarm(
+                AlarmCode.PAUSED, message, name, name, "Run 'flip resume' when you are done"
+            )
         if system.quarantine.alarm:
             action = f"Fix the cause, then run 'flip retry {name}'"
             yield Alarm(AlarmCode.QUARANTINED, system.quarantine.alarm, name, name, action)

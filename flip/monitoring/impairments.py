@@ -29,6 +29,7 @@ def impairments(node: NodeParts) -> Impairments:
         no_grants=bool(voter.systems) and (withholding or voter.barred()),
         failed_program=failed or node.alarms.has(*PROGRAM_ALARMS),
         defects=defects,
+        paused=bool(node.reconciler.pauses),
         indirect=frozenset(
             id
             for id, heard in tracker.last_any_ack.items()
@@ -69,6 +70,7 @@ class ImpairmentReporter:
     def start(self) -> None:
         """Publish the impairments, and keep them up to date."""
         self._node.membership.roster.subscribe(self._changed)
+        self._node.reconciler.pauses.on_change(self._soon)
         self.run()
 
     def run(self) -> None:
@@ -88,5 +90,9 @@ class ImpairmentReporter:
     def _changed(self, change: Change) -> None:
         node = self._node
         own = change.member == node.config.id and change.claims is not change.claims_before
-        if own and self._timers.pending(self.run):
-            self._timers.by(node.clock.seconds() + RECHECK, self.run)
+        if own:
+            self._soon()
+
+    def _soon(self) -> None:
+        if self._timers.pending(self.run):
+            self._timers.by(self._node.clock.seconds() + RECHECK, self.run)

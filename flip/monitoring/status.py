@@ -206,6 +206,7 @@ def _member(node: NodeParts, member: Member, now: float) -> MemberStatus:
         },
         "config": _compare(record, node.config.digest),
         "revision": max(record.revision - 1, 0) if record else None,
+        "paused": bool(node.reconciler.pauses) if own else reported(record).paused,
         # The local record lags until the reconciliation pass ends, so use the live claims.
         "systems": _claims(
             node.reconciler.claims() if own else member.claims, server.systems, record
@@ -275,6 +276,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
         "ineligible": node.reconciler.eligibility.reasons(name),
         "standing": node.reconciler.eligibility.state_name(name),
         "penalty": node.reconciler.eligibility.penalty(name),
+        "paused": node.reconciler.pauses.left(name),
         "check": None if worst is None else _check(node, worst),
         "checks": [
             {**_check(node, results), "name": one.name, "kind": one.kind, "penalty": one.penalty}

@@ -60,6 +60,7 @@ class MemberStatus(TypedDict):
     config: str  # compared with this node's: same, differs or unknown
     revision: NotRequired[int | None]  # the member's active revision
     systems: dict[str, Claimed]
+    paused: NotRequired[bool]  # an operator has paused one of its systems
 
 
 Check = TypedDict(
@@ -124,6 +125,7 @@ class SystemStatus(TypedDict):
     ineligible: str | None  # why this node is not eligible; None if it is
     standing: str  # as in `Claimed`
     penalty: NotRequired[int]  # as in `Claimed`
+    paused: NotRequired[float | None]  # time until the operator's pause ends; None without one
     check: Check | None  # the health check in the worst state; None without any
     checks: NotRequired[list[NamedCheck]]  # all of them, in configuration order
     grants: GrantsStatus | None  # None unless the system is exclusive

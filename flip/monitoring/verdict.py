@@ -143,6 +143,9 @@ def _peer_failures(
             more = " and perhaps more" if len(dead) >= impairments.NAMED else ""
             text = f"{id} holds {few(dead, NAMED)}{more}, but peers get no ARP or neighbour reply"
             yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, id, action=action)
+        if host.impairments.paused:
+            text = f"{id} is paused, and does not react to a failure of its service"
+            yield Alarm(AlarmCode.PAUSED, text, id)
         if host.impairments.failed_program:
             text = f"a hook or notify script has failed on {id}"
             yield Alarm(AlarmCode.HOOK_FAILED, text, id, action=action)

@@ -285,7 +285,11 @@ class Attempts:
         """Run `alive`."""
         untouched = holding.started, holding.begun
         call = self._begin(datum, holding)
-        return self._after_alive(call, holding, await self._run(call, holding), untouched)
+        paused = self._resource_table.paused
+        error = await self._run(call, holding)
+        # The operator may have interrupted a repair that was running when the pause began.
+        excused = self._resource_table.paused > paused and holding.phase is Phase.HELD
+        return self._after_alive(call, holding, error, untouched, excused)
 
     def _begin(self, datum: str, holding: Holding) -> HookCall:
         """Prepare an `alive` call, and register the matching `down` call with the permit."""
@@ -308,6 +312,7 @@ class Attempts:
         holding: Holding,
         error: HookFailed | None,
         untouched: tuple[bool, bool],
+        excused: bool = False,
     ) -> AttemptResult:
         if error is None:
             return AttemptResult.HELD
@@ -321,7 +326,7 @@ class Attempts:
         if self._is_obsolete(call):
             holding.reset_backoff()
             return AttemptResult.UNDECIDED
-        tried_enough = holding.failures >= self._quarantine.attempts
+        tried_enough = holding.failures >= self._quarantine.attempts and not excused
         # A hook that was withheld, or killed because its lease expired, is not at fault.
         if tried_enough and not (error.refused or self._permit.lapsed(call.datum)):
             self._quarantine.gave_up(call.datum, f"alive: {error.details}")

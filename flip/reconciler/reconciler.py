@@ -45,6 +45,7 @@ from flip.reconciler.local_ownership import LocalOwnership
 from flip.reconciler.membership import ClusterMembership
 from flip.reconciler.orphaned import OrphanedResources
 from flip.reconciler.overlap import Overlap
+from flip.reconciler.pauses import Pauses
 from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine, QuarantineHistory, inheritances
 from flip.reconciler.readiness import Readiness
@@ -121,6 +122,8 @@ class Reconciler:
         self.systems = {
             system.name: self._create_system(system, hooks[system.name]) for system in listed
         }
+        self.pauses = Pauses(config.id, {one.name: one for one in listed}, clock, journal)
+        self.pauses.on_change(self._pauses_changed)
         self.orphaned = OrphanedResources(
             config.id, clock, self._scheduler, journal, runner, replacements
         )
@@ -208,6 +211,7 @@ class Reconciler:
         for name in sorted(self.systems):
             self.systems[name] = self.systems.pop(name)
         self.failback.switch(config, hooks)
+        self.pauses.switch({one.name: one for one in listed})
         self._overlap.switch(hooks)
         self._succession.switch(config)
         self._reannouncer.switch(config)
@@ -247,6 +251,7 @@ class Reconciler:
             "eligibility": self.eligibility,
             "readiness": self.readiness,
             "failback": self.failback,
+            "pauses": self.pauses,
             "former holders": self.former_holders,
             **{f"quarantine {name}": one.quarantine for name, one in self.systems.items()},
         }
@@ -269,6 +274,7 @@ class Reconciler:
         self._claim_batcher.stop()
         self.readiness.stop()
         self.eligibility.stop()
+        self.pauses.stop()
         self.orphaned.stop()
         self.config_mismatch.stop()
         for system in self.systems.values():
@@ -419,6 +425,10 @@ class Reconciler:
         ):
             self.failback.voted_down()
         self._reannouncer.repeat()
+
+    def _pauses_changed(self) -> None:
+        for name, system in self.systems.items():
+            system.pause(name in self.pauses)
 
     def _mark_all(self) -> None:
         # Deferred to the next pass, because a hundred peers may change at once.

@@ -35,6 +35,7 @@ class ResourceTable:
 
     :param me: this node's ID.
     :param hooks: the system's hooks, by event: "alive", "down" and optionally "verify".
+    :ivar paused: whether the operator has paused the system, so that only VIPs are verified.
     """
 
     def __init__(
@@ -51,6 +52,7 @@ class ResourceTable:
         self.system = system
         self.hooks = hooks
         self.holdings: dict[str, Holding] = {}
+        self.paused = False
         self._me = me
         self._config = as_json(system.config)  # the default for data points without their own
         self._journal = journal
@@ -334,10 +336,15 @@ class ResourceTable:
         """Return the hook call that verifies that a data point is live."""
         return self._call("check", datum, self.hooks["verify"], *self.present(datum))
 
-    def verifications(self, datum: str) -> Iterator[tuple[HookCall, ServiceRepair]]:
+    def verifications(
+        self, datum: str, *, despite_pause: bool = False
+    ) -> Iterator[tuple[HookCall, ServiceRepair]]:
         """Yield the calls that verify a data point, each with the remedy for its failure."""
-        if "verify" in self.hooks:
+        paused = self.paused and not despite_pause
+        if "verify" in self.hooks and (self.hooks["verify"].provided or not paused):
             yield self.verify(datum), ServiceRepair.NONE
+        if paused:
+            return
         config = self.present(datum)[1]
         if self.system.units:
             call = self._call("check", datum, self.hooks["alive"].program, (datum,), config)

@@ -301,6 +301,7 @@ class GracefulRestart:
         )
         self._vacated: frozenset[str] = frozenset()
         self._edited: Callable[[], bool] | None = None  # whether the last check is outdated
+        self._halted: list[str] = []  # the paused systems whose service is down
         self._why: str | None = None  # no resource can stay
         self._began = self._limit = self._announced = self._idle_since = 0.0
         self._away = QUICKEST  # the expected seconds between the two runs
@@ -419,6 +420,13 @@ class GracefulRestart:
         """Raise `CannotRestart` if the step that follows `input` would end a service."""
         stage, conditions = advance(self.stage, input), self._conditions
         loss = None
+        if stage in (Stage.RELEASING, Stage.HANDING_OVER):
+            released = conditions.to_hand_over() if stage is Stage.RELEASING else self._halted
+            if halted := [name for name in self._halted if name in released]:
+                raise CannotRestart(
+                    f"It has to hand over {few(halted)}, which would start a service that is paused"
+                    " and stopped. Start the service, or run 'flip resume', first."
+                )
         if stage is Stage.RELEASING:
             loss = conditions.lost_by_releasing(conditions.to_hand_over())
         elif stage is Stage.HANDING_OVER:
@@ -438,6 +446,8 @@ class GracefulRestart:
         self._began = self._clock.seconds()
         self._limit = self._began + PREPARE_LIMIT
         self._away = max(QUICKEST, self._began - began)  # the check loads what a start loads
+        systems = dict(self._reconciler.systems)
+        self._halted = [name for name, system in systems.items() if await system.halted()]
         return Input.PROCEED
 
     async def _wait(self) -> Input | None:

@@ -15,14 +15,15 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
+from flip.errors import HookFailed
 from flip.exclusive.permit import Permit
 from flip.journal.journal import EventDetails, Held, Journal
 from flip.log import Logger
 from flip.programs.call import Hook, pause
 from flip.programs.runner import Runner
-from flip.reconciler.attempts import AttemptResult, Attempts, Job, RunTimes
+from flip.reconciler.attempts import AttemptResult, Attempts, Job, RunTimes, attempt
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
-from flip.reconciler.cluster_view import ClusterView
+from flip.reconciler.cluster_view import ADDRESS_HOOK, ClusterView
 from flip.reconciler.decision import Step
 from flip.reconciler.hook_queue import (
     Handover,
@@ -36,7 +37,7 @@ from flip.reconciler.hook_queue import (
 from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.readiness import Readiness
-from flip.reconciler.resource_table import Holding, ResourceTable
+from flip.reconciler.resource_table import Holding, ResourceTable, ServiceRepair
 from flip.reconciler.situations import Situations, checks_conflicts
 from flip.reconciler.verification import CHECK, Verification
 from flip.wire.claims import Phase
@@ -85,6 +86,7 @@ class SystemReconciler:
         self._journal = journal
         self._conflict_check = conflict_check
         self._permit = permit
+        self._verify_runner = verify_runner
         self._due = UniqueQueue(scheduler)
         self._configure(resource_table.system)
         self._handover = Handover(clock, scheduler, self._is_served)
@@ -238,6 +240,34 @@ class SystemReconciler:
                 holding.again = True
                 self.mark((datum,))
 
+    def pause(self, paused: bool) -> None:
+        """Stop or continue verifying and repairing the services of the held data points."""
+        if paused == self._resource_table.paused:
+            return
+        self._resource_table.paused = paused
+        for datum, holding in self.holdings.items():
+            if paused and holding.phase is Phase.HELD:
+                self._verifier.end(datum)
+                holding.misses = 0
+                if holding.missing:  # a later verification decides whether that is still needed
+                    holding.repair = ServiceRepair.NONE
+        self.mark_all()
+
+    async def halted(self) -> bool:
+        """Return whether this system is paused, and the service of a held data point is down."""
+        table = self._resource_table
+        held = [datum for datum, phase in self.claims().items() if phase is Phase.HELD]
+        calls = [
+            call
+            for datum in (held if table.paused else ())
+            for call, _ in table.verifications(datum, despite_pause=True)
+            if not call.hook.provided
+        ]
+        for call in calls:
+            if isinstance(await attempt(self._verify_runner, call), HookFailed):
+                return True
+        return False
+
     def reclaim(self, datum: str, phase: Phase) -> None:
         """Give an unsure claim the phase that it had before a graceful restart."""
         self._resource_table.claim(datum, self.holdings[datum], phase)
@@ -372,6 +402,8 @@ class SystemReconciler:
     def _announcing(self, datum: str, holding: Holding) -> bool:
         if not holding.again or holding.phase is not Phase.HELD:
             return False
+        if self._resource_table.paused and starts_service(self.system):
+            return False
         # Retries and re-announcements do not change ownership, so R1 allows them. Waiting until
         # this node is ready would leave the resource unreachable.
         keeps = holding.adopted or (self.has_quorum and datum in self.wanted)
@@ -481,3 +513,8 @@ class SystemReconciler:
     def _resume(self, datum: str, holding: Holding) -> None:
         holding.retry = None
         self.mark((datum,))
+
+
+def starts_service(system: System) -> bool:
+    """Return whether announcing a held data point again may start a service that was stopped."""
+    return not (system.provider or system.units or system.down == ADDRESS_HOOK)

@@ -14,8 +14,8 @@ from twisted.python.failure import Failure
 from flip.alarms import AlarmCode
 from flip.config.values import ERA
 from flip.consensus.proposer import Outcome
-from flip.consensus.revision import fingerprint, shared
-from flip.errors import EditConflict, FlipError
+from flip.consensus.revision import fingerprint, local, shared
+from flip.errors import CannotMove, EditConflict, FlipError
 from flip.reconfiguration.config_commands import IN_FORCE
 from flip.reconfiguration.file_watch import summary
 from flip.simulation.daemon import SimulatedNode
@@ -60,7 +60,14 @@ class Administrator:
 
     def change(self, method: Method, file: File | None = None) -> None:
         """Queue a change behind all earlier ones; without `file`, drop the previous key."""
-        self._tasks.append(self._drop_key() if file is None else self._change(method, file))
+        self._queue(self._drop_key() if file is None else self._change(method, file))
+
+    def move(self, name: str, target: str) -> None:
+        """Queue a `flip move` behind all earlier changes."""
+        self._queue(self._move({"name": name, "target": target}))
+
+    def _queue(self, task: Task) -> None:
+        self._tasks.append(task)
         if not self._ticking:
             self._ticking = True
             self._tick()
@@ -85,6 +92,20 @@ class Administrator:
         elif method is Method.RESTART:
             yield from self._restart_all()
         self._deploy()
+
+    def _move(self, request: File) -> Task:
+        """Try a move once, and adopt the file that the cluster then has, whatever the outcome."""
+        self._refusals.clear()
+        while not (running := [one for one in self._members() if one.running and not one.leaving]):
+            yield
+        machine = self._rng.choice(running)
+        result = yield from self._command(machine, lambda one: one.move_command.commit(request))
+        if isinstance(result, CannotMove):
+            return
+        while (file := (yield from self._ask(_confirmed_file))) is None:
+            pass
+        if isinstance(file, dict):
+            self._file, self._fingerprint = {**file, **local(self._file)}, fingerprint(file)
 
     def _recover(self) -> Task:
         if any(node.committed for node in self._nodes()):
@@ -259,6 +280,17 @@ def _lost_vote(node: SimulatedNode) -> bool:
     """Return whether a node has lost its disk, and awaits the revision that readmits it."""
     consensus = node.parts.consensus
     return consensus is not None and consensus.acceptor_set.has_lost_vote()
+
+
+def _confirmed_file(node: SimulatedNode) -> Deferred[File | None]:
+    """Return the cluster's latest file, or None if too few nodes respond."""
+
+    async def confirmed() -> File | None:
+        decision = await node.config_commands.consensus.confirm()
+        file: File = node.config_commands.config({})["file"]
+        return file if decision.outcome is Outcome.DECIDED else None
+
+    return Deferred.fromCoroutine(confirmed())
 
 
 def _is_committed(result: object) -> bool:

@@ -34,6 +34,7 @@ class Observers(Generic[M]):
         self.link_changed: list[Callable[[M, str, bool], None]] = []
         self.process_changed: list[Callable[[M], None]] = []
         self.reset: list[Callable[[M], None]] = []
+        self.pause_changed: list[Callable[[M], None]] = []
         self.reconfigured: list[Callable[[M], None]] = []
         self.refused: list[Callable[[M, str], None]] = []
         self.fault: list[Callable[[str, bool], None]] = []

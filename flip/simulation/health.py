@@ -38,11 +38,14 @@ def affects(faulty: Collection[str], system: str, check: Check) -> bool:
 def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
     """Return the best and the worst health that the current faults justify.
 
-    The two differ only while a check flaps.
+    The two differ only while a check flaps, or a pause has frozen its last result.
     """
     checks = machine.config.systems[system].checks
     failing = [check for check in checks if _fails(machine, system, check)]
     flapping = [check for check in checks if affects(machine.check_faults.flaps, system, check)]
+    if system in machine.check_faults.paused:
+        frozen = [check for check in checks if is_pausable(check)]
+        failing, flapping = [one for one in failing if one not in frozen], flapping + frozen
     connected = machine.placement.connected(system)
 
     def health(failed: set[Check]) -> TrueHealth:
@@ -50,6 +53,11 @@ def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
         return TrueHealth(unhealthy, sum(check.penalty for check in failed))
 
     return health({*failing}), health({*failing, *flapping})
+
+
+def is_pausable(check: Check) -> bool:
+    """Return whether a pause freezes a check's result."""
+    return check.kind != "link"
 
 
 def _fails(machine: Machine, system: str, check: Check) -> bool:

@@ -12,6 +12,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from flip.config import Config
+from flip.config.resources import system_origins
 from flip.guard.takeover import OrphanedHook
 from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress, is_macvlan
 from flip.membership.roster import Change, State
@@ -37,11 +38,15 @@ HOOK_TIME = Uniform(0.005, 0.04)  # duration of a hook that adds an address
 
 @dataclass
 class FailingSystems:
-    """The systems whose health checks fail, hang or flap on a machine."""
+    """The systems whose health checks fail, hang or flap on a machine.
+
+    :ivar paused: the systems that its node has accepted a pause for, each with its name then.
+    """
 
     fails: set[str] = field(default_factory=set)
     hangs: set[str] = field(default_factory=set)
     flaps: set[str] = field(default_factory=set)
+    paused: dict[str, str] = field(default_factory=dict)
 
 
 class Machine:
@@ -51,6 +56,7 @@ class Machine:
         the end of `down`, or while an address is in `stack`. Use `serve` and `cease` to change.
     :ivar check_faults: the systems with faulty health checks.
     :ivar drained: per system, the drain that the operator wants; `drained_node` for the node.
+    :ivar pausing: the systems that the operator wants to be paused.
     :ivar drain_commanded_at: per system, when a process last received a drain or undrain command.
     :ivar drain_acknowledged: per system, the drain state that is durable, until the disk is lost.
     :ivar overruns: the probability that a kernel notification overruns the process's socket.
@@ -86,6 +92,7 @@ class Machine:
         self.check_faults = FailingSystems()
         self.drained: dict[str, bool] = {}
         self.drained_node = False
+        self.pausing: set[str] = set()
         self.drain_commanded_at: dict[str, float] = {}
         self.drain_acknowledged: dict[str, bool] = {}
         self.overruns = 0.0
@@ -229,6 +236,8 @@ class Machine:
         self.leaving = self.stopped = self.blind = False
         self.current_hooks.clear()
         self._eligibility.clear()
+        if self.ticket is None:
+            self.check_faults.paused.clear()
         self._starts += 1
         self.reactor = self.spawn(DAEMON)
         self.node = self.world.daemon(self, self.reactor, self._starts)
@@ -241,6 +250,14 @@ class Machine:
     def adopt(self, config: Config) -> None:
         """Set the configuration for the running node or for the next start."""
         if config != self.config:
+            if paused := self.check_faults.paused:
+                origins = system_origins(self.config.systems, config.systems)
+                self.check_faults.paused = {
+                    name: paused[one]
+                    for name in config.me.systems
+                    for one in origins[name]
+                    if one in paused
+                }
             self.config = config
             self._create_interfaces(config)
             self.placement.adopt(config)

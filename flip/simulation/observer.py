@@ -36,6 +36,9 @@ class WorldObserver:
     def link_changed(self, machine: Machine, interface: str, up: bool) -> None:
         """Handle an interface coming up, going down or being removed."""
 
+    def pause_changed(self, machine: Machine) -> None:
+        """A node has accepted `flip pause` or `flip resume`."""
+
     def process_changed(self, machine: Machine) -> None:
         """Handle a process starting, exiting, freezing, resuming or receiving SIGTERM."""
 

@@ -191,9 +191,16 @@ class World(Environment[Machine]):
 
     def change(self, method: Method, file: str | None = None) -> None:
         """Have the administrator make a change, with one of `files` if the method takes one."""
+        self._administrate().change(method, None if file is None else self._files[file])
+
+    def move(self, name: str, target: str) -> None:
+        """Have the administrator move a data point or a failover system."""
+        self._administrate().move(name, target)
+
+    def _administrate(self) -> Administrator:
         if self._administrator is None:
             self._administrator = Administrator(self, self._description, self._install_with)
-        self._administrator.change(method, None if file is None else self._files[file])
+        return self._administrator
 
     def _install_with(self, id: str, description: Mapping[str, Any]) -> None:
         self.install(id, self.configure(description))

@@ -221,6 +221,11 @@ def _data(status: NodeStatus) -> Iterator[Any]:
             {system: one["penalty"] for system, one in local},
         ),
         (
+            "flip_pause_remaining_seconds",
+            "Time until the operator's pause on this node ends; 0 without one.",
+            {system: one["paused"] or 0 for system, one in local},
+        ),
+        (
             "flip_unserved",
             "Data points without an owner.",
             {system: len(one["unserved"]) for system, one in cluster},

@@ -14,7 +14,7 @@ from flip.wire.messages import Record
 Point = tuple[str, str]  # system, datum
 
 NAMED = 4  # data points that a record names per kind of defect, so that it fits into a datagram
-_NO_WITNESS, _NO_GRANTS, _FAILED_PROGRAM = 1, 2, 4
+_NO_WITNESS, _NO_GRANTS, _FAILED_PROGRAM, _PAUSED = 1, 2, 4, 8
 _HEADER, _ENTRY = 2, 4  # bytes
 
 
@@ -44,6 +44,7 @@ class Impairments(NamedTuple):
     :ivar no_grants: it is a lease voter, but would not grant a lease now.
     :ivar indirect: the peers that it reaches only through other members.
     :ivar failed_program: a hook or notify script has failed, and has not succeeded since.
+    :ivar paused: an operator has paused one of its systems.
     """
 
     no_witness: bool = False
@@ -51,13 +52,14 @@ class Impairments(NamedTuple):
     indirect: frozenset[str] = frozenset()
     failed_program: bool = False
     defects: Defects = Defects()
+    paused: bool = False
 
     def encode(self, servers: Iterable[str]) -> bytes:
         """Return the field as docs/internals/protocol.md defines it; empty if nothing is wrong."""
         if self == Impairments():
             return b""
         flags = _NO_WITNESS * self.no_witness | _NO_GRANTS * self.no_grants
-        flags |= _FAILED_PROGRAM * self.failed_program
+        flags |= _FAILED_PROGRAM * self.failed_program | _PAUSED * self.paused
         entries = [
             bytes([kind]) + _tag(point)
             for kind, points in enumerate(self.defects)
@@ -93,6 +95,7 @@ def reported(
         indirect=frozenset(id for place, id in enumerate(sorted(servers)) if bits >> place & 1),
         failed_program=bool(flags & _FAILED_PROGRAM),
         defects=Defects(*defects),
+        paused=bool(flags & _PAUSED),
     )
 
 

@@ -35,7 +35,7 @@ HANDOVER = 0.5  # seconds for which a handover may interrupt a resource
 # Events that any restart or start emits. Eligibility states are compared directly.
 OWN_EVENTS = {"restarting", "restarted", "started", "seen", "in-touch", "settled", "standing"}
 # The facts of a system that do not depend on its owners.
-LASTING = "checks on", "exclusion CHECK", "exclusion DRAINED", "exclusion LINK"
+LASTING = "checks on", "paused", "exclusion CHECK", "exclusion DRAINED", "exclusion LINK"
 
 
 class Case(NamedTuple):
@@ -57,7 +57,11 @@ def generate(seed):
     state = state._replace(faults=(*state.faults, *lasting_fault(rng, state)))
     change = changes.generate(rng, state.file) if rng.random() < 0.2 else None
     ids = sorted(state.file["servers"])
-    return Case(state, change, rng.uniform(0, 2), rng.sample(ids, rng.choice([1, 1, 1, len(ids)])))
+    wait, restarting = rng.uniform(0, 2), rng.sample(ids, rng.choice([1, 1, 1, len(ids)]))
+    if rng.random() < 0.3 and state.file["servers"][restarting[0]]["systems"]:
+        pause = f"pause {restarting[0]}@{rng.choice([5, 11, 14])}"
+        state = state._replace(faults=(*state.faults, pause))
+    return Case(state, change, wait, restarting)
 
 
 def lasting_fault(rng, state):

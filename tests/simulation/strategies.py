@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import strategies as st
 
 from flip.simulation.faults import Fault, Span
-from flip.simulation.faults.changes import Apply
+from flip.simulation.faults.changes import Apply, MoveTo
 from flip.simulation.faults.clocks import ClockStep, Drift, Slow, SlowDisk
 from flip.simulation.faults.detector import BlindDetector
 from flip.simulation.faults.hooks import (
@@ -26,7 +26,7 @@ from flip.simulation.faults.network import (
     Loss,
     Reorder,
 )
-from flip.simulation.faults.operators import ConfirmDown, Drain, NoWitness
+from flip.simulation.faults.operators import ConfirmDown, Drain, NoWitness, Pause
 from flip.simulation.faults.processes import (
     Freeze,
     FreezeGuard,
@@ -90,7 +90,7 @@ def faults() -> st.SearchStrategy[Fault]:
     ]
     of_parts = [
         st.builds(cls, spans(), NODES, st.none() | DATA)
-        for cls in (FailCheck, HangCheck, FlapCheck, Drain, LinkDown, Unplug)
+        for cls in (FailCheck, HangCheck, FlapCheck, Drain, Pause, LinkDown, Unplug)
     ]
     return st.one_of(
         *of_nodes,
@@ -100,6 +100,7 @@ def faults() -> st.SearchStrategy[Fault]:
         st.builds(Vanish, TIMES.map(Span), NODES, st.none() | DATA),
         st.builds(Conflict, spans(), DATA),
         st.builds(Apply, TIMES.map(Span), DATA.filter(bool)),
+        st.builds(MoveTo, TIMES.map(Span), DATA.filter(bool), NODES.map(min)),
         st.builds(Cut, spans(), groups()),
         st.builds(CutOneWay, spans(), groups(2)),
         st.builds(Loss, spans(), PERCENTS),

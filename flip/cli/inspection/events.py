@@ -11,13 +11,12 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from flip.cli.arguments import add_node, control_socket
+from flip.cli.arguments import add_node, control_socket, duration
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, when
 from flip.control import client
 from flip.errors import ControlUnavailable
 
-UNITS = {"": 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 604800}
 SHOWN = 50  # events shown without --since
 WAIT = 30.0  # seconds after which a long poll returns empty
 TIMEOUT_MARGIN = 5.0  # additional seconds before the request times out
@@ -42,7 +41,7 @@ def add(subparsers: Any) -> None:
     )
     parser.add_argument(
         "--since",
-        type=_seconds,
+        type=duration,
         metavar="AGE",
         help=f"maximum age, such as 90s, 30m, 1h or 2d (default: the last {SHOWN} events)",
     )
@@ -111,11 +110,3 @@ def _concerning(what: str | None) -> Callable[[Event], bool]:
         return about or named.search(event["text"]) is not None
 
     return concerns
-
-
-def _seconds(text: str) -> float:
-    """Parse a duration such as 90s, 30m, 1h or 2d into seconds."""
-    match = re.fullmatch(r"(\d{1,9}(?:\.\d+)?) ?([a-z]*)", text)
-    if match is None or match[2] not in UNITS:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 90s, 30m, 1h or 2d")
-    return float(match[1]) * UNITS[match[2]]

@@ -239,6 +239,8 @@ def _member_problems(member: Mapping[str, Any]) -> list[str]:
     ]
     if out:
         problems.append(f"not eligible for {', '.join(out)}")
+    if member.get("paused"):
+        problems.append("paused")
     problems += [
         f"penalty {system['penalty']} for {name}"
         for name, system in member["systems"].items()
@@ -269,6 +271,9 @@ def _show_systems(status: Status, page: Page) -> None:
     if status.get("drained"):
         page.line("This node is drained until 'flip undrain', also for systems that are added.")
     for name, system in status["systems"].items():
+        if (left := system.get("paused")) is not None:
+            text = f"health results are frozen for another {lasted(left)}, or until 'flip resume'"
+            page.paragraph(Cell(f"{name}: PAUSED:", "yellow"), text)
         if system["ineligible"]:
             lead = f"{name}: {_label(system['standing']).upper()}, NOT ELIGIBLE:"
             page.paragraph(Cell(lead, "bold red"), system["ineligible"])

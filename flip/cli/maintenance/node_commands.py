@@ -1,4 +1,4 @@
-"""``flip reload``, ``retry``, ``drain``, ``undrain`` and ``release``: commands to one node."""
+"""``flip reload``, ``drain``, ``pause`` and the other commands that are one request to a node."""
 
 from __future__ import annotations
 
@@ -8,11 +8,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
-from flip.cli.arguments import add_node, control_socket
+from flip.cli.arguments import add_node, control_socket, duration
 from flip.cli.help_text import add_command
+from flip.cli.page import lasted
 from flip.control import client
 
-REQUEST = ("system", "datum", "force")  # the arguments that are sent to the node
+REQUEST = ("system", "datum", "force", "seconds")  # the arguments that are sent to the node
 FORGOTTEN = (
     "Warning: the node cannot write to its state directory, so a restart may undo this change."
     " See 'flip status' for the cause, fix it, and run this command again."
@@ -53,6 +54,26 @@ def _system(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "system", nargs="?", metavar="SYSTEM", help="only this system (default: all systems)"
     )
+
+
+def _pause(parser: argparse.ArgumentParser) -> None:
+    _system(parser)
+    parser.add_argument(
+        "--for",
+        dest="seconds",
+        type=duration,
+        metavar="TIME",
+        help="end the pause after this time, such as 90s, 30m or 2h (default: 1h)",
+    )
+
+
+def _paused(answer: dict[str, Any]) -> str:
+    names, time = ", ".join(answer["systems"]), lasted(answer["seconds"])
+    return f"Paused on this node for {time}, or until 'flip resume': {names}."
+
+
+def _resumed(names: list[str]) -> str:
+    return f"Resumed on this node: {', '.join(names)}." if names else "There was no such pause."
 
 
 def _claim(parser: argparse.ArgumentParser) -> None:
@@ -104,6 +125,25 @@ ORDERS = {
         _system,
         lasts=True,
         examples=("flip undrain", "flip undrain ip --id web1"),
+    ),
+    "pause": NodeCommand(
+        "stop reacting to the health of a node's services",
+        "Let you stop or restart a service by hand. The node keeps its last health results, and"
+        " neither restarts nor moves anything because of health checks, verify or failed units. It"
+        " still maintains VIPs. Node failures, link state, role checks and leases work as always."
+        " The pause is a WARNING, and survives 'flip restart'.",
+        "",
+        _pause,
+        formatter=_paused,
+        examples=("flip pause", "flip pause db --for 30m"),
+    ),
+    "resume": NodeCommand(
+        "end a pause",
+        "End 'flip pause' on a node. Only new health results count, so start the service first.",
+        "",
+        _system,
+        formatter=_resumed,
+        examples=("flip resume", "flip resume db"),
     ),
     "release": NodeCommand(
         "force-release a resource whose down hook keeps failing",

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Self
 
-from flip.errors import BadFault
+from flip.config import Config
+from flip.errors import BadFault, CannotMove
 from flip.simulation.faults import notation
 from flip.simulation.faults.fault import Fault, SingleEvent
 from flip.simulation.method import Method
@@ -89,6 +90,50 @@ class FileByFile(Apply):
     offered: ClassVar[bool] = False
 
 
+@dataclass(frozen=True)
+class MoveTo(SingleEvent):
+    """``flip move`` on one node; it is not repeated after a refusal."""
+
+    kind: ClassVar[str] = "move"
+    form: ClassVar[str] = "NAME/NODE@TIME"
+    example: ClassVar[str] = "192.168.0.1/flip1@20"
+    meaning: ClassVar[str] = "the operator runs flip move for a data point or a failover system."
+    word: ClassVar[str] = "CHANGE"
+
+    name: str
+    target: str
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        what, span = notation.timed(text)
+        name, _, target = what.rpartition("/")
+        if not (name and target):
+            raise BadFault("the name or the node is missing")
+        return cls(span, name, target)
+
+    @property
+    def rest(self) -> str:
+        return f"{self.name}/{self.target}@{self.span}"
+
+    @property
+    def named(self) -> Sequence[str]:
+        return (self.target,)
+
+    def problems(self, config: Config) -> Iterator[str]:
+        from flip.reconfiguration.move_edit import select  # late, like all of the node
+
+        try:
+            select(config.systems, self.name)
+        except CannotMove as error:
+            yield error.details
+
+    def impose(self, world: World) -> None:
+        world.move(self.name, self.target)
+
+
 def need_consensus(faults: Iterable[Fault]) -> bool:
     """Return whether any of these faults is a change through consensus."""
-    return any(isinstance(fault, Apply) and fault.method is not None for fault in faults)
+    return any(
+        isinstance(one, MoveTo) or (isinstance(one, Apply) and one.method is not None)
+        for one in faults
+    )

@@ -1,4 +1,4 @@
-"""Operator commands (drain and confirm-down), and the loss of the witness."""
+"""Operator commands (drain, pause and confirm-down), and the loss of the witness."""
 
 from __future__ import annotations
 
@@ -78,6 +78,55 @@ def _drain(machine: Machine, name: str, drained: bool) -> None:
 def _done(machine: Machine, name: str, drained: bool, durable: bool) -> None:
     if durable and machine.drained[name] is drained:
         machine.drain_acknowledged[name] = drained
+
+
+@dataclass(frozen=True)
+class Pause(Scoped):
+    """``flip pause``, followed by ``flip resume`` at the end time."""
+
+    kind: ClassVar[str] = "pause"
+    form: ClassVar[str] = "NODE[,NODE][/SYSTEM]@TIME[-TIME]"
+    example: ClassVar[str] = "flip1/ip@20-40"
+    meaning: ClassVar[str] = (
+        "the operator runs flip pause on the node, and flip resume at the end time; each command is"
+        " retried until the node accepts it."
+    )
+    part: ClassVar[str] = "system"
+    lacking: ClassVar[str] = "has no systems"
+
+    def parts(self, config: Config, node: str) -> Sequence[str]:
+        return config.servers[node].systems
+
+    def inject(self, machine: Machine, name: str) -> None:
+        machine.pausing.add(name)
+        machine.world.schedule(0.0, lambda: _pause(machine, name))
+
+    def clear(self, machine: Machine, name: str) -> None:
+        machine.pausing.discard(name)
+        # Later, so that a pause that overlaps this one is not interrupted.
+        machine.world.schedule(0.0, lambda: _pause(machine, name))
+
+
+def _pause(machine: Machine, name: str) -> None:
+    """Retry a pause or resume command until a running node has accepted the wanted one."""
+    from flip.reconciler.pauses import LONGEST  # late, because flip --help imports the faults
+
+    paused = machine.check_faults.paused
+    names = [one for one in paused if paused[one] == name]
+    if (name in machine.pausing) == bool(names) or not (names or name in machine.config.me.systems):
+        return
+    if not machine.running or machine.leaving:
+        machine.world.schedule(RETRY_INTERVAL, lambda: _pause(machine, name))
+        return
+    pauses = machine.running_node.parts.reconciler.pauses
+    if names:
+        machine.check_faults.paused = {one: old for one, old in paused.items() if old != name}
+        pauses.end(names)
+    else:
+        paused[name] = name
+        pauses.begin((name,), LONGEST)
+    for changed in machine.world.observers.pause_changed:
+        changed(machine)
 
 
 @dataclass(frozen=True)

@@ -23,6 +23,7 @@ from flip.simulation.invariants.eligibility import (
     FailureDetected,
     HealthyOwnerKept,
     NoNeedlessMove,
+    PauseHonoured,
 )
 from flip.simulation.invariants.failback import FailbackRespected
 from flip.simulation.invariants.isolation import Isolated, LiveNextOwner
@@ -63,6 +64,7 @@ class Invariants:
             RegainAfterStall(world, truth),
             FailureDetected(world, truth),
             DrainHonoured(world, truth),
+            PauseHonoured(world, truth),
             NoNeedlessMove(world, truth),
             FailbackRespected(world, truth),
             HealthyOwnerKept(world, truth),

@@ -9,7 +9,7 @@ from flip.config import Config
 from flip.config.resources import slots
 from flip.config.values import Check
 from flip.programs.runner import HookCall
-from flip.simulation.health import misjudged_penalty, true_health, unimpaired
+from flip.simulation.health import is_pausable, misjudged_penalty, true_health, unimpaired
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
@@ -64,6 +64,10 @@ class FailureDetected(Invariant):
         """Restart the machine's timers after a process change."""
         self._changed(machine)
 
+    def pause_changed(self, machine: Machine) -> None:
+        """Restart the machine's timers, because only results after a pause count."""
+        self._changed(machine)
+
     def link_changed(self, machine: Machine, interface: str, up: bool) -> None:
         """Restart the machine's timers; the kernel reports a link change immediately."""
         self._changed(machine)
@@ -100,6 +104,49 @@ class FailureDetected(Invariant):
             if (problem := misjudged_penalty(machine, name)) is not None:
                 raise self.violated(problem)
         return False
+
+
+class PauseHonoured(Invariant):
+    """`flip pause`: a paused node keeps the results of its checks, and reports the pause.
+
+    Link and role checks are not frozen. A check that has no result yet, as in a run that has
+    adopted nothing, takes its first one.
+    """
+
+    def __init__(self, world: World, truth: GroundTruth) -> None:
+        super().__init__(world, truth)
+        self._results: dict[str, dict[tuple[str, Check], bool]] = {}  # by machine
+        self._next = 0.0
+
+    def pause_changed(self, machine: Machine) -> None:
+        """Record the results that the node has to keep."""
+        self._compare(machine)
+
+    def process_changed(self, machine: Machine) -> None:
+        """Forget the results if the new run has not inherited them."""
+        if machine.node is not None and not machine.node.parts.adopted:
+            self._results.pop(machine.id, None)
+
+    def stepped(self, now: float) -> None:
+        """Periodically compare the results of the paused systems with the recorded ones."""
+        if now >= self._next:
+            self._next = now + DRAIN_INTERVAL
+            for machine in self.world.machines.values():
+                if machine.running and (machine.check_faults.paused or machine.id in self._results):
+                    self._compare(machine)
+
+    def _compare(self, machine: Machine) -> None:
+        parts, before = machine.running_node.parts, self._results.get(machine.id, {})
+        results = self._results[machine.id] = {}
+        for name in machine.config.me.systems:
+            paused = name in machine.check_faults.paused
+            if paused != (name in parts.reconciler.pauses):
+                raise self.violated(f"{machine.id} is wrong about the pause of {name}")
+            for check, found in parts.health.results(name) if paused else ():
+                if is_pausable(check) and found.fit is not None:
+                    results[name, check] = found.fit
+                    if before.get((name, check), found.fit) != found.fit:
+                        raise self.violated(f"{machine.id} is paused, but {name}'s health changed")
 
 
 class DrainHonoured(Invariant):

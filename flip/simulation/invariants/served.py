@@ -16,6 +16,7 @@ from flip.simulation.lifetimes import longest_delay
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
 from flip.simulation.world import World
+from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
 
@@ -35,6 +36,8 @@ class Served(Invariant):
     The time allowed is `GroundTruth.settling`, plus the hooks' queueing delay (`queueing`), plus
     one lease if the system is exclusive or uses `wait_for_lease`, plus one check interval if a
     `verify` hook has to detect the loss.
+
+    A paused owner is not expected to restore anything but an address.
 
     The timer restarts after conditions beyond flip's control:
 
@@ -117,6 +120,7 @@ class Served(Invariant):
         outdated = [one for one in side if not self._is_current(one)]
         for point in self._points[name].difference(*(machine.served for machine in side)):
             excused = self._answered(point, side) or self._awaits_absent_holder(point, side)
+            excused = excused or any(_is_left_alone(machine, point) for machine in side)
             if not excused and not self._has_former_name(point, outdated):
                 yield point, "unserved"
         if not self.truth.single((name, ""), *side):
@@ -240,6 +244,14 @@ class Served(Invariant):
         # A resource that disappears without notification is detected by the next `verify`.
         detection = system.check_interval if system.verify is not None else 0.0
         return self.truth.settling + lease + detection + queueing(system, side)
+
+
+def _is_left_alone(machine: Machine, point: Point) -> bool:
+    """Return whether a paused node holds a data point whose resource is a program's."""
+    name, datum = point
+    if name not in machine.check_faults.paused or machine.config.systems[name].provider:
+        return False
+    return machine.running_node.parts.reconciler.claims().get(name, {}).get(datum) is Phase.HELD
 
 
 def _points(config: Config) -> dict[str, frozenset[Point]]:

@@ -135,7 +135,7 @@ def _notice_delay(world: World, kinds: set[str]) -> float:
     A signal may still be queued for a slow process, and a health check that started during a fault,
     even at its last moment, fails only when it finishes. Until then the cluster appears healthy.
     """
-    signal = SIGNAL if kinds & {"leave", "upgrade"} else 0.0
+    signal = SIGNAL if kinds & {"leave", "upgrade", "pause"} else 0.0
     if kinds.isdisjoint(CHECK_FAULTS):
         return signal
     checks = (check for system in world.base.systems.values() for check in system.checks)

@@ -139,6 +139,7 @@ function showMember(where, id, member, find) {
   if (member.votes.length) parts.push(element("p", `unreachable from ${few(member.votes.map(voter))}`, "dim"));
   else if (!reached(member)) parts.push(element("p", "unreachable from this node; showing its last known state", "dim"));
   const systems = Object.entries(member.systems);
+  if (there && member.paused) parts.push(element("p", "paused by an operator", "dim"));
   if (there) parts.push(...systems.flatMap(([name, one]) => points(name, one, find)));
   if (!systems.length) parts.push(element("p", "arbiter", "dim"));
   where.replaceChildren(...parts);
