@@ -5,39 +5,63 @@ Such a member could never activate the configuration, so no option overrides the
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Mapping
+from types import MappingProxyType
 
-from flip.config.changes.additions import additions, introduced
+from flip.config.changes.additions import Generation, additions, introduced
 from flip.config.locations import ValidationIssue
 from flip.consensus.revision import Values
 from flip.log import few
 from flip.membership.roster import Roster
-from flip.wire.messages import RestartState
+from flip.wire.messages import SERVICES, ConsensusResponse, RestartState
+
+Answers = Mapping[str, ConsensusResponse]
+NO_ANSWERS: Answers = MappingProxyType({})
 
 
-def older_members(roster: Roster) -> list[str]:
-    """Return the peers whose last record came from a release without `additions`.
+def generations(roster: Roster, answers: Answers = NO_ANSWERS) -> dict[str, Generation]:
+    """Return the generation of each peer that has been heard of.
 
-    Those releases are the ones that do not announce graceful restarts.
+    :param answers: the peers' own responses, which an older node has not truncated as it does the
+        records that it relays.
     """
-    records = ((id, roster[id].record) for id in roster.others)
-    return [id for id, one in records if one and one.restart == RestartState.UNSUPPORTED]
+    found = {}
+    for id in roster.others:
+        member, answer = roster[id], answers.get(id)
+        if (member.features | (answer.features if answer else 0)) & SERVICES:
+            found[id] = Generation.SERVICES
+        elif answer and answer.running:
+            found[id] = Generation.RESTARTS
+        elif member.record is not None:
+            restarts = member.record.restart != RestartState.UNSUPPORTED
+            found[id] = Generation.RESTARTS if restarts else Generation.FIRST
+    return found
+
+
+def older_members(
+    roster: Roster, than: Generation = Generation.RESTARTS, answers: Answers = NO_ANSWERS
+) -> list[str]:
+    """Return the peers that last ran a release before a generation."""
+    return [id for id, one in generations(roster, answers).items() if one < than]
 
 
 def refusals(
-    roster: Roster, before: Values, after: Values, current: Container[str] = ()
+    roster: Roster,
+    before: Values,
+    after: Values,
+    current: Container[str] = (),
+    answers: Answers = NO_ANSWERS,
 ) -> Iterator[ValidationIssue]:
     """Yield an error for each setting that a change introduces and a member does not support.
 
     A member that is down counts, because it will return, unless the change removes it.
 
-    :param current: the peers that have just shown that they are not older. An older node truncates
-        the records that it relays.
+    :param current: the peers that are known to support every setting.
     """
-    older = [id for id in older_members(roster) if id not in current]
-    running = [id for id in older if roster.present(id)]
-    absent = [id for id in older if id not in running and id in after.get("servers", ())]
-    for one in introduced(before, after) if running or absent else ():
+    for one in introduced(before, after) if older_members(roster, max(Generation), answers) else ():
+        older = [id for id in older_members(roster, one.since, answers) if id not in current]
+        running = [id for id in older if roster.present(id)]
+        absent = [id for id in older if id not in running and id in after.get("servers", ())]
         if running:
             yield ValidationIssue(
                 one.path,
@@ -52,17 +76,20 @@ def refusals(
             )
 
 
-def unseen(roster: Roster, before: Values, after: Values) -> list[str]:
+def unseen(
+    roster: Roster, before: Values, after: Values, answers: Answers = NO_ANSWERS
+) -> list[str]:
     """Return the peers of unknown version, if a change has settings that they may not support."""
-    found = [
-        id for id in roster.others if roster[id].record is None and id in after.get("servers", ())
-    ]
+    known = generations(roster, answers)
+    found = [id for id in roster.others if id not in known and id in after.get("servers", ())]
     return found if found and introduced(before, after) else []
 
 
 def outdated(roster: Roster, settings: Values) -> Iterator[tuple[str, str]]:
     """Yield each running peer that does not support the active settings, with a message."""
-    running = [*filter(roster.present, older_members(roster))]
-    if used := running and additions(settings):
-        for id in running:
-            yield id, f"{id} runs an older flip version, which does not support {few(used, 3)}"
+    older = ((id, one) for id, one in generations(roster).items() if one < max(Generation))
+    running = {id: one for id, one in older if roster.present(id)}
+    used = additions(settings) if running else []
+    for id, generation in running.items():
+        if lacking := [one for one in used if one.since > generation]:
+            yield id, f"{id} runs an older flip version, which does not support {few(lacking, 3)}"

@@ -46,6 +46,7 @@ class Member:
     votes even before the matching record arrives. `claims` is None while the member must be assumed
     to hold anything: the record of its incarnation or that record's claims are unknown, or cannot
     be decoded yet. `missing` has the digests of the data lists needed to decode them.
+    `features` has the bits of all records of its present run, because older nodes relay none.
     """
 
     id: str
@@ -58,6 +59,7 @@ class Member:
     voters: frozenset[str] = frozenset()
     fingerprint: int = 0
     update: Update = field(default_factory=lambda: Update(""))
+    features: int = 0
 
     @property
     def reported_incarnation(self) -> int:

@@ -250,7 +250,9 @@ class Roster:
         voters, voted = member.voters, previous.voters
         record = update.record
         if record is not None and record.member == member.id and supersedes(record, member.record):
+            same_run = member.record is not None and member.record.boot == record.boot
             member.record = record
+            member.features = record.features | (member.features if same_run else 0)
         self._merge_claims(member, update.claims)
         self._merge_votes(member, update)
         if member.voters is not voters and member.voters != voters:

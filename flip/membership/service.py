@@ -36,7 +36,15 @@ from flip.membership.witness import Echo, Witnesses
 from flip.observers import call_each
 from flip.process.memories import Memory, Parts
 from flip.wire.claims import data_digest
-from flip.wire.messages import INCARNATIONS, PEER_PROBES, Record, RestartState, Status, Update
+from flip.wire.messages import (
+    INCARNATIONS,
+    PEER_PROBES,
+    SERVICES,
+    Record,
+    RestartState,
+    Status,
+    Update,
+)
 from flip.wire.seal import PROTOCOL_VERSION, Seal
 
 _log = Logger()
@@ -227,7 +235,7 @@ class Membership(Service):
             config.config_version,
             protocol=PROTOCOL_VERSION,
             restart=RestartState.SUPPORTED.value,
-            features=PEER_PROBES,
+            features=PEER_PROBES | SERVICES,
         )
         self.own = OwnRecord(
             self.roster,

@@ -205,8 +205,8 @@ class ConfigCommands:
         if problems := tuple(one.problem for one in find_obstacles(before, after)):
             raise ConfigError(NEW_FILE, problems)
         answers = await _survey(parts, consensus, wanted)
-        roster, current = parts.membership.roster, [id for id in answers if answers[id].running]
-        if unsupported := [*older_nodes.refusals(roster, now.file, file, current)]:
+        roster = parts.membership.roster
+        if unsupported := [*older_nodes.refusals(roster, now.file, file, answers=answers)]:
             raise ConfigError(NEW_FILE, tuple(one.problem for one in unsupported))
         present = [*filter(consensus.acceptor_set.present, wanted.members)]
         departed = None
@@ -231,7 +231,7 @@ class ConfigCommands:
         ]
         warnings = [str(one) for one in final.warnings if one not in before.warnings]
         warnings += effects.degradations(change) + prediction.warnings
-        if unseen := older_nodes.unseen(roster, now.file, file):
+        if unseen := older_nodes.unseen(roster, now.file, file, answers):
             warnings.append(
                 f"the flip version on {few(unseen)} is unknown; an older one cannot run this change"
             )

@@ -203,12 +203,8 @@ class FileWatch:
             return
         others = {id: one for id, one in answers.items() if one.pending != reloader.pending}
         waiting = [id for id, one in others.items() if one.running == reloader.fingerprint]
-        unseen = older_nodes.unseen(roster, reloader.shared, reloader.loaded.file)
-        unknown = [
-            id
-            for id in unseen
-            if roster.present(id) and not (id in answers and answers[id].running)
-        ]
+        unseen = older_nodes.unseen(roster, reloader.shared, reloader.loaded.file, answers)
+        unknown = [*filter(roster.present, unseen)]
         if unknown:
             self._alarm(f"has settings that {few(unknown)} may not support")
         elif waiting:

@@ -133,6 +133,7 @@ class Reload:
     def annotate(self, answer: ConsensusResponse) -> ConsensusResponse:
         """Add this node's file fingerprints and its progress on fences to a response."""
         released = self.loaded.config.revision if self._has_released() else 0
+        answer = replace(answer, features=self._node.parts.membership.own.record.features)
         return replace(answer, running=self.fingerprint, pending=self.pending, released=released)
 
     def _has_released(self) -> bool:

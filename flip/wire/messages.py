@@ -28,6 +28,7 @@ Standings = Annotated[bytes, msgspec.Meta(max_length=4096)]
 Datum = Annotated[str, msgspec.Meta(max_length=256)]  # a data point of an exclusive system
 LONGEST_LEASE = 24 * 3600 * 1000  # milliseconds; the maximum that a configuration allows
 PEER_PROBES = 1  # the bit of `Record.features` for `ProbeRequest`
+SERVICES = 2  # the bit for `units` and the other settings that came with it
 RESTART_GRACE = 10.0  # seconds for which peers wait for a member that announced a restart
 
 
@@ -83,7 +84,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     revision: Incarnation = 0
     restart: Incarnation = 0
     impairments: Standings = b""
-    features: Incarnation = 0  # a bit for each optional message that the member understands
+    features: Incarnation = 0  # a bit for each optional message or setting that it understands
 
     @property
     def stamp(self) -> tuple[int, int]:
@@ -385,7 +386,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     the node leaves the witness to the sender; see `flip.membership.refusals`. `forecast` is the
     detailed answer to `RequestType.EXAMINE`, of which older reviewers read only `unservable`.
     `founded` is true while a majority may commit the first revision; see
-    `flip.consensus.bootstrap`.
+    `flip.consensus.bootstrap`. `features` is that of its `Record`.
     """
 
     incarnation: Incarnation
@@ -403,6 +404,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     yields: bool = False
     forecast: Forecast | None = None
     founded: bool = False
+    features: Incarnation = 0
 
 
 class KeyRevoked(msgspec.Struct, array_like=True, tag=16, gc=False):

@@ -2,9 +2,9 @@
 
 import copy
 
-from hamcrest import assert_that, empty, equal_to
+from hamcrest import assert_that, empty, equal_to, has_item
 
-from flip.config.changes.additions import additions, introduced
+from flip.config.changes.additions import Generation, additions, introduced
 from tests.config.case import ConfigurationCase
 
 VIP = "192.168.0.1"
@@ -41,6 +41,18 @@ NEW = (  # the location within the system, and the system
     ("config.routes[0]", provider(routes=["10.0.0.0/8 src 192.168.0.7"])),
     ("config.rules[0]", provider(rules=["from 10.0.0.0/8 fwmark 1 table 7"])),
 )
+LATEST = (
+    ("units", PROVIDER | {"units": ["a.service"]}),
+    ("fence", HOOKS | {"exclusive": True, "fence": "watchdog"}),
+    ("verify", HOOKS | {"verify": {"tcp": "127.0.0.1:80"}}),
+    ("verify", PROVIDER | {"alive": "true", "down": "true", "verify": "true"}),
+    ("alive", PROVIDER | {"alive": "true", "down": "true"}),
+    ("down", PROVIDER | {"alive": "true", "down": "true"}),
+    ("check.role", HOOKS | {"check": URL | {"role": True}}),
+    ("check[0].role", HOOKS | {"check": [URL | {"name": "primary", "role": True}]}),
+    ("config.peer_probes", provider(peer_probes=False)),
+    ("config.label", provider(label=False)),
+)
 
 
 class AdditionTests(ConfigurationCase):
@@ -57,6 +69,17 @@ class AdditionTests(ConfigurationCase):
         for place, system in NEW:
             self.systems["ip"] = system
             assert_that(self.places(), equal_to([f"cluster.system.ip.{place}"]))
+
+    def test_each_setting_needs_the_generation_that_introduced_it(self):
+        def latest(system):
+            self.systems["ip"] = system
+            found = additions(self.description)
+            return [str(one) for one in found if one.since is Generation.SERVICES]
+
+        for place, system in LATEST:
+            assert_that(latest(system), has_item(f"cluster.system.ip.{place}"))
+        for place, system in NEW:
+            assert_that(bool(latest(system)), equal_to("label" in place), place)
 
     def test_additions_outside_a_system_are_reported(self):
         self.systems["ip"] = PROVIDER

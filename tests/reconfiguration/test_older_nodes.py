@@ -10,11 +10,13 @@ from hamcrest import (
     string_contains_in_order,
 )
 
+from flip.membership import service
 from flip.wire.messages import RestartState
 from tests import phrases
 from tests.reconfiguration.case import ReconfigurationCase, with_data, with_system
 from tests.reconfiguration.test_config_commands import with_servers
 
+VERIFY = {"run": "test"}
 REFUSED = string_contains_in_order("cluster.system.ip.order", "version on n2", phrases.UNSUPPORTED)
 
 
@@ -24,12 +26,48 @@ class OlderNodeTests(ReconfigurationCase):
         self.ordered = with_system(self.file, order=["n1"])
         self.downgrade("n2")
 
-    def downgrade(self, id):
+    def downgrade(self, id, restart=RestartState.UNSUPPORTED):
         """Make a node look like an older one to its peers."""
         node = self.node(id)
-        node.parts.membership.own.amend(restart=RestartState.UNSUPPORTED)
-        self.patch(node.parts.consensus._host, "annotate", lambda answer: answer)
+        node.parts.membership.own._publish(frozenset(), restart=restart, features=0)
+        if restart == RestartState.UNSUPPORTED:
+            self.patch(node.parts.consensus._host, "annotate", lambda answer: answer)
         self.world.run(1)
+        self.forget_features(id)
+
+    def forget_features(self, id):
+        for peer in self.world.machines:
+            self.node(peer).parts.membership.roster[id].features = 0
+
+    def test_previous_release_refuses_only_the_latest_settings(self):
+        self.running()
+        self.downgrade("n2", RestartState.SUPPORTED)
+        error = self.refused(self.apply, with_system(self.file, verify=VERIFY), force=True)
+        assert_that(error, string_contains_in_order("ip.verify", "version on n2 does not"))
+        assert_that(
+            self.apply(with_system(self.file, order=["n1"]))["outcome"], equal_to("decided")
+        )
+        assert_that(self.alarms("n0"), not_(has_key("node-outdated")))
+
+    def test_truncated_records_do_not_make_a_node_look_older(self):
+        """A node's own answer counts, and so does any complete record of its run."""
+        self.running()
+        self.forget_features("n2")
+        verified = with_system(self.file, verify=VERIFY)
+        assert_that(self.apply(verified)["outcome"], equal_to("decided"))
+        self.node("n2").parts.membership.own._publish(frozenset(), features=0)
+        self.world.run(1)
+        assert_that(self.alarms("n0"), not_(has_key("node-outdated")))
+        self.forget_features("n2")
+        assert_that(self.alarms("n0")["node-outdated"], contains_string("ip.verify"))
+
+    def test_features_of_an_earlier_run_do_not_count(self):
+        self.running()
+        self.patch(service, "SERVICES", 0)
+        self.restart("n2")
+        self.world.run(5)
+        error = self.refused(self.apply, with_system(self.file, verify=VERIFY))
+        assert_that(error, contains_string("version on n2"))
 
     def assert_unordered(self):
         assert_that(self.node().config.systems["ip"].order, equal_to(()))

@@ -1,18 +1,19 @@
 """Finds the cluster-wide settings in a file that nodes of an earlier release do not support.
 
-The names below are those that the last such release accepts, so a setting that is added later
+The names below are those that each earlier release accepts, so a setting that is added later
 needs no entry here. A new form of an existing setting does.
 """
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from flip.config.locations import JsonPath, place
 from flip.config.sections import per_server, routes
 from flip.config.sections.address_settings import CONFIG
-from flip.config.validation.partial import PartialDocument, Section
+from flip.config.validation.partial import PartialDocument, Section, listed
 
 PROGRAMS = ("alive", "down", "verify", "notify")
 SERVER = {"ip", "port", "systems", "system", "priority", "weight"}
@@ -27,16 +28,31 @@ ADDRESSES = {
     "interface", "prefix", "label", "kernel_lease", "wait_for_lease", "shared_lease", "announce",
     "on_conflict", "reset_connections", "routes", "rules",
 }  # fmt: skip
+# What `Generation.RESTARTS` accepts in addition.
+LATER_SERVER = SERVER | {"config", "system_config"}
+LATER_SYSTEM = SYSTEM | {"order", "on_acquire", "on_release", "keepalived_notify"}
+LATER_CHECK = CHECK | {"name", "link", "penalty", "host", "server_name", "ca_file", "verify"}
+LATER_ADDRESSES = ADDRESSES | {"virtual_mac"}
+
+
+class Generation(enum.IntEnum):
+    """The releases that accept the same settings, named after a feature that their nodes show."""
+
+    FIRST = 0
+    RESTARTS = 1
+    SERVICES = 2
 
 
 class Addition(NamedTuple):
     """A use of something that older nodes do not support.
 
     :ivar what: its name in a sentence. Values are left out, because they may be secret.
+    :ivar since: the first releases that support it.
     """
 
     path: JsonPath
     what: str = "this setting"
+    since: Generation = Generation.RESTARTS
 
     def __str__(self) -> str:
         return place(self.path)
@@ -50,7 +66,9 @@ class Addition(NamedTuple):
 def additions(file: Section) -> list[Addition]:
     """Return what older nodes do not support in a valid file; each kind once per system."""
     found: dict[object, Addition] = {}
-    for one in _additions(PartialDocument(file)):
+    parts = PartialDocument(file)
+    latest = (one._replace(since=Generation.SERVICES) for one in _latest_additions(parts))
+    for one in (*latest, *_additions(parts)):
         found.setdefault(one.key, one)
     return [*found.values()]
 
@@ -61,7 +79,33 @@ def introduced(before: Section, after: Section) -> list[Addition]:
     return [one for one in additions(after) if one.key not in known]
 
 
+def _latest_additions(parts: PartialDocument) -> Iterator[Addition]:
+    """Yield what `Generation.RESTARTS` does not support."""
+    for id, server in parts.servers.items():
+        yield from _unknown(("servers", id), server, LATER_SERVER)
+    for name, system in parts.systems.items():
+        path: JsonPath = ("cluster", "system", name)
+        yield from _unknown(path, system, LATER_SYSTEM)
+        if isinstance(check := system.get("check", {}), list):
+            for at, one in enumerate(check):
+                yield from _unknown((*path, "check", at), one, LATER_CHECK)
+        else:
+            yield from _unknown((*path, "check"), check, LATER_CHECK)
+        for at, written in enumerate(system["data"]):
+            if isinstance(written, dict):
+                yield from _unknown((*path, "data", at), written, POINT)
+        if isinstance(system.get("verify"), dict):
+            yield Addition((*path, "verify"), "a check here")
+        if "provider" in system:
+            beside = (one for one in ("alive", "down", "verify") if one in system)
+            yield from (Addition((*path, one), "this setting beside a provider") for one in beside)
+            for id in (None, *(id for id, one in parts.servers.items() if name in listed(one))):
+                yield from _unknown_parameters(per_server.merged(parts, name, id), LATER_ADDRESSES)
+            yield from _own_parameters(path, system, LATER_ADDRESSES)
+
+
 def _additions(parts: PartialDocument) -> Iterator[Addition]:
+    """Yield what `Generation.FIRST` does not support."""
     for id, server in parts.servers.items():
         yield from _unknown(("servers", id), server, SERVER)
     for name, system in parts.systems.items():
@@ -83,21 +127,31 @@ def _additions(parts: PartialDocument) -> Iterator[Addition]:
 def _addresses(
     path: JsonPath, system: Section, config: per_server.MergedConfig
 ) -> Iterator[Addition]:
-    # An older node would silently ignore these in `cluster.config`.
-    for setting in CONFIG:
-        if setting.name in config.values and setting.name not in ADDRESSES:
-            yield Addition(config.places[setting.name])
-    if config.values.get("label") is False:
-        yield Addition(config.places["label"], "the value false")
-    for at, written in enumerate(system["data"]):
+    yield from _unknown_parameters(config, ADDRESSES)
+    yield from _own_parameters(path, system, ADDRESSES)
+    for written in system["data"]:
         own = written.get("config", {}) if isinstance(written, dict) else {}
-        yield from _unknown((*path, "data", at, "config"), own, ADDRESSES)
-        if own.get("label") is False:
-            yield Addition((*path, "data", at, "config", "label"), "the value false")
         if "interface" not in own and "interface" not in config.values:
             yield Addition((*path, "config", "interface"), "omitting this setting")
     for name, at, words in routes.extensions(system, config.values):
         yield Addition((*config.places[name], at), f'"{words}" here')
+
+
+def _unknown_parameters(config: per_server.MergedConfig, known: set[str]) -> Iterator[Addition]:
+    # An older node would silently ignore these in `cluster.config`.
+    for setting in CONFIG:
+        if setting.name in config.values and setting.name not in known:
+            yield Addition(config.places[setting.name])
+    if config.values.get("label") is False:
+        yield Addition(config.places["label"], "the value false")
+
+
+def _own_parameters(path: JsonPath, system: Section, known: set[str]) -> Iterator[Addition]:
+    for at, written in enumerate(system["data"]):
+        own = written.get("config", {}) if isinstance(written, dict) else {}
+        yield from _unknown((*path, "data", at, "config"), own, known)
+        if own.get("label") is False:
+            yield Addition((*path, "data", at, "config", "label"), "the value false")
 
 
 def _unknown(path: JsonPath, section: Mapping[str, object], known: set[str]) -> Iterator[Addition]:
