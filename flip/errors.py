@@ -259,6 +259,14 @@ class SetupFailed(FlipError):
     """The system service was not set up."""
 
 
+class SystemdUnavailable(FlipError):
+    """systemd cannot be queried."""
+
+
+class NotAllowed(FlipError):
+    """The permissions are incomplete."""
+
+
 class CutoverFailed(FlipError):
     """The cutover did not take place."""
 

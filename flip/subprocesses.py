@@ -25,6 +25,7 @@ def run_command(
     env: Mapping[str, str] | None = None,
     own_session: bool = False,
     merge_stderr: bool = False,
+    user: str | None = None,
 ) -> subprocess.CompletedProcess[str]:
     """Run a command, and return its exit status and output. Invalid UTF-8 is escaped.
 
@@ -34,6 +35,7 @@ def run_command(
     :param own_session: keeps the terminal's signals, such as Ctrl-C, from the command. Its whole
         process group is then killed at the timeout.
     :param merge_stderr: returns standard error as part of standard output.
+    :param user: the name of the user to run it as; only root can choose one.
     :raises NoExitStatus: the command could not be started, or timed out.
     """
     shown = shlex.join(command)
@@ -47,7 +49,10 @@ def run_command(
             errors="backslashreplace",
             env=env,
             start_new_session=own_session,
+            user=user,
         )
+    except KeyError as error:
+        raise NoExitStatus(f"'{shown}' cannot be started: there is no user {user}") from error
     except OSError as error:
         raise NoExitStatus(f"'{shown}' cannot be started: {error.strerror}") from error
     try:

@@ -40,7 +40,7 @@ BASE = {
     "flip.version",
 }
 CLUSTER = {"flip.config", "flip.wire", "flip.allocation", "flip.membership"}
-HOST = {"flip.kernel", "flip.process", "flip.programs", "flip.journal"}
+HOST = {"flip.kernel", "flip.process", "flip.programs", "flip.journal", "flip.units"}
 CONSENSUS = {"flip.consensus"}
 OWNERSHIP = {"flip.guard", "flip.exclusive", "flip.reconciler", "flip.checks", "flip.addresses"}
 LAYERS: dict[str, set[str]] = {
@@ -67,6 +67,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.importer": {"flip.config"},
     "flip.kernel": set(),
     "flip.hooks": {"flip.kernel"},
+    "flip.units": {"flip.config", "flip.hooks"},
     "flip.process": set(),
     "flip.programs": {"flip.config"},
     "flip.journal": {"flip.wire"},

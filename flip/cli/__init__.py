@@ -48,6 +48,7 @@ GROUPS = {
         "init": "installation.init",
         "import": "installation.import_command",
         "setup": "installation.setup",
+        "allow": "installation.allow",
         "cutover": "installation.cutover",
         "keygen": "installation.keygen",
         "check": "installation.check",

@@ -56,6 +56,17 @@ def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
     return PlacedCluster(config, file, f"{FILE_ALONE}; no local node has a revision")
 
 
+def local_configs(path: str, file: Values) -> Iterator[Config]:
+    """Yield the committed configuration of each node on this host.
+
+    :raises ConfigError: one is invalid.
+    """
+    for id, state, _ in _local_nodes(path, file):
+        settings = decode(state.document).cluster_settings()
+        if id in settings["servers"]:
+            yield assemble(path, settings, id=id)
+
+
 def _wanted(
     file: Values, state: AcceptorState, revision: Revision, *, own: bool
 ) -> tuple[Values, str]:

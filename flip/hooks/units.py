@@ -10,13 +10,16 @@ from __future__ import annotations
 
 import os
 import sys
+import time
 from collections.abc import Generator
 from typing import TypeVar
 
 from flip.hooks.failure import FAILED, HookError
-from flip.unit_names import RESTART, instance
+from flip.unit_names import ORDERING_TARGET, RESTART, instance
 
-PROPERTIES = "LoadState,ActiveState,Result,Job,TasksCurrent,ControlGroup,Triggers"
+STATE = "LoadState,ActiveState,Result,Job,TasksCurrent,ControlGroup"
+PROPERTIES = f"{STATE},Triggers,ConsistsOf,BoundBy,Before"
+FIRST_POLL, LONGEST_POLL = 0.01, 0.25  # seconds between two queries while a unit stops
 CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")
 BOOTED = "/run/systemd/system"  # exists if systemd manages this host
 UNKNOWN_COUNT = str(2**64 - 1)
@@ -44,6 +47,20 @@ class Unit:
             return f"{self.name} is {self['LoadState'].replace('-', ' ')}"
         return f"{self.name} is {state}" + (f" ({self['Result']})" if state == "failed" else "")
 
+    def names(self, key: str) -> list[str]:
+        """Return the units that a property lists; systemctl quotes names with a backslash."""
+        return self[key].replace('"', "").replace("\\\\", "\\").split()
+
+    @property
+    def parts(self) -> list[str]:
+        """The units that systemd stops with this one, but perhaps after it."""
+        return [*self.names("ConsistsOf"), *self.names("BoundBy")]
+
+    @property
+    def busy(self) -> bool:
+        """True if systemd has a job for the unit, or is stopping it."""
+        return self["Job"] not in ("", "0") or self["ActiveState"] == "deactivating"
+
     @property
     def active(self) -> bool:
         """True if the unit has started, and is not stopping or waiting for a restart."""
@@ -52,7 +69,7 @@ class Unit:
     @property
     def stopped(self) -> bool:
         """True if nothing of the unit runs or is about to."""
-        idle = self["ActiveState"] in ("inactive", "failed") and self["Job"] in ("", "0")
+        idle = self["ActiveState"] in ("inactive", "failed") and not self.busy
         return idle and not self.populated
 
     @property
@@ -85,7 +102,9 @@ def run(steps: Steps[T]) -> T:
     try:
         command = next(steps)
         while True:
-            command = steps.send(systemctl(*command))
+            command = steps.send(
+                _await_stop(command[-1]) if command[0] == "stop" else systemctl(*command)
+            )
     except StopIteration as end:
         result: T = end.value
         return result
@@ -113,7 +132,7 @@ def start(names: list[str]) -> Steps[None]:
             yield "reset-failed", "--", unit.name  # or its start limit may refuse the job
         status, output = yield "start", "--", unit.name
         if status:
-            raise HookError(f"cannot start {unit.name}: {_first_line(output)}")
+            raise HookError(f"cannot start {unit.name}: {first_line(output)}")
     yield from check(names)
 
 
@@ -129,11 +148,45 @@ def stop(names: list[str]) -> Steps[None]:
             raise
         return  # without systemd, no unit can be active
     for unit in reversed(units):
-        for name in (unit.name, *unit["Triggers"].replace('"', "").replace("\\\\", "\\").split()):
+        for name in (unit.name, *unit.names("Triggers")):
+            if (yield from _remains(name)) is None:
+                continue  # a node without the permission can thus drop its claim
             status, output = yield "stop", "--", name
-            (after,) = yield from states([name])
-            if not after.stopped:
-                raise HookError(f"cannot stop {name}: {_first_line(output) if status else after}")
+            if (left := (yield from _remains(name))) is not None:
+                raise HookError(f"cannot stop {name}: {first_line(output) if status else left}")
+
+
+def _remains(name: str) -> Steps[Unit | None]:
+    """Return the unit or one of its parts, unless all have stopped."""
+    (unit,) = yield from states([name])
+    parts = yield from states(unit.parts)
+    return next((one for one in (unit, *parts) if not one.stopped), None)
+
+
+def _await_stop(name: str) -> tuple[int, str]:
+    """Do what `systemctl stop` does, but also wait for the parts, and work during a shutdown."""
+    names, delay = [name, *show([name])[0].parts, ORDERING_TARGET], FIRST_POLL
+    result = systemctl("stop", "--no-block", "--", name)
+    while True:
+        *units, target = show(names)
+        if not any(unit.busy for unit in units):
+            return result
+        if target.busy:
+            _overtake_shutdown(units)
+        time.sleep(delay)
+        delay = min(1.5 * delay, LONGEST_POLL)
+
+
+def _overtake_shutdown(units: list[Unit]) -> None:
+    """Start the stop jobs that a shutdown of the host holds back until flip has exited.
+
+    A job still waits for a later unit that is stopping by itself, such as a user of a mount.
+    """
+    for unit in units:
+        if unit.busy and unit["ActiveState"] != "deactivating":
+            later = [one for one in unit.names("Before") if one != "flip.service"]
+            if not any(one["ActiveState"] == "deactivating" for one in show(later)):
+                systemctl("stop", "--no-block", "--job-mode=ignore-dependencies", "--", unit.name)
 
 
 def check(names: list[str]) -> Steps[None]:
@@ -155,7 +208,7 @@ def states(names: list[str]) -> Steps[list[Unit]]:
     status, output = yield ("show", f"--property={PROPERTIES}", "--", *names)
     sections = output.strip().split("\n\n")
     if status or len(sections) != len(names):
-        raise HookError(f"cannot read the state of {', '.join(names)}: {_first_line(output)}")
+        raise HookError(f"cannot read the state of {', '.join(names)}: {first_line(output)}")
     return [Unit(name, section) for name, section in zip(names, sections, strict=True)]
 
 
@@ -175,6 +228,7 @@ def systemctl(*arguments: str) -> tuple[int, str]:
     return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), output
 
 
-def _first_line(output: str) -> str:
+def first_line(output: str) -> str:
+    """Return the reason in the output of a command that has failed."""
     lines = (line for line in output.splitlines() if line and not line.startswith("Warning"))
     return next(lines, "systemctl gave no reason")

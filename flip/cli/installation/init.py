@@ -9,6 +9,7 @@ import socket
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
 Settings = Mapping[str, Any]  # the JSON value of a configuration file
 
-CLUSTER_OPTIONS = ("node", "vip", "interface", "witness", "port")
+CLUSTER_OPTIONS = ("node", "vip", "interface", "witness", "port", "unit", "fence")
 CUTOVER_ADVICE = (
     "Do not start flip beside the daemon that it replaces. Run 'flip check' on each node, then\n"
     "follow docs/guides/migration.md."
@@ -39,9 +40,10 @@ def add(subparsers: Any) -> None:
         subparsers,
         "init",
         help="write the configuration and key of a new cluster",
-        description="Write flip.json and flip.key for a new cluster that serves VIPs, and print the"
-        " command that writes the same files on the other hosts. That command contains the cluster"
-        " key: keep it secret. Existing files are never overwritten.",
+        description="Write flip.json and flip.key for a new cluster that serves VIPs or runs"
+        " systemd units, and print the command that writes the same files on the other hosts. That"
+        " command contains the cluster key: keep it secret. Existing files are never"
+        " overwritten.",
         notes=["exit status: 0 the files are in place; 1 they cannot be written; 2 invalid input"],
         examples=[
             "flip init --node web1=192.0.2.1 --node web2=192.0.2.2 --vip 192.0.2.10",
@@ -51,6 +53,14 @@ def add(subparsers: Any) -> None:
     option = parser.add_argument
     option("--node", action="append", metavar="ID=IP", help="a node; repeat for each host")
     option("--vip", action="append", metavar="IP", help="a VIP; can be repeated")
+    option(
+        "--unit",
+        action="append",
+        help="a systemd unit that moves with the VIPs; repeat it in start order",
+    )
+    option(
+        "--fence", choices=["watchdog"], help="reset a host that does not stop its units in time"
+    )
     option("--interface", metavar="NAME", help="interface of the VIPs (default: by their subnet)")
     option(
         "--witness",
@@ -115,8 +125,34 @@ def run(args: argparse.Namespace) -> int:
     if others and args.invitation is None:
         print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
         print(command(args.directory, settings, key), flush=True)
+    _allow(config)
     print(f"\n{CUTOVER_ADVICE if imported else start_advice(file)}", file=sys.stderr)
     return 0
+
+
+def _allow(config: Config) -> None:
+    """Let the system service control the node's units, or print how to.
+
+    :raises NotAllowed: some permissions are not in effect.
+    """
+    from flip.cli.installation import allow
+    from flip.hooks.units import BOOTED
+
+    systems = [config.systems[name] for name in config.me.systems]
+    units = [unit for system in systems for unit in system.units]
+    if not units:
+        return
+    say = partial(print, file=sys.stderr)
+    if len(config.servers) == 2:
+        say("\nwarning: in a partition, both of two nodes can run the units; shared storage needs")
+        say('a third node, which may be an arbiter, and "exclusive": true.')
+    is_service = config.path.absolute() == paths.SYSTEM_FILE and os.path.isdir(BOOTED)
+    if is_service and private_files.service_group() is not None:
+        say("\nAllowing the service to:")
+        fenced = any(system.fence for system in systems)
+        allow.allow(units, allow.device_of(str(config.path)) if fenced else None, say, keep=True)
+    else:
+        say(f"\nOnce flip.service is installed, run as root: flip allow -c {config.path}")
 
 
 def start_advice(file: Path) -> str:

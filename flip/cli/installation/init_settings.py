@@ -35,7 +35,7 @@ from flip.kernel.netlink.rtnetlink import (
 from flip.kernel.sockets import HostSockets
 
 KEY_FILE = "flip.key"
-SYSTEM = "ip"
+SYSTEM, SERVICE = "ip", "service"  # the name of the system, without and with units
 KERNEL_LEASE = 3000  # milliseconds
 
 HEADER = """\
@@ -60,8 +60,15 @@ SYSTEM_COMMENTS: Comments = {
     ),
     ("data",): "The VIPs.",
 }
+SERVICE_COMMENTS: Comments = {
+    ("failback",): "The units do not move back to a node that returns, until 'flip undrain'.",
+    ("exclusive",): "A majority of the nodes must grant a lease, so that only one runs the units.",
+    ("fence",): "The watchdog device resets an owner that has not released when its lease ends.",
+    ("units",): "Started in this order, before any VIP. After an edit, run 'flip allow' as root.",
+}
 COMMENTS: Comments = {
     **TOP_COMMENTS,
+    **{("cluster", "system", SERVICE, *path): text for path, text in SERVICE_COMMENTS.items()},
     **{("cluster", "system", SYSTEM, *path): text for path, text in SYSTEM_COMMENTS.items()},
 }
 
@@ -72,30 +79,58 @@ def from_options(args: argparse.Namespace) -> dict[str, Any]:
     :raises UnusableOption: an option is malformed, or one that cannot be detected is missing.
     :raises AddressError: the host's network configuration cannot be read.
     """
-    if not args.node or not args.vip:
-        raise UnusableOption("specify each node with --node ID=IP, and each VIP with --vip IP")
+    if not args.node or not (args.vip or args.unit):
+        raise UnusableOption(
+            "specify each node with --node ID=IP, and each VIP with --vip IP or unit with --unit"
+        )
     nodes = read_nodes(args.node)
-    vips = [_vip(text) for text in args.vip]
+    vips = [_vip(text) for text in args.vip or ()]
     for vip in vips:
         if vip in (*nodes.values(), *(args.witness or ())):
             raise UnusableOption(
                 f"--vip {vip} is also a node or witness; a VIP needs its own address"
             )
     port = PORT if args.port is None else args.port
-    servers = {id: {"ip": ip, "port": port, "systems": [SYSTEM]} for id, ip in nodes.items()}
+    name = SERVICE if args.unit else SYSTEM
+    servers = {id: {"ip": ip, "port": port, "systems": [name]} for id, ip in nodes.items()}
     settings: dict[str, Any] = {"key_file": KEY_FILE, "servers": servers}
     if len(nodes) == 2:
         settings["witness"] = {"ping": args.witness or [_gateway([*nodes.values(), *vips])]}
     elif args.witness:
         raise UnusableOption(f"--witness is only for two nodes, not for {len(nodes)}; omit it")
     interfaces = [_interface(vip) if args.interface is None else args.interface for vip in vips]
+    if args.fence and (not args.unit or len(nodes) < 3):
+        raise UnusableOption("--fence requires --unit, and at least three nodes")
+    system = _service(args, interfaces, len(nodes)) if args.unit else _vips(args.vip, interfaces)
+    return settings | {"cluster": {"system": {name: system}}}
+
+
+def _service(args: argparse.Namespace, interfaces: list[str], nodes: int) -> dict[str, Any]:
+    """Return a system whose one data point has all units and VIPs."""
+    system: dict[str, Any] = {"type": "failover", "failback": "manual"}
+    if nodes >= 3:  # in a pair, a lease needs both nodes, so nothing would fail over
+        system["exclusive"] = True
+    if args.fence:
+        system["fence"] = args.fence
+    if not interfaces:
+        return system | {"data": [SERVICE], "units": args.unit}
+    if len(set(interfaces)) > 1:
+        raise UnusableOption("with --unit, all VIPs must be on one interface; add the others later")
+    config: dict[str, Any] = {"interface": interfaces[0]}
+    if "exclusive" not in system:
+        config["kernel_lease"] = KERNEL_LEASE
+    data = args.vip if len(args.vip) == 1 else [args.vip]
+    return system | {"provider": "address", "config": config, "data": data, "units": args.unit}
+
+
+def _vips(vips: list[str], interfaces: list[str]) -> dict[str, Any]:
+    """Return a system that spreads the VIPs over the nodes."""
     data = [
         vip if interface == interfaces[0] else {"id": vip, "config": {"interface": interface}}
-        for vip, interface in zip(args.vip, interfaces, strict=True)
+        for vip, interface in zip(vips, interfaces, strict=True)
     ]
     config = {"interface": interfaces[0], "kernel_lease": KERNEL_LEASE}
-    system = {"provider": "address", "type": "shard", "config": config, "data": data}
-    return settings | {"cluster": {"system": {SYSTEM: system}}}
+    return {"provider": "address", "type": "shard", "config": config, "data": data}
 
 
 def read_nodes(options: Iterable[str], flag: str = "--node") -> dict[str, str]:

@@ -95,7 +95,7 @@ def _install(root: Path, *, force: bool) -> None:
         link.symlink_to(command)
         print(f"Linked {link} to {command}.")
     if root == ROOT and Path("/run/systemd/system").is_dir():  # systemd is running
-        _call("systemctl", "daemon-reload")
+        call("systemctl", "daemon-reload")
 
 
 def check_usable(command: Path) -> None:
@@ -161,7 +161,7 @@ def _create_account(root: Path) -> int:
     if _account_id(root, "passwd") is None or _account_id(root, "group") is None:
         (root / "etc").mkdir(exist_ok=True)
         root_option = [] if root == ROOT else [f"--root={root}"]
-        _call("systemd-sysusers", *root_option, "--inline", USER)
+        call("systemd-sysusers", *root_option, "--inline", USER)
         print(f"Created the user and group {ACCOUNT}.")
     group = _account_id(root, "group")
     if group is None:
@@ -201,7 +201,11 @@ def _write_unit(path: Path, text: str) -> None:
     print(f"Installed {path}.")
 
 
-def _call(program: str, *arguments: str) -> None:
+def call(program: str, *arguments: str) -> None:
+    """Run one of systemd's programs.
+
+    :raises SetupFailed: it is not installed, or has failed.
+    """
     if shutil.which(program) is None:
         raise SetupFailed(
             f"{program} is not installed. Install it; on a host without systemd, have your"

@@ -14,11 +14,12 @@ from flip.unit_names import LONGEST_NAME, instance, is_template
 MAX_UNITS = 32  # per system
 CHECK_INTERVAL = 2000  # milliseconds; the default for systems with units
 KINDS = "service|mount|automount|timer|socket|path|target|swap"
+NAME = rf"^[A-Za-z0-9:_.\\][A-Za-z0-9:_.\\-]*(@[A-Za-z0-9:_.\\-]*)?\.({KINDS})$"
 UNITS = {
     "type": "array",
     "items": {
         "type": "string",
-        "pattern": rf"^[A-Za-z0-9:_.\\][A-Za-z0-9:_.\\-]*(@[A-Za-z0-9:_.\\-]*)?\.({KINDS})$",
+        "pattern": NAME,
         "not": {"pattern": r"\n"},
         "maxLength": LONGEST_NAME,
         "description": 'a systemd unit name with its suffix, such as "nginx.service"',

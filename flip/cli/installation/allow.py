@@ -1,0 +1,196 @@
+"""``flip allow``: let flip's service control units, and open the watchdog device."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import shutil
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from flip.cli.arguments import add_config, invalid, or_exit
+from flip.cli.help_text import add_command
+from flip.cli.installation import setup
+from flip.cli.installation.private_files import ACCOUNT
+from flip.config import System
+from flip.config.locations import shown
+from flip.config.sections.units import NAME
+from flip.errors import NotAllowed
+from flip.unit_names import LONGEST_NAME, ORDERING_TARGET
+
+if TYPE_CHECKING:
+    from flip.units.permissions import Permissions
+
+ROOT = Path("/")
+DEFAULT_DEVICE = "/dev/watchdog"
+PATIENCE = 10.0  # seconds for polkit to notice the new rule
+
+
+def add(subparsers: Any) -> None:
+    parser = add_command(
+        subparsers,
+        "allow",
+        help="let the service control the configured systemd units",
+        description="Let flip's service start and stop exactly the units that this host's node has"
+        " in the file or in the committed configuration, and open the watchdog device if a system"
+        " is fenced. With UNIT or --watchdog, add only these and remove nothing; do that before"
+        " the change that needs them. Run it as root on each host.",
+        notes=["exit status: 0 the permissions are in effect; 1 some are not; 2 invalid input"],
+        examples=["flip allow", "flip allow srv-db.mount postgresql@15-main.service"],
+    )
+    option = parser.add_argument
+    option("units", nargs="*", metavar="UNIT", help="a unit; a template allows all its instances")
+    option("--watchdog", action="store_true", help="allow the watchdog device")
+    option("--dry-run", action="store_true", help="print the changes without making them")
+    add_config(parser)
+    parser.set_defaults(run=run)
+
+
+def run(args: argparse.Namespace) -> int:
+    for name in args.units:
+        if not re.fullmatch(NAME, name) or len(name) > LONGEST_NAME:
+            expected = 'expected a systemd unit name with its suffix, such as "nginx.service"'
+            return invalid("allow", f"{shown(name)}: {expected}")
+    if os.geteuid() != 0:
+        raise NotAllowed("Only root can change what the service may do; use sudo.")
+    adding = bool(args.units or args.watchdog)
+    systems = [] if adding else or_exit(lambda: _local_systems(args.config, args.id))
+    device = None
+    if args.watchdog or any(one.fence for one in systems):
+        device = or_exit(lambda: device_of(args.config))
+    units = [*args.units, *(unit for one in systems for unit in one.units)]
+    allow(units, device, print, keep=adding, dry_run=args.dry_run)
+    return 0
+
+
+def device_of(path: str) -> str:
+    """Return the watchdog device that a file names; no cluster-wide change can alter it."""
+    from flip.config.loading import read_document
+
+    settings = read_document(path).value if os.path.exists(path) else {}
+    return str(settings.get("watchdog_device", DEFAULT_DEVICE))
+
+
+def _local_systems(path: str, id: str | None) -> list[System]:
+    """Return the systems of all nodes on this host, by the file and by their revisions.
+
+    :raises ConfigError: the file is invalid, or has no server for this host.
+    """
+    from flip.cli.committed import local_configs
+    from flip.config.identity import is_local
+    from flip.config.loading import from_document, read_document
+
+    document = read_document(path)
+    servers = document.value.get("servers")
+    first = next(iter(servers), None) if isinstance(servers, dict) else None
+    cluster = from_document(path, document, id or document.value.get("id") or first)
+    local = [one.id for one in cluster.servers.values() if is_local(one.ip)]
+    ids: Iterable[str | None] = [id] if id or not local else local
+    configs = [from_document(path, document, one) for one in ids]
+    configs += local_configs(path, document.value)
+    return [config.systems[name] for config in configs for name in config.me.systems]
+
+
+def allow(
+    units: Iterable[str],
+    device: str | None,
+    say: Callable[[str], None],
+    *,
+    keep: bool = False,
+    dry_run: bool = False,
+) -> None:
+    """Install the permissions for units and a watchdog device, and report each change.
+
+    :param keep: whether the existing permissions remain.
+    :raises NotAllowed: some are not in effect; the others are.
+    :raises SystemdUnavailable: systemd does not answer.
+    """
+    from flip.units import permissions, resolution, systemd
+
+    user = systemd.service_user() or ACCOUNT
+    try:
+        before = permissions.read(ROOT)
+    except (OSError, ValueError) as error:
+        raise NotAllowed(f"{ROOT / permissions.POLKIT_RULE}: {error}. Delete it.") from error
+    verbs, problems = resolution.resolve(units)
+    for name in before.units if keep else resolution.running(before.units.keys() - verbs.keys()):
+        verbs[name] = max(verbs.get(name, ()), before.units[name], key=len)
+        if not keep:
+            say(f"  {name} stays allowed while it runs; repeat 'flip allow' after it has stopped")
+    if device is not None:
+        device = os.path.realpath(device)
+        if not permissions.DEVICE.fullmatch(device):
+            problems.append(f"{shown(device)} is not below /dev; correct watchdog_device")
+            device = None
+    after = permissions.Permissions(verbs, device or (before.device if keep else None))
+    for line in [*_changes(before, after)] or ["The permissions are unchanged."]:
+        say(line)
+    unordered = resolution.after_flip(verbs)
+    for name in sorted(unordered):
+        say(f"warning: {name} starts after flip, so a reboot stops it before its VIPs have moved")
+    if not dry_run:
+        _install(before, after, user, unordered, say)
+        problems += _ineffective(after, user)
+    if problems:
+        raise NotAllowed("; ".join(problems) + ".")
+
+
+def _changes(before: Permissions, after: Permissions) -> Iterator[str]:
+    old, new = (dict(_described(one)) for one in (before, after))
+    yield from (f"- {old[name]}" for name in sorted(old) if old[name] != new.get(name))
+    yield from (f"+ {new[name]}" for name in sorted(new) if new[name] != old.get(name))
+
+
+def _described(permissions: Permissions) -> Iterator[tuple[str, str]]:
+    for name, verbs in permissions.units.items():
+        action = "start and stop" if "start" in verbs else "stop"
+        yield name, f"{action} {'every instance of ' if '@.' in name else ''}{name}"
+    if permissions.device is not None:
+        yield permissions.device, f"open {permissions.device}, which can reset this host"
+
+
+def _install(
+    before: Permissions,
+    after: Permissions,
+    user: str,
+    unordered: frozenset[str],
+    say: Callable[[str], None],
+) -> None:
+    from flip.units import permissions, resolution
+
+    umask = os.umask(0o022)
+    try:
+        permissions.install(ROOT, permissions.files(after, user, unordered))
+        # udev applies its rule only when a device appears.
+        for device, owner in {before.device: "root", after.device: user}.items():
+            if device is not None and (node := ROOT / device.lstrip("/")).is_char_device():
+                shutil.chown(node, owner)
+    except (OSError, LookupError) as error:
+        raise NotAllowed(f"{error}. Correct this, and run 'flip allow' again.") from error
+    finally:
+        os.umask(umask)
+    setup.call("systemctl", "daemon-reload")
+    if after.units:
+        setup.call("systemctl", "start", "--no-block", ORDERING_TARGET)
+    if after.device != before.device and resolution.running(["flip.service"]):
+        say("The sandbox changes at the next start; run: systemctl restart flip")
+
+
+def _ineffective(permissions: Permissions, user: str) -> Collection[str]:
+    """Wait until polkit applies the rule, and return the problem if it does not."""
+    from flip.units import resolution, systemd
+
+    deadline = time.monotonic() + PATIENCE
+    startable = (name for name, verbs in permissions.units.items() if "start" in verbs)
+    for name in resolution.loaded(startable) if systemd.service_user() else ():
+        while not systemd.may_control(name, user):
+            if time.monotonic() > deadline:
+                return [
+                    f"the user {user} still may not control {name}; install polkit 0.106 or later"
+                    " (Debian: apt install polkitd), and check its other rules"
+                ]
+            time.sleep(0.1)
+    return ()

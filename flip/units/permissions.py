@@ -1,0 +1,133 @@
+"""The files with which root lets flip's service control units and open the watchdog device."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from flip.unit_names import ORDERING_TARGET
+
+# Relative to the root directory. debian/flip-ha.postrm deletes the same files.
+SYSTEMD = Path("etc/systemd/system")
+POLKIT_RULE = Path("etc/polkit-1/rules.d/49-flip-allow.rules")
+UDEV_RULE = Path("etc/udev/rules.d/60-flip-allow.rules")
+DROP_IN = "50-flip-allow.conf"
+SERVICES = ("flip.service", "flip@.service")
+HEADER = "Written by 'flip allow', which replaces this file."
+DEVICE = re.compile(r"/dev/[\w/.-]+", re.ASCII)
+
+# polkit's verbs. "ref" changes nothing, and lets a node test its permission.
+CONTROL = ("ref", "reset-failed", "start", "stop")
+STOP = ("stop",)
+
+RULE = """\
+// {header}
+polkit.addRule(function (action, subject) {{
+    var user = {user};
+    var units = {units};
+
+    if (action.id != "org.freedesktop.systemd1.manage-units" || subject.user != user) {{
+        return polkit.Result.NOT_HANDLED;
+    }}
+    var unit = String(action.lookup("unit"));
+    var verb = action.lookup("verb");
+    var names = [unit, unit.replace(/@.+(\\.[a-z]+)$/, "@$1")];  // also its template
+    for (var i = 0; i < names.length; i++) {{
+        if (units.hasOwnProperty(names[i]) && units[names[i]].indexOf(verb) >= 0) {{
+            return polkit.Result.YES;
+        }}
+    }}
+    return polkit.Result.NOT_HANDLED;
+}});
+"""
+# The ordering goes through a target, which has no job when flip.service alone stops or starts. A
+# direct one would make flip and a unit that it is stopping wait for each other.
+TARGET = f"""\
+# {HEADER}
+[Unit]
+Description=Units that flip releases before systemd stops them
+RefuseManualStop=yes
+"""
+
+
+class Permissions(NamedTuple):
+    """What flip's service may do on a host.
+
+    :ivar units: the allowed verbs, by unit or template.
+    :ivar device: the path of the watchdog device, if it may be opened.
+    """
+
+    units: Mapping[str, tuple[str, ...]]
+    device: str | None = None
+
+
+def read(root: Path) -> Permissions:
+    """Return the permissions that are installed.
+
+    :raises OSError: a file cannot be read.
+    :raises ValueError: the polkit rule has been damaged.
+    """
+    units = re.search(r"var units = (\{.*?\});", _text(root / POLKIT_RULE), re.DOTALL)
+    drop_in = _text(root / SYSTEMD / f"{SERVICES[0]}.d" / DROP_IN)
+    device = re.search(r"^DeviceAllow=(\S+)", drop_in, re.MULTILINE)
+    verbs = json.loads(units[1]) if units else {}
+    return Permissions({name: tuple(verbs[name]) for name in verbs}, device[1] if device else None)
+
+
+def files(permissions: Permissions, user: str, unordered: frozenset[str]) -> dict[Path, str]:
+    """Return the text of each file that grants the permissions.
+
+    :param unordered: the units that start after flip, so that ordering them would make a cycle.
+    """
+    units, device = permissions
+    found = {}
+    if units:
+        entries = (f"        {json.dumps(one)}: {json.dumps(units[one])}" for one in sorted(units))
+        table = "{\n" + ",\n".join(entries) + "\n    }"
+        found[POLKIT_RULE] = RULE.format(header=HEADER, user=json.dumps(user), units=table)
+        found[SYSTEMD / ORDERING_TARGET] = TARGET
+    for name in units.keys() - unordered:
+        found[SYSTEMD / f"{name}.d" / DROP_IN] = f"# {HEADER}\n[Unit]\nBefore={ORDERING_TARGET}\n"
+    if device is not None:
+        match = f'KERNEL=="{Path(device).name}", SUBSYSTEM=="misc|watchdog"'
+        found[UDEV_RULE] = f'# {HEADER}\n{match}, OWNER="{user}"\n'
+    for service in SERVICES if units or device else ():
+        lines = _service_lines(permissions, sandboxed=service == SERVICES[0])
+        found[SYSTEMD / f"{service}.d" / DROP_IN] = "\n".join((f"# {HEADER}", *lines, ""))
+    return found
+
+
+def _service_lines(permissions: Permissions, *, sandboxed: bool) -> Iterator[str]:
+    if permissions.units:
+        yield from ("[Unit]", f"Wants={ORDERING_TARGET}", f"After={ORDERING_TARGET}")
+    if permissions.device is not None and sandboxed:
+        yield from ("[Service]", "PrivateDevices=no", "DevicePolicy=closed")
+        yield f"DeviceAllow={permissions.device} rw"
+
+
+def install(root: Path, wanted: Mapping[Path, str]) -> bool:
+    """Write the files, delete those of earlier runs, and return whether anything has changed.
+
+    :raises OSError: a file cannot be written.
+    """
+    fixed = (root / one for one in (POLKIT_RULE, UDEV_RULE, SYSTEMD / ORDERING_TARGET))
+    present = {*filter(Path.exists, fixed), *(root / SYSTEMD).glob(f"*.d/{DROP_IN}")}
+    obsolete = present - {root / path for path in wanted}
+    changed = {root / path: text for path, text in wanted.items() if _text(root / path) != text}
+    for path in obsolete:
+        path.unlink()
+        if path.name == DROP_IN and not any(path.parent.iterdir()):
+            path.parent.rmdir()
+    for path, text in changed.items():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        new = path.with_name(f".{path.name}.new")
+        new.write_text(text, encoding="utf-8")
+        new.replace(path)
+    return bool(obsolete or changed)
+
+
+def _text(path: Path) -> str:
+    return path.read_text(encoding="utf-8") if path.exists() else ""

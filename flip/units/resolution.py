@@ -1,0 +1,72 @@
+"""Translates the units of a configuration into those that polkit and systemd must be told of."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from flip.hooks.units import STATE
+from flip.unit_names import ORDERING_TARGET, is_template
+from flip.units.permissions import CONTROL, STOP
+from flip.units.systemd import ANY_INSTANCE, instances, show
+
+# A unit that starts after one of these also starts after flip.
+AFTER_FLIP = frozenset(("flip.service", "multi-user.target", ORDERING_TARGET))
+
+
+def resolve(names: Iterable[str]) -> tuple[dict[str, tuple[str, ...]], list[str]]:
+    """Return the verbs that the hook needs, by the name that polkit sees, and the problems.
+
+    A unit that is not installed gets none: its aliases and triggers are unknown, and a permission
+    for a free name could be used to create a transient unit, which runs as root.
+    """
+    verbs: dict[str, tuple[str, ...]] = {}
+    problems = []
+    for name, unit in show(names, "LoadState,Triggers,Accept").items():
+        if unit["LoadState"] == "not-found":
+            problems.append(f"{name} is not installed; install it, and run 'flip allow {name}'")
+        elif unit["Id"].partition("@")[0] in ("flip", "flip.service", ORDERING_TARGET):
+            problems.append(f'{name} is flip\'s own unit; remove it from "units"')
+        else:
+            verbs[_general(unit["Id"], name)] = CONTROL
+            triggered = [_general(one, name) for one in unit.names("Triggers")]
+            if unit["Accept"] == "yes":  # one instance per connection
+                triggered = [f"{unit['Id'].partition('@')[0].removesuffix('.socket')}@.service"]
+            for one in triggered:
+                verbs.setdefault(one, STOP)
+    return verbs, problems
+
+
+def _general(name: str, origin: str) -> str:
+    """Return the template of an instance that stands for all those of the template `origin`."""
+    return name.replace(f"@{ANY_INSTANCE}.", "@.") if is_template(origin) else name
+
+
+def loaded(names: Iterable[str]) -> list[str]:
+    """Return the units that are installed, valid and not masked."""
+    return [name for name, one in show(names, "LoadState").items() if one["LoadState"] == "loaded"]
+
+
+def running(names: Iterable[str]) -> list[str]:
+    """Return the units that have not stopped, and the templates with such an instance."""
+    return [
+        name
+        for name in sorted(names)
+        if not all(
+            unit.stopped
+            for unit in show(instances(name) if is_template(name) else [name], STATE).values()
+        )
+    ]
+
+
+def after_flip(names: Iterable[str]) -> frozenset[str]:
+    """Return the units that are ordered after flip, directly or through others."""
+    names, earlier = list(names), dict[str, list[str]]()
+    pending = set(names)
+    while pending:
+        found = {name: unit.names("After") for name, unit in show(pending, "After").items()}
+        earlier |= found
+        pending = {one for units in found.values() for one in units} - earlier.keys() - AFTER_FLIP
+    late = set(AFTER_FLIP)
+    while more := {name for name in earlier.keys() - late if not late.isdisjoint(earlier[name])}:
+        late |= more
+    return frozenset(late.intersection(names))
