@@ -77,6 +77,8 @@ class AlarmCode(enum.StrEnum):
     UNSERVED = "unserved", CRITICAL, "See FAILED and WAITING in 'flip status' on each node"
     SPLIT_BRAIN = "split-brain", CRITICAL, "Restore the network, or remove the extra copy"
     REPLICA_MISSING = "replica-missing", CRITICAL, "See FAILED in 'flip status' on that node"
+    SEVERAL_PRIMARIES = "several-primaries", CRITICAL, "Demote all but the owner"
+    PRIMARY_BARRED = "primary-barred", CRITICAL, "Demote it, or accept its data with 'flip move'"
     CHECK_FAILED = "check-failed", WARNING, "Fix the checked service"
     NOT_ELIGIBLE = "not-eligible", WARNING, "Fix the cause on this host"
     NO_HEALTHY_NODE = "no-healthy-node", WARNING, "Fix the service, or its health check"

@@ -375,6 +375,7 @@ class Node(OrderedService):
                 eligibility,
                 journal.note_event,
                 reconciler.pauses.overlaps,
+                reconciler.roles.checked,
             ),
             consensus=consensus,
             adopted=self._ticket is not None and (journal.clean or not config.me.systems),

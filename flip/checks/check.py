@@ -62,6 +62,7 @@ class CheckMemory(Memory, frozen=True):
     failures: int
     reason: str
     due: float | None
+    role: bool = False
 
 
 class HealthCheck:
@@ -71,6 +72,7 @@ class HealthCheck:
     :param note: records an event; see `Journal.note_event`.
     :param others_pass: returns whether the system's other checks leave this node healthy.
     :param paused: returns whether the system has been paused at any time since the given one.
+    :param role_checked: receives the system and the state of a role check; see `Roles.checked`.
     """
 
     def __init__(
@@ -85,11 +87,13 @@ class HealthCheck:
         note: Callable[[str, str, EventDetails], None],
         others_pass: Callable[[HealthCheck], bool] = lambda check: True,
         paused: Callable[[float], bool] = lambda since: False,
+        role_checked: Callable[[str, bool | None], None] = lambda system, passes: None,
     ) -> None:
         self.condition = CheckResults(None, clock.seconds(), 0, 0, "")
         self.check = check
         self._system = system
         self._others_pass = others_pass
+        self._role_checked = role_checked
         self._exclusion: Exclusion | None = None  # that this check currently imposes
         self._clock = clock
         self._prober = prober
@@ -108,17 +112,23 @@ class HealthCheck:
         self._begin()
 
     def start_assuming(self, *, passing: bool = True) -> None:
-        """Start checking a system that is already running, assuming the given state."""
-        self.condition = self.condition._replace(fit=passing)
+        """Start checking a system that is already running, assuming the given state.
+
+        A role is never assumed.
+        """
+        self.condition = self.condition._replace(fit=None if self.check.role else passing)
         self.start()
 
     def memory(self) -> CheckMemory:
         """Return the current state."""
         due = self._timers.deadline(self._begin)
-        return CheckMemory(self._system, self.check.name, *self.condition, due)
+        return CheckMemory(self._system, self.check.name, *self.condition, due, self.check.role)
 
     def resume(self, memory: CheckMemory) -> None:
         """Start checking where the previous run has stopped."""
+        if memory.role != self.check.role:
+            self.start_assuming()
+            return
         self.condition = CheckResults(
             memory.fit, memory.since, memory.successes, memory.failures, memory.reason
         )
@@ -132,10 +142,14 @@ class HealthCheck:
         if check == before:
             return
         self.condition = self.condition._replace(successes=0, failures=0)
+        # The result of a different probe says nothing about the role.
+        renewed = check.role and (not before.role or check.probe != before.probe)
+        if renewed:
+            self.condition = self.condition._replace(fit=None)
         if check.name != before.name:  # first, or peers would see the penalty twice
             self._eligibility.penalize(self._system, before.name, 0)
         self._apply()
-        if (check.kind == "link") != (before.kind == "link"):
+        if (check.kind == "link") != (before.kind == "link") or renewed:
             self.stop()
             self._timers.stopped = False
         if self._probe is None:
@@ -197,7 +211,7 @@ class HealthCheck:
 
     def _is_paused(self, since: float) -> bool:
         """Return whether a pause voids a result, which also ends the series before it."""
-        if self.condition.fit is None or not self._paused(since):
+        if self.condition.fit is None or self.check.role or not self._paused(since):
             return False
         self.condition = self.condition._replace(successes=0, failures=0)
         return True
@@ -241,7 +255,8 @@ class HealthCheck:
 
     def _become(self, fit: bool) -> None:
         kind, text = self._passed() if fit else self._failed()
-        (_log.info if fit else _log.warn)("{system}: {text}", system=self._system, text=text)
+        normal = fit or self.check.role
+        (_log.info if normal else _log.warn)("{system}: {text}", system=self._system, text=text)
         if kind is not None:
             about = EventDetails(self._system, subject=self.check.name or None)
             self._note(kind, f"{self._system}: {text}", about)
@@ -251,6 +266,8 @@ class HealthCheck:
     def _passed(self) -> tuple[str | None, str]:
         """Return the kind of event, if any, and the message for a check that now passes."""
         first, title = self.condition.fit is None, self.check.title
+        if self.check.role:
+            return "role", f"this node is primary: its {title} passes"
         after = self._clock.seconds() - self.condition.since
         again = "" if first else f" again, after {after:.1f} s"
         if self.check.penalty or not self._others_pass(self):
@@ -263,6 +280,8 @@ class HealthCheck:
         failures, penalty = self.condition.failures, self.check.penalty
         often = "" if failures == 1 else f" {failures} times in a row"
         why = f"its {self.check.title} failed{often}: {self.condition.reason}"
+        if self.check.role:
+            return "role", f"this node is a standby, {why}"
         if penalty:
             return "demoted", f"this node is demoted by a penalty of {penalty}, {why}"
         return "unfit", f"this node is unhealthy, {why}"
@@ -271,8 +290,12 @@ class HealthCheck:
         """Impose the effect of the current state, and only then withdraw the previous one."""
         check, fit = self.check, self.condition.fit
         before, self._exclusion = self._exclusion, None
+        if check.role:
+            self._role_checked(self._system, fit)
         if fit is None:
             self._impose(ExclusionCause.UNCHECKED, "has no result yet")
+        elif not fit and check.role:
+            self._impose(ExclusionCause.STANDBY, "does not pass, so this node is a standby")
         elif not fit and not check.penalty:
             cause = ExclusionCause.LINK if check.kind == "link" else ExclusionCause.CHECK
             self._impose(cause, "is failing")

@@ -34,6 +34,7 @@ class HealthChecks:
     :param prober: runs the probes.
     :param note: records an event; see `Journal.note_event`.
     :param paused: see `Pauses.overlaps`.
+    :param role_checked: see `HealthCheck`.
     """
 
     def __init__(
@@ -44,7 +45,9 @@ class HealthChecks:
         eligibility: Eligibility,
         note: Callable[[str, str, EventDetails], None],
         paused: Callable[[str, float], bool] = lambda system, since: False,
+        role_checked: Callable[[str, bool | None], None] = lambda system, passes: None,
     ) -> None:
+        self._role_checked = role_checked
         self._config = config
         self._clock = clock
         self._prober = prober
@@ -63,7 +66,7 @@ class HealthChecks:
     def _create_check(self, system: str, check: Check) -> HealthCheck:
         def others_pass(asking: HealthCheck) -> bool:
             others = (one for one in self._checks[system] if one is not asking)
-            return all(one.condition.fit or one.check.penalty for one in others)
+            return all(one.condition.fit or one.check.penalty or one.check.role for one in others)
 
         return HealthCheck(
             system,
@@ -75,6 +78,7 @@ class HealthChecks:
             note=self._note,
             others_pass=others_pass,
             paused=partial(self._paused, system),
+            role_checked=self._role_checked,
         )
 
     def switch(self, config: Config, prober: Prober, before: Collection[str]) -> None:
@@ -198,5 +202,7 @@ def _match_running(
 
 def _severity(one: HealthCheck) -> tuple[bool, bool, int, bool]:
     fit, penalty = one.condition.fit, one.check.penalty
+    if one.check.role:
+        return False, fit is None, 0, False
     demotion = penalty if fit is False else 0
     return fit is False and not penalty, fit is None, demotion, bool(one.condition.reason)

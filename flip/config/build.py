@@ -231,4 +231,6 @@ def _system_digest_input(system: System) -> list[Any]:
         described.append({"homes": dict(system.homes)})
     if any(check.penalty for check in system.checks):
         described.append("penalties")  # older versions ignore gossiped penalties
+    if system.role_check:
+        described.append("role")
     return described if system.all_unfit == "stay" else [*described, system.all_unfit]

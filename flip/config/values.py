@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
@@ -117,6 +117,7 @@ class Check:
     :ivar server_name: the name for SNI and verification, if it differs from the Host header.
     :ivar ca_file: the trusted authorities, relative to the directory of the configuration file.
     :ivar verify: whether the server's certificate is verified.
+    :ivar role: whether passing means that the node is primary, and failing that it is a standby.
     """
 
     kind: str
@@ -135,6 +136,7 @@ class Check:
     ca_file: str | None = None
     verify: bool = True
     arguments: tuple[str, ...] | None = None
+    role: bool = False
 
     @property
     def program(self) -> Program:
@@ -142,9 +144,15 @@ class Check:
         return self.target if self.arguments is None else (self.target, *self.arguments)
 
     @property
+    def probe(self) -> Check:
+        """The check without the settings that do not affect what a single probe tests."""
+        return replace(self, name="", interval=0, timeout=0, rise=0, fall=0, penalty=0, role=False)
+
+    @property
     def title(self) -> str:
         """The check as messages call it, without an article."""
-        return f'health check "{self.name}"' if self.name else "health check"
+        kind = "role check" if self.role else "health check"
+        return f'{kind} "{self.name}"' if self.name else kind
 
     @property
     def hook_key(self) -> str:
@@ -344,6 +352,11 @@ class System:
     def probed(self) -> tuple[Check, ...]:
         """The health checks, and `verify_check` if there is one."""
         return self.checks if self.verify_check is None else (*self.checks, self.verify_check)
+
+    @property
+    def role_check(self) -> Check | None:
+        """The check that identifies the primary; None unless the system follows one."""
+        return next((check for check in self.checks if check.role), None)
 
     def place_of(self, check: Check) -> tuple[str | int, ...]:
         """Return the path of one of `probed` in the configuration file."""

@@ -59,6 +59,7 @@ class _File(msgspec.Struct):
     drained: list[str] = []
     grants: list[tuple[str, str, Grant]] = []  # system, datum, grant
     drain_scope: DrainScope | None = None
+    roles: dict[str, Any] | None = None  # see `flip.reconciler.roles.RolesMemory`
 
 
 class GrantStore:
@@ -84,6 +85,7 @@ class GrantStore:
         self.voter: str | None = None
         self.drained: set[str] = set()
         self.drain_scope: DrainScope | None = None
+        self.roles: dict[str, Any] | None = None
         self.error: str | None = None
         self.doubtful: set[Point] = set()
         self._entries: dict[Point, bytes] = {}  # cached JSON: every write includes all grants
@@ -109,7 +111,7 @@ class GrantStore:
             self._report(f"cannot read the grant store ({error})")
             return
         self.voter, self.drained = known.voter, set(known.drained)
-        self.drain_scope = known.drain_scope
+        self.drain_scope, self.roles = known.drain_scope, known.roles
         self._enter({(system, datum): grant for system, datum, grant in known.grants})
 
     def _read(self, drained: Collection[str]) -> _File:
@@ -205,6 +207,8 @@ class GrantStore:
         known = {"voter": self.voter, "drained": sorted(self.drained), "grants": grants}
         if self.drain_scope is not None:
             known["drain_scope"] = msgspec.Raw(msgspec.json.encode(self.drain_scope))
+        if self.roles is not None:
+            known["roles"] = msgspec.Raw(msgspec.json.encode(self.roles))
         content = _with_checksum(msgspec.json.encode(known))
         self._dirty = False
         covered = frozenset(self.doubtful)

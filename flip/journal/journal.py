@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import AbstractContextManager
 from functools import partial
+from typing import Any
 
 from twisted.internet.defer import Deferred, maybeDeferred
 
@@ -133,6 +134,16 @@ class Journal:
         """Remove the drain for a system; wait for `durable` before acknowledging it."""
         self._grant_store.drained.discard(system)
         self._remember_drains()
+
+    @property
+    def roles(self) -> dict[str, Any] | None:
+        """The state of the systems that follow a primary; None if there is none."""
+        return self._grant_store.roles
+
+    def remember_roles(self, roles: dict[str, Any] | None) -> None:
+        """Replace `roles`, and begin to make that durable."""
+        self._grant_store.roles = roles
+        self.durable()
 
     def held(self) -> list[Held]:
         """Return the records of all data points that are or may be held."""

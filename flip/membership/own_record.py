@@ -73,6 +73,7 @@ class OwnRecord:
         restart: int | None = None,
         impairments: bytes | None = None,
         concerns: frozenset[str] = frozenset(),
+        roles: bytes | None = None,
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed."""
         given = {
@@ -82,6 +83,7 @@ class OwnRecord:
             "revision": revision,
             "restart": None if restart is None else int(restart),
             "impairments": impairments,
+            "roles": roles,
         }
         changes = {name: value for name, value in given.items() if value is not None}
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding

@@ -47,7 +47,11 @@ def _configuration(node: NodeParts) -> Iterator[Alarm]:
 
 def _eligibility(node: NodeParts) -> Iterator[Alarm]:
     for name, message in node.reconciler.no_healthy_node.alarms.items():
-        yield Alarm(AlarmCode.NO_HEALTHY_NODE, message, name, name)
+        promote = (
+            "Promote a node, or fix the primary" if name in node.reconciler.roles.states else None
+        )
+        yield Alarm(AlarmCode.NO_HEALTHY_NODE, message, name, name, promote)
+    yield from node.reconciler.roles.alarms()
     for name, system in node.reconciler.systems.items():
         if (left := node.reconciler.pauses.left(name)) is not None:
             message = (

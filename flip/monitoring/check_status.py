@@ -21,4 +21,5 @@ def checks_of(system: SystemStatus) -> list[NamedCheck]:
 
 def title(check: NamedCheck) -> str:
     """Return the check as messages call it, without an article."""
-    return f'health check "{check["name"]}"' if check["name"] else "health check"
+    kind = "role check" if check.get("role") else "health check"
+    return f'{kind} "{check["name"]}"' if check["name"] else kind

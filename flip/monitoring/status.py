@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import NamedTuple
 
 import flip
@@ -31,6 +31,7 @@ from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, check_penalty, displayed_standing
 from flip.wire.impairments import reported
 from flip.wire.messages import Record, RestartState, Status
+from flip.wire.roles import role_report
 
 EVENTS = 20
 
@@ -209,7 +210,10 @@ def _member(node: NodeParts, member: Member, now: float) -> MemberStatus:
         "paused": bool(node.reconciler.pauses) if own else reported(record).paused,
         # The local record lags until the reconciliation pass ends, so use the live claims.
         "systems": _claims(
-            node.reconciler.claims() if own else member.claims, server.systems, record
+            node.reconciler.claims() if own else member.claims,
+            server.systems,
+            record,
+            node.reconciler.roles.states.keys() & server.systems,
         ),
     }
 
@@ -232,7 +236,10 @@ def _compare(record: Record | None, digest: bytes) -> str:
 
 
 def _claims(
-    claims: Claims | None, listed: tuple[str, ...], record: Record | None
+    claims: Claims | None,
+    listed: tuple[str, ...],
+    record: Record | None,
+    roles: Container[str] = (),
 ) -> dict[str, Claimed]:
     """Return a member's eligibility and claims for each system."""
     claims = claims or {}
@@ -241,6 +248,7 @@ def _claims(
             "eligible": record is None or name not in record.ineligible,
             "standing": displayed_standing(record, name),
             "penalty": check_penalty(record, name),
+            "role": role_report(record, name).role.name.lower() if name in roles else None,
             "held": _held(claims.get(name, {})),
             "claims": {datum: phase.name.lower() for datum, phase in claims.get(name, {}).items()},
         }
@@ -279,7 +287,13 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
         "paused": node.reconciler.pauses.left(name),
         "check": None if worst is None else _check(node, worst),
         "checks": [
-            {**_check(node, results), "name": one.name, "kind": one.kind, "penalty": one.penalty}
+            {
+                **_check(node, results),
+                "name": one.name,
+                "kind": one.kind,
+                "penalty": one.penalty,
+                "role": one.role,
+            }
             for one, results in node.health.results(name)
         ],
         "grants": lease_status.claimed(node, name),

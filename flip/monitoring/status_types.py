@@ -39,6 +39,7 @@ class Claimed(TypedDict):
     eligible: bool
     standing: str  # fit, returned, drained, failing, unfit, unknown, standby or barred
     penalty: NotRequired[int]  # the sum of the penalties of its failing health checks
+    role: NotRequired[str | None]  # unknown, standby, primary, stale or barred; None without one
     held: list[str]  # data points whose `alive` has succeeded and whose `down` has not yet
     claims: dict[str, str]  # phase by data point: taking, held, releasing or unsure
 
@@ -81,6 +82,7 @@ class NamedCheck(Check):
     name: str  # empty if the system's only check has none
     kind: str  # run, tcp, http or link
     penalty: int  # that applies while it fails; 0 if a failure makes the node unhealthy
+    role: NotRequired[bool]  # passing means primary, and failing means standby
 
 
 class PointStatus(TypedDict):

@@ -25,6 +25,7 @@ from flip.reconciler.cluster_view import rank
 from flip.wire import impairments
 from flip.wire.claims import Phase
 from flip.wire.eligibility import (
+    EligibilityState,
     ExclusionCause,
     eligibility_state,
     exclusion_cause,
@@ -346,11 +347,12 @@ class _Cluster:
 
     def _candidates(self, system: System) -> Candidates:
         records, name = self._servers(system).items(), system.name
-        return candidates(
-            {id: eligibility_state(record, name) for id, record in records},
-            system.all_unfit,
-            {id: penalties(record).get(name, 0) for id, record in records},
-        )
+        states = {id: eligibility_state(record, name) for id, record in records}
+        if self._lost is not None:  # flip cannot promote a standby, but would follow it
+            spare = (id for id, record in records if _is_sound_standby(record, name))
+            states |= dict.fromkeys(spare, EligibilityState.RETURNED)
+        demotions = {id: penalties(record).get(name, 0) for id, record in records}
+        return candidates(states, system.all_unfit, demotions)
 
     def served(self, id: str, system: System, releasing: Mapping[str, str]) -> set[str]:
         """Return the data points that a host serves. An address on a dead link does not answer."""
@@ -456,6 +458,12 @@ class _Cluster:
     def _cuts(self) -> Iterator[str]:
         for id, peers in self._cut.items():
             yield from (f"{id} cannot reach {peer} directly" for peer in sorted(peers) if id < peer)
+
+
+def _is_sound_standby(record: Record | None, system: str) -> bool:
+    """Return whether a node's role check is the only one that fails, and it could serve."""
+    standby = record is not None and exclusion_cause(record, system) is ExclusionCause.STANDBY
+    return standby and not penalties(record).get(system)
 
 
 def _because(text: str, causes: Iterator[str]) -> str:

@@ -15,6 +15,7 @@ from flip.reconciler.candidates import Candidates, PlacementMode
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.system import SystemReconciler
 from flip.timers import Timers
+from flip.wire.eligibility import EligibilityState
 
 CONSEQUENCES = {
     PlacementMode.STAY: "resources stay with their current owners",
@@ -182,6 +183,9 @@ class NoHealthyNodeAlarm:
     def _describe(self, name: str, candidates: Candidates) -> str:
         if not candidates.nobody_fit:
             return ""
+        states = self._cluster_view.eligibility_states(name).values()
+        if self._systems[name].system.role_check and set(states) == {EligibilityState.EXCLUDED}:
+            return f"{name}: no eligible node is primary, so all resources are released"
         servers = ", ".join(sorted(self._cluster_view.eligibility_states(name)))
         consequence = CONSEQUENCES[candidates.way]
         return (

@@ -105,7 +105,7 @@ def rank(record: Record) -> tuple[int, bytes]:
 
 def decision_fields(record: Record | None) -> object:
     """Return the fields of a record that affect the decisions for many data points."""
-    return _eligibility(record), _rank(record)
+    return _eligibility(record), _rank(record), record and record.roles
 
 
 def by_system(points: Iterable[Point]) -> dict[str, list[str]]:
@@ -157,6 +157,7 @@ class ClusterView:
         # A peer whose claims have not been received in this run may hold anything (R2).
         self._unknown = set(roster.others)
         self._newcomers: set[str] = set()  # just added to the configuration: they hold nothing
+        self._reserved: set[str] = set()
         self._obstacles: list[tuple[Obstacle, Callable[[str], bool], bool]] = []
         self._configure(config)
 
@@ -220,6 +221,13 @@ class ClusterView:
         :param always: also apply it to replicated systems, where peers' claims never conflict.
         """
         self._obstacles.append((obstacle, concerns, always))
+
+    def reserve(self, system: str, reserved: bool) -> None:
+        """Set whether all peers count as excluded from a system, whatever they advertise."""
+        if reserved != (system in self._reserved):
+            self._reserved ^= {system}
+            self._states.clear()
+            self._candidates.clear()
 
     def uniform(self, system: str) -> bool:
         """Return whether the system's data points with equal `claimants` have equal `rivals`."""
@@ -288,6 +296,8 @@ class ClusterView:
                 for id in self._servers[system]
                 if self._roster.present(id) and not self._leaves(id) and id not in self._newcomers
             }
+            if system in self._reserved:
+                found |= dict.fromkeys(found.keys() - {self._roster.me}, EligibilityState.EXCLUDED)
         return found
 
     def penalty(self, id: str, system: str) -> int:

@@ -53,6 +53,7 @@ from flip.reconciler.reannouncer import Reannouncer
 from flip.reconciler.replacements import Hooks, Replacements
 from flip.reconciler.resource_table import ResourceTable
 from flip.reconciler.restart_ticket import RestartTicket
+from flip.reconciler.roles import Roles
 from flip.reconciler.succession import Succession
 from flip.reconciler.system import SystemReconciler
 from flip.timers import Timers
@@ -115,6 +116,9 @@ class Reconciler:
         )
         self.failback = Failback(
             config, hooks, self.eligibility, self.cluster_view, journal, membership
+        )
+        self.roles = Roles(
+            config, self.eligibility, self.cluster_view, journal, membership, self._claims_in
         )
         self._conflict_check = ClaimConflictCheck(
             self.cluster_view, clock, propagation_time(config, listed)
@@ -212,6 +216,7 @@ class Reconciler:
             self.systems[name] = self.systems.pop(name)
         self.failback.switch(config, hooks)
         self.pauses.switch({one.name: one for one in listed})
+        self.roles.switch(config)
         self._overlap.switch(hooks)
         self._succession.switch(config)
         self._reannouncer.switch(config)
@@ -232,6 +237,7 @@ class Reconciler:
             for name, system in self.systems.items():
                 adopt = ticket is not None and name not in ticket.unsure
                 system.remember(recorded[name], complete=self._journal.clean, adopt=adopt)
+        self.roles.switch(self._config)
         self.failback.start(ticket.eligible if ticket else ())
         for name, system in self.systems.items():
             system.quarantine.start(recorded[name])
@@ -252,6 +258,7 @@ class Reconciler:
             "readiness": self.readiness,
             "failback": self.failback,
             "pauses": self.pauses,
+            "roles": self.roles,
             "former holders": self.former_holders,
             **{f"quarantine {name}": one.quarantine for name, one in self.systems.items()},
         }
@@ -275,6 +282,7 @@ class Reconciler:
         self.readiness.stop()
         self.eligibility.stop()
         self.pauses.stop()
+        self.roles.stop()
         self.orphaned.stop()
         self.config_mismatch.stop()
         for system in self.systems.values():
@@ -286,6 +294,9 @@ class Reconciler:
         for name, phases in self.orphaned.claims().items():
             claims[name] = {**claims.get(name, {}), **phases}
         return {name: phases for name, phases in claims.items() if phases}
+
+    def _claims_in(self, name: str) -> Mapping[str, Phase]:
+        return self.systems[name].claims() if name in self.systems else {}
 
     def _fenced(self, name: str) -> frozenset[str]:
         return self.systems[name].system.fenced if name in self.systems else frozenset()
@@ -405,6 +416,7 @@ class Reconciler:
             if ticket is None or ticket.reannounce or not ticket.valid(self._clock.seconds()):
                 self._reannouncer.repeat()
         self.readiness.update()
+        self.roles.update()
 
     def _reached(self, member: str) -> None:
         # A handover that was waiting for an unreachable next owner can proceed.
@@ -424,6 +436,7 @@ class Reconciler:
             self._membership.roster, self._journal, self.eligibility, acting=self.readiness.open
         ):
             self.failback.voted_down()
+        self.roles.update(voted_down=True)
         self._reannouncer.repeat()
 
     def _pauses_changed(self) -> None:
@@ -449,6 +462,7 @@ class Reconciler:
         with self._journal.batch():
             for system in self.systems.values():
                 system.consider()
+        self.roles.update()  # a new claim begins a term
         self._publish()
         if self.readiness.open or self.readiness.leaving:
             self.orphaned.act()
@@ -472,6 +486,7 @@ class Reconciler:
         """Update and publish this node's eligibility."""
         for system in self.systems.values():
             system.quarantine.update()
+        self.roles.update()
         self.failback.update()
         self.eligibility.declare()
 

@@ -154,7 +154,7 @@ async def _failing_checks(
 def _probe(system: System | None, check: Check) -> object:
     """Return what decides the result of a check. A program also receives the system's config."""
     config = sorted(map(repr, system.config.items())) if system and check.kind == "run" else ()
-    return replace(check, interval=0, rise=0, fall=0, penalty=0), *config
+    return replace(check, interval=0, rise=0, fall=0, penalty=0, role=False), *config
 
 
 def _recurring_failures(reconciler: SystemReconciler, after: System) -> list[str]:
@@ -244,7 +244,12 @@ class _Forecaster:
             if fault.system == name and fault.excludes:
                 yield ExclusionCause.LINK, fault.reason
         for check in system.checks:
-            if not check.penalty and (why := self._failed.get((name, check))) is not None:
+            why = self._failed.get((name, check))
+            if check.role and why is not None:
+                yield ExclusionCause.STANDBY, f"the {check.title} fails" + (why and f": {why}")
+            elif check.role and (barred := self._reconciler.roles.foresee(self._config, name)):
+                yield ExclusionCause.BARRED, barred
+            elif not check.penalty and why is not None:
                 yield ExclusionCause.CHECK, f"the {check.title} fails" + (why and f": {why}")
         for problem in self._missing.get(name, ()):
             yield ExclusionCause.PROGRAM, str(problem)

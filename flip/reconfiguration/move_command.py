@@ -10,15 +10,24 @@ from twisted.internet.defer import Deferred
 
 from flip.config.build import layout
 from flip.config.locations import shown, suggestion
+from flip.consensus.proposer import Outcome
 from flip.consensus.revision import Revision
 from flip.errors import BadRequest, CannotMove
 from flip.log import few
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.monitoring.status import server_view
-from flip.reconfiguration.config_commands import OVERTAKEN, Answer, ConfigCommands
+from flip.reconfiguration.config_commands import (
+    IN_FORCE,
+    NOT_ASKED,
+    OVERTAKEN,
+    Answer,
+    ConfigCommands,
+)
 from flip.reconfiguration.move_edit import Selection, edit, owners, select
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, ExclusionCause, exclusion_cause
+from flip.wire.messages import Record
+from flip.wire.roles import role_report
 
 ATTEMPTS = 3  # while concurrent changes come first
 SERVED, MOVING, FAILED = "served", "moving", "failed"
@@ -28,6 +37,11 @@ REMEDIES = {
     ExclusionCause.ALIVE_FAILED: "{why}. Repair it, and run 'flip retry {system}' there",
     ExclusionCause.VANISHING: "{why}. Repair them, and run 'flip retry {system}' there",
 }
+COMMITTED = (Outcome.DECIDED.value, IN_FORCE)
+APPOINTS = (
+    "{0} follows the primary, and this chooses {1}: demote every other primary. A revert restores"
+    " the order, but moves nothing back"
+)
 REMEDY = "{why}. 'flip status' on that node has the details"
 
 
@@ -71,6 +85,11 @@ class MoveCommand:
             )
             if answer["outcome"] != OVERTAKEN:
                 break
+        roles = self._node.parts.reconciler.roles
+        if what.system in roles.states and answer["outcome"] in (*COMMITTED, NOT_ASKED):
+            answer["doubts"] = [*answer.get("doubts", ()), APPOINTS.format(what.system, target)]
+            if not dry:
+                roles.appoint(what.system, target)
         return answer | what._asdict() | {"pinned": move.pinned}
 
     def _candidates(self, what: Selection, target: str) -> frozenset[str]:
@@ -82,6 +101,8 @@ class MoveCommand:
             raise CannotMove("This node has no quorum or is not ready; see 'flip status'.")
         if (why := obstacle(parts, what.system, target)) is not None:
             raise CannotMove(why)
+        if parts.config.systems[what.system].role_check:
+            return frozenset({target})  # once it is appointed
         return parts.reconciler.cluster_view.candidates(what.system).servers
 
     def _vet(self, what: Selection, target: str, eligible: frozenset[str], review: Answer) -> None:
@@ -90,6 +111,8 @@ class MoveCommand:
             raise CannotMove("The eligible nodes have just changed; run the command again.")
         if review["refusals"]:
             raise CannotMove("\n  ".join(("The change is unsafe:", *review["refusals"])))
+        if self._node.parts.config.systems[what.system].role_check:
+            return  # the appointment moves it, which is not part of the reviewed change
         moves = (one for one in review["moves"] if one["system"] == what.system)
         arriving = {one["datum"] for one in moves if one["target"] == target}
         claims = _claims(self._node.parts, what, target)
@@ -137,6 +160,9 @@ def obstacle(node: NodeParts, system: str, target: str) -> str | None:
     member = node.membership.roster[target]
     if (absence := server_view(node, member).absence) is not None or member.record is None:
         return f"{prefix} it {absence}. Wait until 'flip status' shows it as alive and active."
+    if config.systems[system].role_check:
+        why = _role_obstacle(member.record, system)
+        return why and f"{prefix} {why}."
     state, chosen = view.eligibility_states(system)[target], view.candidates(system).servers
     if state <= EligibilityState.RETURNED and target in chosen:
         return None
@@ -148,6 +174,17 @@ def obstacle(node: NodeParts, system: str, target: str) -> str | None:
     cause = exclusion_cause(member.record, system)
     why = state.name.lower() if cause is ExclusionCause.UNTOLD else cause.message
     return f"{prefix} {REMEDIES.get(cause, REMEDY).format(system=system, why=why)}."
+
+
+def _role_obstacle(record: Record, system: str) -> str | None:
+    """Return why a node could not serve as the primary; a bar or a drain is no reason."""
+    if not role_report(record, system).role.passes:
+        return "its role check does not pass. Promote its service first"
+    cause = exclusion_cause(record, system)
+    fails = system in record.ineligible and cause.state >= EligibilityState.FAILING
+    if not fails or cause is ExclusionCause.BARRED:
+        return None
+    return REMEDIES.get(cause, REMEDY).format(system=system, why=cause.message)
 
 
 def progress(node: NodeParts, what: Selection, target: str, revision: int) -> tuple[str, str]:

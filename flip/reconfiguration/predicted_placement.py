@@ -25,6 +25,7 @@ from flip.reconfiguration.effects import LISTED, Proposal, loses_quorum, missing
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, eligibility_state, penalties, setting_penalty
 from flip.wire.forecast import Forecast, Outlook
+from flip.wire.roles import Term, role_report
 
 ORDERS = 32  # intermediate states to examine; with more, any node may get any data point
 
@@ -125,16 +126,35 @@ class _Predictor:
             )
             for datum in system.data
         }
+        self._primaries = self._former_owners() if system.role_check else []
         self._obstacles = {
             id: [(one, frozenset(one.data)) for one in outlook.obstacles]
             for id, outlook in self._outlooks.items()
+        }
+
+    def _former_owners(self) -> list[str]:
+        """Return the nodes to which other primaries would defer, in order (R11)."""
+        change = self._change
+        records = change.records.values()
+        terms = (role_report(one, name).term for one in records for name in self._origins)
+        holders = (id for datum in self._system.data for id in change.holders(self._name, datum))
+        return [max(terms, default=Term()).owner, *holders]
+
+    def _with_roles(self, health: Mapping[str, NodeHealth]) -> dict[str, NodeHealth]:
+        """Return the health once every other primary defers to an owner that still passes."""
+        excluded = EligibilityState.EXCLUDED
+        passing = (id for id in self._primaries if id in health and health[id].state < excluded)
+        owner = next(passing, None)
+        return {
+            id: one if owner in (None, id) else one._replace(state=excluded)
+            for id, one in health.items()
         }
 
     def predict(self) -> PredictedPlacement:
         """Follow the placement until it is stable."""
         if (blocked := self._blocked()) is not None:
             return blocked
-        health = self._final_health()
+        health = self._with_roles(self._final_health())
         interim = [*self._interim(health)]
         transient_moves = {one for owners in interim for one in self._displaced(owners)}
         certain = self._is_determined(health, moving=bool(transient_moves))
@@ -166,6 +186,9 @@ class _Predictor:
             return False
         if untested(self._change, self._name):
             return False
+        passing = sum(one.state < EligibilityState.EXCLUDED for one in health.values())
+        if self._system.role_check and passing > 1:
+            return False  # the first to acquire keeps it
         vacant = not all(self._kept.values())
         changes = [(self._gossiped(id), one) for id, one in health.items()]
         if self._candidates(health).way is PlacementMode.STAY:  # the first to acquire keeps it
@@ -221,7 +244,7 @@ class _Predictor:
             yield from (dict.fromkeys(self._system.data, (id,)) for id in settled)
         elif count > 1 and any(self._kept.values()):
             for some in product(*options):
-                yield self._place(dict(zip(settled, some, strict=True)))
+                yield self._place(self._with_roles(dict(zip(settled, some, strict=True))))
 
     def _stranded(self, interim: Iterable[Owners]) -> Iterator[tuple[str, str]]:
         """Yield the data points that may be on a broken node when the last one turns unhealthy."""
@@ -330,7 +353,8 @@ class _Predictor:
             reasons[id] = (
                 self._defect(id, datum) or (unhealthy and outlook.reason) or "not its owner"
             )
-        released = 'all_unfit is "release"; ' if self._candidates(health).releases else ""
+        unfit = EligibilityState.UNFIT in _states(health).values()
+        released = 'all_unfit is "release"; ' if unfit and self._candidates(health).releases else ""
         return released + _listed(reasons)
 
 

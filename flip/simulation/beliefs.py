@@ -14,7 +14,7 @@ from flip.node import Node
 from flip.reconciler.resource_table import Holding
 from flip.simulation.placement import Point
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, eligibility_state
+from flip.wire.eligibility import ROLE_CAUSES, EligibilityState, ExclusionCause, eligibility_state
 from flip.wire.messages import Record
 
 
@@ -116,6 +116,10 @@ class Beliefs:
     def eligibility_states(self, system: str) -> set[EligibilityState]:
         """Return the states that the present servers of a system advertise."""
         return set(self._parts.reconciler.cluster_view.eligibility_states(system).values())
+
+    def defers_to_primary(self, system: str) -> bool:
+        """Return whether the node excludes itself, because a different one is or was primary."""
+        return self._parts.reconciler.eligibility.has(ExclusionCause.BARRED, system)
 
     def next_owner(self, point: Point) -> str | None:
         """Return the node that the placement selects for a data point."""
@@ -226,7 +230,13 @@ class Beliefs:
     def _pending_eligibility(self, quarantined: Set[str]) -> Iterator[str]:
         config, eligibility = self._node.config, self._parts.reconciler.eligibility
         for system in eligibility.ineligible:
-            state, settings = eligibility_state(self.record, system), config.systems.get(system)
+            state: EligibilityState | None = eligibility_state(self.record, system)
+            settings = config.systems.get(system)
+            causes = {one.cause for one in eligibility.exclusions if one.system == system}
+            if not causes.isdisjoint(ROLE_CAUSES):  # these last until a role changes
+                state = max((one.state for one in causes - ROLE_CAUSES), default=None)
+                if state is None:
+                    continue
             manual_failback = settings is not None and settings.failback == math.inf
             if manual_failback and state is EligibilityState.RETURNED:
                 continue

@@ -14,6 +14,7 @@ from flip.programs.call import HookCall
 from flip.simulation.clock import Agenda
 from flip.simulation.network import Network
 from flip.simulation.placement import Point
+from flip.simulation.primaries import Primaries
 from flip.simulation.reactor import VirtualReactor
 from flip.wire.eligibility import EligibilityState
 from flip.wire.seal import Cipher
@@ -55,6 +56,7 @@ class Environment(Generic[M]):
         self.seed = seed
         self.last_acquirer: dict[tuple[str, str], str] = {}  # by system and member
         self.state_hooks_flaky_until = 0.0  # state hooks are slow and unreliable until this time
+        self.primaries = Primaries()
         self.daemon = daemon
         self.machines: dict[str, M] = {}
         self.foreign_hosts: dict[str, str] = {}

@@ -15,6 +15,7 @@ from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 from flip.wire.eligibility import EligibilityState, penalties
+from flip.wire.roles import ServiceRole, role_report
 
 CHECK_TIME = Uniform(0.0005, 0.02)
 FLAPS = 0.5  # probability that a flapping health check fails
@@ -57,14 +58,39 @@ def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
 
 def is_pausable(check: Check) -> bool:
     """Return whether a pause freezes a check's result."""
-    return check.kind != "link"
+    return check.kind != "link" and not check.role
 
 
 def _fails(machine: Machine, system: str, check: Check) -> bool:
     if check.kind == "link":
         link = machine.stack.links.get(check.target)
         return link is None or not link.up
+    if check.role and not is_primary(machine, system):
+        return True
     return affects(machine.check_faults.fails | machine.check_faults.hangs, system, check)
+
+
+def is_primary(machine: Machine, system: str, config: Config | None = None) -> bool:
+    """Return whether a machine's service is primary, whether or not its role check works."""
+    return machine.id in machine.world.primaries.of(config or machine.config, system)
+
+
+def role_passes(machine: Machine, system: str) -> bool | None:
+    """Return whether a machine's role check passes; None while it flaps."""
+    check = machine.config.systems[system].role_check
+    if check is None or _fails(machine, system, check):
+        return False
+    return None if affects(machine.check_faults.flaps, system, check) else True
+
+
+def misjudged_role(machine: Machine, system: str) -> str | None:
+    """Describe how the advertised role contradicts the truth, or return None."""
+    if machine.node is None or machine.config.systems[system].role_check is None:
+        return None
+    role, passes = role_report(machine.beliefs.record, system).role, role_passes(machine, system)
+    if role is not ServiceRole.UNKNOWN and passes in (None, role.passes):
+        return None
+    return f"{machine.id} is {'primary' if passes else 'a standby'} for {system}, not {role.name}"
 
 
 def advertised_penalty(machine: Machine, system: str) -> int:
@@ -113,6 +139,7 @@ class SimulatedProber:
         fails = affects(check_faults.fails, system, check) or (
             affects(check_faults.flaps, system, check) and rng.random() < FLAPS
         )
+        fails = fails or (check.role and not is_primary(machine, system, self._config))
         takes = CHECK_TIME.draw(rng)
         if affects(check_faults.hangs, system, check) or takes > check.timeout:
             takes, fails = check.timeout, True

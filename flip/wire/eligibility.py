@@ -101,12 +101,13 @@ class ExclusionCause(enum.IntEnum):
     def precedence(self) -> tuple[EligibilityState, bool, int]:
         """The sort key among several causes.
 
-        UNDETECTED must not hide that VIPs are dead, nor STANDBY that a node could not take over.
+        UNDETECTED must not hide that VIPs are dead, nor a role that a node could not take over.
         """
-        state = _State.DRAINED if self is ExclusionCause.STANDBY else self.state
+        state = _State.DRAINED if self in ROLE_CAUSES else self.state
         return state, self is not ExclusionCause.UNDETECTED, self.value
 
 
+ROLE_CAUSES = frozenset({ExclusionCause.STANDBY, ExclusionCause.BARRED})
 _CAUSES = {cause.value: cause for cause in ExclusionCause}
 
 
@@ -154,7 +155,7 @@ def state_name(state: EligibilityState, cause: ExclusionCause) -> str:
     """Return the name under which operators are shown a state that has this cause."""
     if state is not EligibilityState.EXCLUDED:
         return state.name.lower()
-    if cause in (ExclusionCause.STANDBY, ExclusionCause.BARRED):
+    if cause in ROLE_CAUSES:
         return cause.name.lower()
     return (_State.UNFIT if cause.state is state else cause.state).name.lower()
 

@@ -85,6 +85,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     restart: Incarnation = 0
     impairments: Standings = b""
     features: Incarnation = 0  # a bit for each optional message or setting that it understands
+    roles: Standings = b""  # encoded by `flip.wire.roles`
 
     @property
     def stamp(self) -> tuple[int, int]:

@@ -200,6 +200,12 @@ def parameters(draft, section):
     return draft.rng.choice(options)
 
 
+def role(draft, check):
+    draft.system["type"] = "failover"
+    check.pop("penalty", None)
+    return not check.get("role")
+
+
 def programs(name):
     return one_of(name, f"{name}2", [name, "--now"])
 
@@ -288,6 +294,7 @@ GENERATORS = {
         "http": probe("http", "http://127.0.0.1/"),
         "link": probe("link", "eth0"),
         "penalty": one_of(5, 20),
+        "role": role,
         "expect": probe("tcp", "127.0.0.1:80", "", "PONG"),
         "send": probe("tcp", "127.0.0.1:80", "PING\r\n"),
         "host": probe("http", HTTPS, "www.example.com"),

@@ -15,6 +15,7 @@ from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
 from flip.web.metrics import MOVE_REASONS
 from flip.wire.eligibility import (
+    ROLE_CAUSES,
     EligibilityState,
     ExclusionCause,
     check_penalty,
@@ -28,7 +29,6 @@ from tests.configuration import config, system
 from tests.reconciler.fakes import FakeMembership
 
 EVENTS_PAGE = Path(__file__).parents[2] / "docs" / "reference" / "events.md"
-STANDBY = ExclusionCause.STANDBY
 EXPECTED = {
     "UNTOLD": (0, "UNFIT", "unfit", "unhealthy"),
     "CHECK": (1, "UNFIT", "check", "the health check is failing"),
@@ -85,10 +85,10 @@ class CauseTests(SynchronousTestCase):
         for first in ExclusionCause:
             for second in ExclusionCause:
                 record = self.exclude(first, second).record
-                # Being a standby is normal, and hides no failure.
+                # A role hides no failure.
                 told = {first, second}
-                if any(EligibilityState.FAILING <= one.state < STANDBY.state for one in told):
-                    told.discard(STANDBY)
+                if any(one.state >= EligibilityState.FAILING for one in told - ROLE_CAUSES):
+                    told -= ROLE_CAUSES
                 worst = max(first.advertised, second.advertised), max(one.state for one in told)
                 found = eligibility_state(record, "ip"), exclusion_cause(record, "ip").state
                 assert_that(found, equal_to(worst))

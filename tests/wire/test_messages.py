@@ -65,7 +65,25 @@ class CodecTests(SynchronousTestCase):
         """The arrays are those of docs/internals/protocol.md."""
         record = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", 2, b"hash", ("ip",), 1, b"\4")
         update = Update("a", record, b"claims", 5, ("b",))
-        raw_record = ["a", 5, 6, 1, 4, 3, b"config", 2, b"hash", ["ip"], 1, b"\4", 0, 0, b"", 0]
+        raw_record = [
+            "a",
+            5,
+            6,
+            1,
+            4,
+            3,
+            b"config",
+            2,
+            b"hash",
+            ["ip"],
+            1,
+            b"\4",
+            0,
+            0,
+            b"",
+            0,
+            b"",
+        ]
         raw = [["a", raw_record, b"claims", 5, ["b"]]]
         points = (("x", ClaimNumber(7, 2)),)
         for message, expected in (
@@ -119,7 +137,7 @@ class RollingUpgradeTests(SynchronousTestCase):
         assert_that(decode_sync(pack([*unpack(encode(message)), *more])), equal_to(message))
 
     def test_extra_fields_in_updates_and_records_are_ignored(self) -> None:
-        record = [*BARE_RECORD, 0, b"", [], 2, b"", 0, 0, b"", 0, {"new": "field"}]
+        record = [*BARE_RECORD, 0, b"", [], 2, b"", 0, 0, b"", 0, b"", {"new": "field"}]
         update = ["a", record, None, 0, [], b"new", ["field"]]
         message = decode_datagram(pack([5, 5, 9, [update], "new field"]))
         expected = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", protocol=2)

@@ -136,6 +136,9 @@ def _print_placement(
     tall: list[Row] = [["", *(case.label for case in cases)]]
     tall += [[id, *cells[id]] for id in ids]
     page.table(wide if page.fits(wide) else tall)
+    if system.role_check:
+        text = f"the owner is the primary, by its {system.role_check.title}."
+        page.paragraph(Cell("  role:"), f"{text} The table assumes that the first running node is.")
     _print_preferences(page, config, system)
 
 

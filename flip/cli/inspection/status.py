@@ -235,7 +235,7 @@ def _member_problems(member: Mapping[str, Any]) -> list[str]:
     out = [
         f"{name} ({_label(system['standing'])})"
         for name, system in member["systems"].items()
-        if not system["eligible"]
+        if not system["eligible"] and system["standing"] != "standby"
     ]
     if out:
         problems.append(f"not eligible for {', '.join(out)}")
@@ -274,11 +274,17 @@ def _show_systems(status: Status, page: Page) -> None:
         if (left := system.get("paused")) is not None:
             text = f"health results are frozen for another {lasted(left)}, or until 'flip resume'"
             page.paragraph(Cell(f"{name}: PAUSED:", "yellow"), text)
-        if system["ineligible"]:
+        if roles := _roles(status, name):
+            page.paragraph(Cell(f"{name} follows the primary:"), roles)
+        if system["standing"] == "standby":
+            page.paragraph(Cell(f"{name}:"), system["ineligible"] or "")
+        elif system["ineligible"]:
             lead = f"{name}: {_label(system['standing']).upper()}, NOT ELIGIBLE:"
             page.paragraph(Cell(lead, "bold red"), system["ineligible"])
         for check in checks_of(system):
-            if check["reason"]:
+            if check["reason"] and check.get("role"):
+                page.paragraph(Cell(f"{name} {title(check)}:", "dim"), check["reason"])
+            elif check["reason"]:
                 effect = f"penalty {check['penalty']}" if check["penalty"] else "unhealthy"
                 health = "still healthy" if check["fit"] else f"{effect} for {lasted(check['for'])}"
                 page.paragraph(Cell(f"{name} {title(check)} ({health}):", "red"), check["reason"])
@@ -291,6 +297,15 @@ def _show_systems(status: Status, page: Page) -> None:
                 page.paragraph(Cell(f"{name} {datum} {word}:", style), reason)
             if len(reasons) > MOST_LINES:
                 page.line(f"{name}: {len(reasons) - MOST_LINES} more {word}; --json shows all")
+
+
+def _roles(status: Status, system: str) -> str:
+    """Describe the last reported role of each server; empty without a role check."""
+    return ", ".join(
+        f"{id} {'was' if member['state'] in ('down', 'left') else 'is'} {role}"
+        for id, member in status["members"].items()
+        if (role := member["systems"].get(system, {}).get("role"))
+    )
 
 
 def show_addresses(status: Mapping[str, Any], page: Page) -> None:

@@ -14,6 +14,7 @@ from flip.config.declarations import (
     HOOK,
     NAME,
     PATH,
+    TYPES,
     Setting,
     executable,
     milliseconds,
@@ -34,6 +35,8 @@ TLS = ("server_name", "ca_file", "verify")
 MAX_CHECKS = 32  # per system
 MAX_PENALTY = 255
 PENALTY_ROOM = 2048  # bytes of a node's gossiped record that its penalties may take
+ROLE_ROOM = 4000  # bytes of that record for its roles
+ROLE_SIZE = 82  # bytes per system besides its name, with the longest server ID
 PORTS = 65535
 WELL = 200  # the default expected HTTP status
 LONGEST_TEXT = 1000  # maximum characters in `send` and `expect`
@@ -105,6 +108,14 @@ CHECK = (
         "Makes a failure of this check demote the node instead of making it unhealthy. Among the"
         " healthy nodes, those with the lowest sum of penalties serve.",
         "none",
+    ),
+    Setting(
+        "role",
+        FLAG,
+        False,
+        "Makes a `failover` system [follow a primary](../guides/primary.md). The check passes on"
+        " the primary and fails on a standby, which raises no alarm. A second node that passes does"
+        " not displace the owner.",
     ),
     Setting(
         "expect",
@@ -263,6 +274,7 @@ def _check(given: Section) -> Check:
         ca_file=given.get("ca_file"),
         verify=value("verify"),
         arguments=tuple(given["run"][1:]) if isinstance(given.get("run"), list) else None,
+        role=value("role"),
     )
 
 
@@ -287,6 +299,7 @@ def host_and_port(text: str) -> tuple[str, int]:
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield the errors in each system's `check`, `verify` and `check_interval` settings."""
+    yield from _role_faults(parts)
     room = PENALTY_ROOM
     for name, system in parts.systems.items():
         path = ("cluster", "system", name)
@@ -324,12 +337,39 @@ def _verify_faults(
         yield ValidationIssue((*path, "interval"), message)
 
 
+def _role_faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
+    room = ROLE_ROOM
+    for name, system in parts.systems.items():
+        path, given = ("cluster", "system", name, "check"), system.get("check", {})
+        checks = _placed(parts, path, given) if isinstance(given, list) else [(given, path)]
+        places = [(*here, "role") for one, here in checks if one.get("role")]
+        if not places:
+            continue
+        if TYPES[system.get("type", "failover")] != "failover":
+            message = f'requires "type": "failover", not {shown(system["type"])}; change the type'
+            yield ValidationIssue(places[0], message)
+        for here in places[1:]:
+            message = f"{place(places[0][:-1])} is already the role check; remove one"
+            yield ValidationIssue(here, message)
+        room, before = room - len(name.encode(errors="replace")) - ROLE_SIZE, room
+        if room < 0 <= before:
+            message = "too many systems have role checks; shorten their names, or merge systems"
+            yield ValidationIssue(places[0], message)
+
+
+def _placed(
+    parts: PartialDocument, path: JsonPath, checks: list[Section]
+) -> Iterator[tuple[Section, JsonPath]]:
+    """Pair the checks of a list with their places, which count those that were invalid."""
+    places = ((*path, at) for at in count() if (*path, at) not in parts.lost)
+    return zip(checks, places, strict=False)
+
+
 def _list_faults(
     parts: PartialDocument, path: JsonPath, checks: list[Section]
 ) -> Iterator[ValidationIssue]:
     first: dict[str, JsonPath] = {}
-    places = ((*path, at) for at in count() if (*path, at) not in parts.lost)
-    for given, here in zip(checks, places, strict=False):
+    for given, here in _placed(parts, path, checks):
         yield from _faults(parts, here, given)
         name = given.get("name")
         if name is None and (*here, "name") not in parts.lost:
@@ -363,6 +403,10 @@ def _inapplicable(path: JsonPath, given: Section, kind: str) -> Iterator[Validat
     if kind == "link":
         reason = "not allowed in a link check, which follows kernel events"
         reasons |= dict.fromkeys((*TIMING, "expect"), reason)
+        if given.get("role"):
+            reasons["role"] = "not allowed in a link check, which cannot tell the primary"
+    elif given.get("role"):
+        reasons["penalty"] = 'not allowed with "role", because a standby never serves'
     if kind != "http":
         reasons |= dict.fromkeys(("host", *TLS), "allowed only in an http check")
     elif not given["http"].lower().startswith("https:"):

@@ -264,6 +264,14 @@ def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
             yield ValidationIssue((*path, "send"), message)
 
 
+def roles(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of a failback policy in a system that follows a primary."""
+    for name, system in config.systems.items():
+        if system.role_check and system.failback:
+            message = "has no effect, because the role check decides the owner; remove it"
+            yield ValidationIssue(("cluster", "system", name, "failback"), message)
+
+
 def paths(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of paths with shell or systemd expansions, which flip does not perform."""
     own = ("hook_dir", "state_dir", "control")
@@ -423,6 +431,7 @@ RULES: tuple[WarningRule, ...] = (
     lambda config, host: data_warnings.faults(config),
     lambda config, host: data_warnings.names(config),
     checks,
+    roles,
     paths,
     arguments,
     encoding,

@@ -16,6 +16,7 @@ from flip.simulation.faults import (
     network,
     operators,
     processes,
+    roles,
 )
 from flip.simulation.faults.fault import Fault
 from flip.simulation.faults.notation import number
@@ -50,6 +51,8 @@ KINDS: dict[str, type[Fault]] = {
         hooks.FailCheck,
         hooks.HangCheck,
         hooks.FlapCheck,
+        roles.Promote,
+        roles.Demote,
         links.LinkDown,
         links.Unplug,
         links.Vanish,

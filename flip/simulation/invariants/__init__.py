@@ -28,6 +28,7 @@ from flip.simulation.invariants.eligibility import (
 from flip.simulation.invariants.failback import FailbackRespected
 from flip.simulation.invariants.isolation import Isolated, LiveNextOwner
 from flip.simulation.invariants.owners import Exclusive, LeaseStability, Neighbours, Overlaps
+from flip.simulation.invariants.roles import FollowsPrimary
 from flip.simulation.invariants.served import Served
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.world import World
@@ -68,5 +69,6 @@ class Invariants:
             NoNeedlessMove(world, truth),
             FailbackRespected(world, truth),
             HealthyOwnerKept(world, truth),
+            FollowsPrimary(world, truth),
         ):
             world.observe(observer)

@@ -11,7 +11,7 @@ from flip.config import System
 from flip.exclusive.lease import kept
 from flip.membership.roster import State
 from flip.reconciler.candidates import candidates
-from flip.simulation.health import advertised_penalty, misjudged_penalty
+from flip.simulation.health import advertised_penalty, misjudged_penalty, misjudged_role
 from flip.simulation.invariants.owners import Neighbours
 from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
@@ -149,7 +149,7 @@ def _suspicions(machine: Machine) -> Iterator[str]:
 def _pending(machine: Machine) -> Iterator[str]:
     yield from machine.beliefs.pending_actions()
     for system in machine.config.me.systems:
-        if (problem := misjudged_penalty(machine, system)) is not None:
+        if problem := misjudged_penalty(machine, system) or misjudged_role(machine, system):
             yield problem
 
 

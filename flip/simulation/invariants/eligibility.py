@@ -9,7 +9,14 @@ from flip.config import Config
 from flip.config.resources import slots
 from flip.config.values import Check
 from flip.programs.runner import HookCall
-from flip.simulation.health import is_pausable, misjudged_penalty, true_health, unimpaired
+from flip.simulation.health import (
+    is_pausable,
+    is_primary,
+    misjudged_penalty,
+    misjudged_role,
+    true_health,
+    unimpaired,
+)
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
@@ -37,6 +44,11 @@ def _bounds(config: Config) -> dict[str, float]:
         for name, system in config.systems.items()
         if system.checks or system.provider is not None
     }
+
+
+def _roles(machine: Machine) -> list[bool]:
+    systems = machine.config.systems
+    return [is_primary(machine, name) for name in systems if systems[name].role_check]
 
 
 class FailureDetected(Invariant):
@@ -79,7 +91,7 @@ class FailureDetected(Invariant):
 
     def _compare(self) -> bool:
         for machine in self.world.machines.values():
-            current = repr(machine.check_faults), machine.drift, machine.slowness
+            current = repr(machine.check_faults), machine.drift, machine.slowness, _roles(machine)
             if self._conditions.get(machine.id) != current:
                 self._conditions[machine.id] = current
                 self._changed(machine)
@@ -99,9 +111,10 @@ class FailureDetected(Invariant):
                 raise self.violated(
                     f"{machine.id} is unhealthy for {name} but reports {state.name}"
                 )
-            if not worst.unhealthy and state >= EligibilityState.UNFIT:
+            barred = machine.beliefs.defers_to_primary(name)
+            if not worst.unhealthy and state >= EligibilityState.UNFIT and not barred:
                 raise self.violated(f"{machine.id} is healthy for {name} but reports {state.name}")
-            if (problem := misjudged_penalty(machine, name)) is not None:
+            if problem := misjudged_penalty(machine, name) or misjudged_role(machine, name):
                 raise self.violated(problem)
         return False
 

@@ -154,7 +154,10 @@ function points(name, one, find) {
   const all = Object.keys(one.claims);
   const found = find ? all.filter((datum) => datum.toLowerCase().includes(find)) : all;
   if (find && !found.length) return [];
-  const standing = !one.eligible ? ` (${one.standing})` : one.penalty ? ` (penalty ${one.penalty})` : "";
+  const role = one.role === "unknown" ? "" : one.role;
+  const state = !one.eligible ? one.standing : one.penalty ? `penalty ${one.penalty}` : "";
+  const labels = [...new Set([role, state].filter(Boolean))];
+  const standing = labels.length ? ` (${labels.join(", ")})` : "";
   const title = element("p", `${name}${standing}: ${number.format(all.length)}`, "dim");
   const list = element("ul", undefined, "data");
   const whole = !find && all.length > 20 && all.length === status.data[name]?.points;

@@ -1,0 +1,259 @@
+"""The systems that follow a primary. `flip.reconciler.role_states` has the rules.
+
+This module feeds them, and stores, gossips and imposes the result. Every node takes part, even an
+arbiter, so that any quorum remembers the latest term.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from flip.alarms import Alarm, AlarmCode
+from flip.config import Config, System
+from flip.config.resources import origins, resources_by_system
+from flip.journal.journal import EventDetails, Journal
+from flip.log import Logger, few
+from flip.process.memories import Memory
+from flip.reconciler import role_states
+from flip.reconciler.cluster_view import SERVING, ClusterView
+from flip.reconciler.eligibility import Eligibility, Exclusion
+from flip.reconciler.membership import ClusterMembership
+from flip.reconciler.role_states import OVERLAP, RolePeer, RoleState, RoleView
+from flip.timers import Timers
+from flip.wire.claims import Phase
+from flip.wire.eligibility import ExclusionCause
+from flip.wire.roles import RoleReport, ServiceRole, encode_roles, role_report
+
+RECHECK = 1.0  # seconds between attempts to confirm an overlap that has lasted long enough
+
+_log = Logger()
+
+
+class RolesMemory(Memory, frozen=True):
+    """The state of `Roles`, which is also its format in the grant store.
+
+    :ivar resources: those of each system, so that its state follows them to a new name.
+    """
+
+    lasting = True
+    states: dict[str, RoleState] = msgspec.field(default_factory=dict)
+    resources: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
+
+
+class Roles:
+    """This node's role in each system that has a role check.
+
+    :param claims: returns this node's present claims in a system.
+    :ivar states: by system.
+    """
+
+    def __init__(
+        self,
+        config: Config,
+        eligibility: Eligibility,
+        cluster_view: ClusterView,
+        journal: Journal,
+        membership: ClusterMembership,
+        claims: Callable[[str], Mapping[str, Phase]],
+    ) -> None:
+        self._config = config
+        self._eligibility = eligibility
+        self._cluster_view = cluster_view
+        self._journal = journal
+        self._membership = membership
+        self._claims = claims
+        self._timers = Timers(eligibility.clock)
+        self._results: dict[str, bool | None] = {}
+        self.states: dict[str, RoleState] = {}
+        self._resources: dict[str, tuple[str, ...]] = {}
+        self._stored = RolesMemory()
+        if journal.roles is not None:
+            try:
+                self._stored = msgspec.convert(journal.roles, RolesMemory)
+            except msgspec.ValidationError as error:
+                _log.error("cannot read the stored roles: {error}", error=error)
+            self.resume(self._stored)
+
+    def memory(self) -> RolesMemory:
+        """Return the state for the next run."""
+        return RolesMemory(dict(self.states), self._resources)
+
+    def resume(self, memory: RolesMemory) -> None:
+        """Continue the previous run; `switch` must be called next."""
+        self.states, self._resources = dict(memory.states), memory.resources
+
+    def switch(self, config: Config) -> None:
+        """Apply a configuration, at the start and after each change."""
+        previous, self._config, before = self._config, config, self.states
+        self.states, self._resources = self._inherited(config.systems)
+        self._results = {
+            name: self._results.get(name)
+            for name in self.states.keys() & config.me.systems
+            if _probe(previous.systems.get(name)) == _probe(config.systems[name])
+        }
+        for name in before.keys() - self.states.keys():
+            self._eligibility.remove(ExclusionCause.BARRED, name)
+            self._cluster_view.reserve(name, False)
+        self._publish(self._advance_all())
+
+    def _inherited(
+        self, systems: Mapping[str, System]
+    ) -> tuple[dict[str, RoleState], dict[str, tuple[str, ...]]]:
+        after = resources_by_system({name: one for name, one in systems.items() if one.role_check})
+        states = {
+            name: role_states.inherit([self.states[one] for one in former if one in self.states])
+            for name, former in origins(self._resources, after).items()
+        }
+        return states, after
+
+    def foresee(self, config: Config, name: str) -> str | None:
+        """Return why this node would be excluded after `switch`, whatever the running peers do."""
+        state = self._inherited(config.systems)[0][name]
+        if state.barred:
+            return ExclusionCause.BARRED.message
+        owner, roster = state.term.owner, self._membership.roster
+        absent = owner in config.servers_of(name) and owner in roster and not roster.present(owner)
+        views = map(self._view, self.states)
+        stale = absent and any(role_states.rival(state, view) == owner for view in views)
+        return ExclusionCause.BARRED.message if stale else None
+
+    def checked(self, system: str, passes: bool | None) -> None:
+        """Handle the state of a system's role check; None stands for no result."""
+        self._results[system] = passes
+        self.update()
+
+    def update(self, *, voted_down: bool = False) -> None:
+        """Follow this node's claims and its peers; call before placing and before publishing."""
+        if self.states and not self._timers.stopped:
+            self._publish(self._advance_all(voted_down=voted_down))
+
+    def stop(self) -> None:
+        """Cancel the timers."""
+        self._timers.stop()
+
+    def appoint(self, system: str, id: str) -> None:
+        """Make a node the owner of a system that follows a primary, even if it is barred."""
+        state = self.states.get(system)
+        if state is None or (
+            state.term.owner == id and self.role(system, id) is ServiceRole.PRIMARY
+        ):
+            return
+        term = role_states.next_term(state.term, id, appointed=True)
+        self.states[system] = replace(state, term=term)
+        self._note(system, "appointed", f"{system}: an operator has chosen {id} as the primary")
+        self.update()
+
+    def role(self, system: str, id: str) -> ServiceRole:
+        """Return the role that a member, or this node, has last reported."""
+        return role_report(self._membership.roster[id].record, system).role
+
+    def alarms(self) -> Iterator[Alarm]:
+        """Yield an alarm for each system with several primaries, or with one that is excluded."""
+        for name, state in self.states.items():
+            view = self._view(name)
+            roles = {id: peer.role for id, peer in view.peers.items() if peer.responds}
+            roles[view.me] = role_states.role_of(state, view)
+            passing = sorted(id for id, role in roles.items() if role.passes)
+            barred = [id for id in passing if roles[id] is ServiceRole.BARRED]
+            move = f"'flip move {name} NODE'"
+            if len(passing) > 1:
+                text = f"{name}: the role check passes on more than one node: {few(passing)}"
+                text += f"; {state.term.owner} is the owner" if state.term.owner in passing else ""
+                text += f"; barred: {few(barred)}" if barred else ""
+                action = f"Demote all but the owner, or choose a different one with {move}"
+                yield Alarm(AlarmCode.SEVERAL_PRIMARIES, text, name, name, action)
+            elif barred or (
+                roles[view.me] is ServiceRole.STALE and role_states.excluded(state, view)
+            ):
+                text = (
+                    f"{name}: the role check passes on {passing[0]}, but it may lack what was"
+                    f" written to {state.term.owner or 'a different primary'}"
+                )
+                action = f"Demote it, or accept its data with 'flip move {name} {passing[0]}'"
+                yield Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
+
+    def _view(self, name: str, *, voted_down: bool = False) -> RoleView:
+        membership, listed = self._membership, self._config.servers_of(name)
+        roster, peers = membership.roster, {}
+        for id in roster.others:
+            member, present = roster[id], roster.present(id)
+            report = role_report(member.record, name)
+            peers[id] = RolePeer(
+                report.role,
+                report.term,
+                listed=id in listed,
+                present=present,
+                responds=present and bool(membership.quorum_tracker.reachable.get(id)),
+                holds=present and _holds((member.claims or {}).get(name, {})),
+            )
+        return RoleView(
+            self._config.id,
+            self._eligibility.clock.seconds(),
+            self._results.get(name),
+            _holds(self._claims(name)),
+            membership.ready and not voted_down,
+            peers,
+        )
+
+    def _advance_all(self, *, voted_down: bool = False) -> dict[str, RoleReport]:
+        self._timers.clear()
+        views = {name: self._view(name, voted_down=voted_down) for name in self.states}
+        return {name: self._advance(name, view) for name, view in views.items()}
+
+    def _advance(self, name: str, view: RoleView) -> RoleReport:
+        before = self.states[name]
+        state = self.states[name] = role_states.step(before, view)
+        if name not in self._config.me.systems:
+            return RoleReport(ServiceRole.UNKNOWN, state.term)
+        if state.since is not None and not state.barred:
+            left = state.since + OVERLAP - view.now
+            self._timers.start(left if left > 0 else RECHECK, self._overlapped, name)
+        if state.barred and not before.barred:
+            text = f"{name}: {view.me} is barred after {OVERLAP:.0f} s as a second primary"
+            self._note(name, "barred", text)
+        elif before.barred and not state.barred:
+            self._note(name, "unbarred", f"{name}: {view.me} is no longer barred")
+        why = _reason(state, view)
+        if why != self._eligibility.exclusions.get(Exclusion(name, ExclusionCause.BARRED)):
+            if why is None:
+                self._eligibility.remove(ExclusionCause.BARRED, name)
+            else:
+                self._eligibility.add(ExclusionCause.BARRED, (name,), message=why)
+        # A peer that returns looks eligible until it has learned of this term.
+        owns = state.term.owner == view.me and view.passes is not False and why is None
+        self._cluster_view.reserve(name, owns)
+        return RoleReport(role_states.role_of(state, view), state.term)
+
+    def _overlapped(self, name: str) -> None:
+        self._membership.check_stall()
+        self.update()
+
+    def _publish(self, reports: Mapping[str, RoleReport]) -> None:
+        if (memory := self.memory()) != self._stored:
+            self._stored = memory
+            self._journal.remember_roles(msgspec.to_builtins(memory) or None)
+        self._membership.own.amend(roles=encode_roles(reports))
+
+    def _note(self, system: str, kind: str, text: str) -> None:
+        _log.warn("{text}", text=text)
+        self._journal.note_event(kind, text, EventDetails(system))
+
+
+def _probe(system: System | None) -> object:
+    return system and system.role_check and system.role_check.probe
+
+
+def _holds(claims: Mapping[str, Phase]) -> bool:
+    return any(phase in SERVING for phase in claims.values())
+
+
+def _reason(state: RoleState, view: RoleView) -> str | None:
+    """Return why a node is excluded although its check has not failed, or None."""
+    if not role_states.excluded(state, view):
+        return None
+    if state.barred:
+        return "it was a second primary for too long; demote it, or choose it with 'flip move'"
+    return f"the role check passes, but {role_states.rival(state, view)} is the primary"

@@ -1,0 +1,176 @@
+"""The invariant of the systems that follow a primary (R11)."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from flip.config import System
+from flip.membership.roster import Change
+from flip.programs.runner import HookCall
+from flip.reconciler.role_states import OVERLAP
+from flip.simulation.health import role_passes
+from flip.simulation.invariants.eligibility import begins, diagnosis_bound
+from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
+from flip.simulation.machine import Machine
+from flip.simulation.world import World
+from flip.wire.roles import role_report
+
+
+@dataclass
+class _History:
+    """What is true of one system; all collections hold machine IDs.
+
+    :ivar passed: when each role check could last pass.
+    :ivar owner: the machine that acquired last, while its role check has certainly passed since.
+    :ivar known: the machines that have been in touch with `owner` since, for long enough.
+    :ivar overlaps: since when each has been in touch with `owner`, and has certainly passed.
+    :ivar appointed: the machines that an operator has named since the last acquisition.
+    """
+
+    settings: System
+    passed: dict[str, float] = field(default_factory=dict)
+    owner: str | None = None
+    since: float = 0.0
+    known: set[str] = field(default_factory=set)
+    overlaps: dict[str, float] = field(default_factory=dict)
+    barred: set[str] = field(default_factory=set)
+    appointed: set[str] = field(default_factory=set)
+
+    def replace_owner(self, owner: str | None, now: float) -> None:
+        self.owner, self.since = owner, now
+        self.known.clear()
+        self.overlaps.clear()
+
+
+class FollowsPrimary(Invariant):
+    """Only the rightful primary acquires.
+
+    - A node acquires only while its role check passes, or has passed within the time that it needs
+      to notice a failure.
+    - No node acquires while it sees the last owner as present, if that owner's check has passed
+      ever since. Nor does that owner yield to a primary that has returned.
+    - A node whose check has passed beside the owner's for `OVERLAP`, while they reached each other,
+      acquires nothing until its check fails.
+
+    An operator's choice, the loss of a disk and a change of the check end the last two.
+    """
+
+    def __init__(self, world: World, truth: GroundTruth) -> None:
+        super().__init__(world, truth)
+        self._histories: dict[str, _History] = {}
+        self._resumed: dict[str, float] = {}  # when each machine's process last changed
+        self._disks_lost = 0
+        self._next = 0.0
+
+    def process_changed(self, machine: Machine) -> None:
+        """Allow for check results from before a freeze or a graceful restart."""
+        self._resumed[machine.id] = self.world.now
+        self._sample()
+
+    def fault(self, text: str, began: bool) -> None:
+        """Sample the roles before and after the fault is applied."""
+        self._sample()
+        self._next = 0.0
+
+    def roster_changed(self, machine: Machine, change: Change) -> None:
+        """Record an operator's choice, which only `flip move` can put into a record."""
+        for name, history in self._histories.items() if change.member == machine.id else ():
+            term = role_report(change.record, name).term
+            if term.appointed and term != role_report(change.record_before, name).term:
+                history.barred.discard(term.owner)
+                history.appointed.add(term.owner)
+                history.replace_owner(None, self.world.now)
+
+    def stepped(self, now: float) -> None:
+        """Sample the roles periodically."""
+        if now >= self._next:
+            self._next = now + PACE
+            self._sample()
+
+    def _sample(self) -> None:
+        systems = {name: one for name, one in self.world.base.systems.items() if one.role_check}
+        if not systems and not self._histories:
+            return
+        disks_lost = sum(machine.disks_lost for machine in self.world.machines.values())
+        before, self._histories = self._histories, {}
+        for name, system in systems.items():
+            history = before.get(name)
+            if history is None or history.settings.role_check != system.role_check:
+                history = _History(system, dict.fromkeys(self.world.machines, self.world.now))
+            elif disks_lost != self._disks_lost:
+                history = _History(system, history.passed)
+            self._histories[name] = history
+            self._follow(history)
+        self._disks_lost = disks_lost
+
+    def _servers(self, history: _History) -> Iterator[Machine]:
+        name, check = history.settings.name, history.settings.role_check
+        for machine in self.world.machines.values():
+            listed = name in machine.config.me.systems and not machine.retired
+            if listed and machine.config.systems[name].role_check == check:
+                yield machine
+
+    def _follow(self, history: _History) -> None:
+        now, name = self.world.now, history.settings.name
+        results = {one.id: role_passes(one, name) for one in self._servers(history)}
+        history.passed |= {id: now for id, passes in results.items() if passes is not False}
+        passing = {id for id, passes in results.items() if passes}
+        history.barred &= passing
+        if history.owner not in passing:
+            history.replace_owner(None, now)
+        if history.owner is None:
+            return
+        together = [id for id in results if self._in_touch(id, history.owner)]
+        history.overlaps = {id: history.overlaps.get(id, now) for id in together if id in passing}
+        for id in together:
+            settled = self._notice_time(history, self.world[id]) + self.truth.settling
+            if min(now - history.since, self.truth.together(id, history.owner)) > settled:
+                history.known.add(id)
+            if now - history.overlaps.get(id, now) > OVERLAP * 1.1 + settled:  # clocks drift
+                history.barred.add(id)
+
+    def _in_touch(self, id: str, owner: str) -> bool:
+        one, two = self.world[id], self.world[owner]
+        if id == owner or self.truth.lossy or not (one.running and two.running):
+            return False
+        able = (each.disk.writable and not (each.leaving or each.blind) for each in (one, two))
+        return all(able) and one.beliefs.ready and self.truth.mutual(id, owner)
+
+    def _notice_time(self, history: _History, machine: Machine) -> float:
+        """Return the seconds for a check's result to change; stalls may excuse `fall` failures."""
+        assert history.settings.role_check is not None
+        bound = 2 * diagnosis_bound(history.settings.role_check)
+        return bound / (1 + min(machine.drift, 0.0)) + CALLS * machine.slowness
+
+    def hook_started(self, machine: Machine, call: HookCall) -> None:
+        """Check an acquisition, or the release by an owner that still passes."""
+        history, id = self._histories.get(call.system), machine.id
+        if history is None or machine.node is None or machine not in self._servers(history):
+            return
+        self._follow(history)
+        releases = call.event == "down" and id == history.owner and history.known
+        if releases and machine.beliefs.defers_to_primary(call.system):
+            raise self.violated(f"{id} yields {call.datum}, although it is the latest primary")
+        if call.event != "alive" or (call.system, call.datum) in machine.served:
+            return
+        if not begins(machine, call) or machine.beliefs.claim((call.system, call.datum)) is None:
+            return
+        self._check_acquisition(history, machine, call.datum)
+        history.appointed.discard(id)
+        if id != history.owner and not history.appointed and not machine.blind:
+            history.replace_owner(id, self.world.now)
+
+    def _check_acquisition(self, history: _History, machine: Machine, datum: str) -> None:
+        id, owner = machine.id, history.owner
+        passed = history.passed.get(id, -math.inf)
+        if machine.beliefs.adopted_resources or id in history.passed:
+            passed = max(passed, self._resumed.get(id, passed))
+        if self.world.now - passed > self._notice_time(history, machine):
+            raise self.violated(f"{id} acquires {datum}, although it is not primary")
+        if id in history.barred:
+            raise self.violated(f"{id} acquires {datum}, although it is barred")
+        if owner is not None and id in history.known and machine.state(owner).present:
+            raise self.violated(f"{id} takes {datum} from {owner}, which is still primary")

@@ -1,0 +1,26 @@
+"""The ground truth behind role checks: the machines whose service is primary."""
+
+from __future__ import annotations
+
+from flip.config import Config
+from flip.config.resources import slots
+
+
+class Primaries:
+    """The primaries of each system. A service keeps its role across crashes and renames."""
+
+    def __init__(self) -> None:
+        self._by_system: dict[str, set[str]] = {}
+        self._by_resource: dict[str, set[str]] = {}
+
+    def of(self, config: Config, system: str) -> set[str]:
+        """Return the IDs of a system's primaries, as a set that promotions and demotions change.
+
+        The first server in the placement order begins as the primary.
+        """
+        if system not in self._by_system:
+            resources = [one.resource for one in slots(config.systems[system])]
+            known = (self._by_resource[one] for one in resources if one in self._by_resource)
+            ids = self._by_system[system] = next(known, set(config.servers_of(system)[:1]))
+            self._by_resource |= dict.fromkeys(resources, ids)
+        return self._by_system[system]

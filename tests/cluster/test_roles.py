@@ -1,0 +1,233 @@
+"""Systems that follow a primary (R11), in whole clusters on virtual time."""
+
+import copy
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_item
+
+from flip.monitoring.status import status
+from flip.reconciler import role_states
+from flip.reconciler.role_states import OVERLAP
+from flip.simulation.faults import read
+from flip.simulation.invariants.roles import FollowsPrimary
+from flip.simulation.world import Violation
+from tests.cluster.case import holdings, larger
+from tests.cluster.test_move import CommandLineCase
+from tests.laws.changes import apply
+
+TIMING = {"interval": 2000, "timeout": 400, "rise": 1, "fall": 1}
+ROLE = {"name": "primary", "tcp": "127.0.0.1:80", "role": True, **TIMING}
+LIVE = {"name": "live", "tcp": "127.0.0.1:81", **TIMING}
+QUIET = 5  # seconds after which a change of role has had all its effects
+
+
+def describe(**settings):
+    """Return two database servers, of which n0 has priority and is primary, and an arbiter."""
+    description = larger(3, 1)
+    description["servers"]["n2"]["systems"] = []
+    settings = {"type": "failover", "check": [ROLE, LIVE], **settings}
+    description["cluster"]["system"]["ip"] |= copy.deepcopy(settings)
+    return description
+
+
+class RoleCase(CommandLineCase):
+    def begin(self, **settings):
+        self.launch(describe(**settings))
+        self.expect_owners("n0")
+
+    def do(self, *faults, seconds=QUIET):
+        for text in faults:
+            self.world.fault(text)
+            read(f"{text}@0").impose(self.world)
+        self.world.run(seconds)
+
+    def boot(self, id):
+        self.world.start(id)
+        self.world.run(QUIET)
+
+    def expect_owners(self, *ids):
+        found = [id for id, held in holdings(self.world).items() if held]
+        assert_that(found, equal_to([*ids]), "\n".join(self.world.history))
+
+    def problems(self, id):
+        troubles = status(self.world[id].running_node.parts)["troubles"]
+        return {one["code"]: one["severity"] for one in troubles}
+
+    def fail_over(self):
+        """Crash the primary n0, and promote n1."""
+        self.do("reboot n0", "promote n1")
+        self.expect_owners("n1")
+
+    def bar(self, **settings):
+        """Return n0 as a stale primary, until it is barred."""
+        self.begin(**settings)
+        self.fail_over()
+        self.boot("n0")
+        self.world.run(OVERLAP)
+        self.expect_owners("n1")
+
+
+class PromotionTests(RoleCase):
+    def test_standby_is_healthy_and_counts_as_redundancy(self):
+        self.begin()
+        for id in self.world.machines:
+            assert_that(self.problems(id), empty())
+        assert_that(self.on("n1", "status"), equal_to(0))
+        assert_that(self.out.getvalue(), contains_string("n0 is primary, n1 is standby"))
+        self.do("fail-check n1/ip/live")
+        assert_that(self.problems("n0"), equal_to({"no-standby": "warning"}))
+        assert_that(self.problems("n1"), has_item("check-failed"))
+
+    def test_standby_with_a_penalty_is_no_redundancy(self):
+        self.begin(check=[ROLE, LIVE | {"penalty": 5}])
+        self.do("fail-check n1/ip/live")
+        assert_that(self.problems("n0"), has_item("no-standby"))
+
+    def test_without_a_primary_the_vip_is_released(self):
+        for all_unfit in ("stay", "divide"):
+            self.begin(all_unfit=all_unfit)
+            self.do("demote n0", "fail-check n1/ip/live")
+            self.expect_owners()
+            assert_that(self.problems("n2"), has_entries(unserved="critical"))
+
+    def test_demoted_owner_releases_even_without_quorum(self):
+        self.begin()
+        self.do("cut n0/n1,n2")
+        self.expect_owners("n0")
+        self.do("demote n0")
+        self.expect_owners()
+
+    def test_drained_or_unhealthy_primary_keeps_the_vip_from_a_second_one(self):
+        self.begin()
+        self.do("drain n0", "fail-check n0/ip/live", "promote n1")
+        self.expect_owners("n0")
+
+    def test_switchover_with_a_short_overlap_needs_no_operator(self):
+        self.begin(failback="manual")
+        for old, new in (("n0", "n1"), ("n1", "n0")):
+            self.do(f"promote {new}", seconds=OVERLAP - QUIET)
+            self.expect_owners(old)
+            for id in (old, new):
+                assert_that(self.problems(id), has_entries({"several-primaries": "critical"}))
+            self.do(f"demote {old}")
+            self.expect_owners(new)
+            assert_that(self.problems(old) | self.problems(new), empty())
+
+    def test_pause_does_not_freeze_the_role(self):
+        self.begin()
+        self.do("pause n0", "pause n1", "demote n0", "promote n1")
+        self.expect_owners("n1")
+
+    def test_promotion_without_quorum_is_no_overlap(self):
+        self.begin()
+        self.do("reboot n0,n2", "promote n1", seconds=OVERLAP + 2 * QUIET)
+        self.boot("n2")
+        self.expect_owners("n1")
+
+
+class StalePrimaryTests(RoleCase):
+    def test_primary_that_returns_from_a_partition_yields(self):
+        for settings in ({}, {"exclusive": True}):
+            self.begin(**settings)
+            self.do("cut n0/n1,n2", "promote n1", seconds=15)
+            began = self.world.now
+            self.world.heal()
+            self.world.run(QUIET)
+            self.expect_owners("n1")
+            assert_that(self.hooks_since(began) & {("n1", "down", "d0")}, empty())
+
+    def test_bar_outlasts_the_owners_check_and_restarts_of_both_nodes(self):
+        self.bar()
+        self.do("demote n1")
+        for id in ("n0", "n1"):
+            self.do(f"reboot {id}", seconds=0)
+            self.boot(id)
+        self.expect_owners()
+        assert_that(self.problems("n0"), has_entries({"primary-barred": "critical"}))
+        self.do("promote n1")
+        self.expect_owners("n1")
+
+    def test_bar_ends_when_the_check_fails(self):
+        self.bar()
+        self.do("demote n0")
+        assert_that(self.problems("n0"), empty())
+        self.do("demote n1", "promote n0")
+        self.expect_owners("n0")
+
+    def test_crashes_do_not_restart_the_overlap(self):
+        self.begin()
+        self.do("promote n1", seconds=OVERLAP / 2)
+        self.do("kill n1", seconds=0)
+        self.boot("n1")
+        self.world.run(OVERLAP / 2)
+        self.do("demote n0")
+        self.expect_owners()
+
+    def test_stale_primary_does_not_replace_an_absent_owner(self):
+        """The arbiter is the only running node that has seen the later term."""
+        self.begin()
+        self.fail_over()
+        self.do("reboot n1,n2")
+        self.world.start("n0", "n2")
+        self.world.run(2 * QUIET)
+        self.expect_owners()
+        assert_that(self.problems("n0"), has_item("primary-barred"))
+        self.boot("n1")
+        self.expect_owners("n1")
+
+    def test_operator_moves_the_vip_to_a_barred_node_that_is_first_in_order(self):
+        self.bar()
+        assert_that(self.on("n2", "move ip n0 --dry-run"), equal_to(0), self.err.getvalue())
+        self.world.run(1)
+        self.expect_owners("n1")
+        for target in ("n0", "n1"):
+            assert_that(self.on("n2", f"move ip {target}"), equal_to(0), self.err.getvalue())
+            self.expect_owners(target)
+        self.do("demote n0")
+        assert_that(self.on("n2", "move ip n0"), equal_to(1))
+        assert_that(self.err.getvalue(), contains_string("Promote its service first"))
+
+    def test_move_refuses_a_second_primary_that_is_unhealthy(self):
+        self.begin()
+        self.do("promote n1", "fail-check n1/ip/live")
+        assert_that(self.on("n2", "move ip n1"), equal_to(1))
+        assert_that(self.err.getvalue(), contains_string("the health check is failing"))
+
+    def test_invariant_detects_a_failback_to_a_stale_primary(self):
+        self.patch(role_states, "step", lambda state, view: state)
+        self.patch(role_states, "rival", lambda state, view: None)
+        self.begin()
+        self.do("demote n0", "promote n1", seconds=20)
+        error = self.assertRaises(Violation, self.do, "promote n0")
+        self.flushLoggedErrors(Violation)
+        assert_that(error.invariant, equal_to(FollowsPrimary.__name__))
+
+
+class ChangeTests(RoleCase):
+    def test_new_role_check_leaves_the_vip_on_an_owner_that_passes(self):
+        self.launch(describe(check=[LIVE], order=["n1"]))
+        self.world.primaries.of(self.world.base, "ip").add("n0")
+        began = self.world.now
+        answer = apply(self.world, "n0", describe())
+        assert_that(answer["moves"], empty())
+        self.world.run(QUIET)
+        assert_that(self.hooks_since(began), empty())
+
+    def test_new_role_check_is_not_assumed_to_pass(self):
+        slow = {"fall": 5}
+        for before in ([LIVE], [ROLE | slow | {"role": False, "tcp": "127.0.0.1:82"}]):
+            self.launch(describe(check=before))
+            apply(self.world, "n0", describe(check=[ROLE | slow]))
+            self.world.run(1)
+            assert_that(self.problems("n1"), empty())
+
+    def test_bar_follows_a_rename_and_the_preview_knows_it(self):
+        self.bar()
+        self.do("demote n1")
+        renamed = describe()
+        renamed["cluster"]["system"] = {"db": renamed["cluster"]["system"]["ip"]}
+        for id in ("n0", "n1"):
+            renamed["servers"][id]["systems"] = ["db"]
+        assert_that(apply(self.world, "n0", renamed)["moves"], empty())
+        self.world.run(QUIET)
+        assert_that(self.world["n0"].served, empty())
+        assert_that(self.problems("n0"), has_item("primary-barred"))
