@@ -150,6 +150,18 @@ class Beliefs:
         """Return whether this run has held a data point ever since a graceful restart."""
         return self._holding(point).inherited
 
+    def _find(self, point: Point) -> Holding:
+        reconciler = self._parts.reconciler.systems.get(point[0])
+        return (reconciler and reconciler.holdings.get(point[1])) or Holding()
+
+    def has_begun(self, point: Point) -> bool:
+        """Return whether this run has ever run `alive` for what it claims, or has adopted it."""
+        return self._find(point).began > -math.inf or self._find(point).inherited
+
+    def is_outdated(self, point: Point) -> bool:
+        """Return whether a change requires the release of a data point."""
+        return self._find(point).outdated is not None
+
     def is_handing_over(self, point: Point) -> bool:
         """Return whether this is the first attempt to release in a system that stays."""
         reconciler = self._parts.reconciler.systems.get(point[0])
@@ -178,6 +190,11 @@ class Beliefs:
         """Return whether a hook of a data point, in any system, is waiting for its backoff."""
         reconcilers = self._parts.reconciler.systems.values()
         return any(datum in one.holdings and one.holdings[datum].retry for one in reconcilers)
+
+    def is_busy(self, system: str) -> bool:
+        """Return whether a system's `alive` or `down` is running, or has failed."""
+        holdings = self._parts.reconciler.systems[system].holdings.values()
+        return any(one.running in ("alive", "down") or one.error for one in holdings)
 
     def has_failures(self, system: str) -> bool:
         """Return whether the node reports a failed hook for any data point of a system."""
@@ -218,7 +235,7 @@ class Beliefs:
                 if name not in quarantined or datum in reconciler.holdings:
                     yield f"{id}: {datum}: {error}"
             for datum, holding in reconciler.holdings.items():
-                if holding.running is not None:
+                if holding.running not in (None, "check"):
                     yield f"{id} is running {holding.running} for {datum}"
         if parts.reconciler.orphaned.busy:
             yield f"{id} is releasing resources of an earlier configuration"

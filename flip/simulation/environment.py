@@ -16,6 +16,7 @@ from flip.simulation.network import Network
 from flip.simulation.placement import Point
 from flip.simulation.primaries import Primaries
 from flip.simulation.reactor import VirtualReactor
+from flip.simulation.services import SimulatedUnit
 from flip.wire.eligibility import EligibilityState
 from flip.wire.seal import Cipher
 
@@ -29,6 +30,10 @@ class Observers(Generic[M]):
         self.hook_started: list[Callable[[M, HookCall], None]] = []
         self.hook_ended: list[Callable[[M, HookCall, bool], None]] = []
         self.served_changed: list[Callable[[M, Point, bool], None]] = []
+        self.addressed_changed: list[Callable[[M, Point, bool], None]] = []
+        self.unit_changed: list[
+            Callable[[M, SimulatedUnit, Point | None, HookCall | None], None]
+        ] = []
         self.announced: list[Callable[[M, Point], None]] = []
         self.lapsed: list[Callable[[M, Point], None]] = []
         self.eligibility_changed: list[Callable[[M, str, EligibilityState], None]] = []

@@ -16,7 +16,7 @@ from flip.guard.messages import Order, Report
 from flip.guard.running import SLACK, grace
 from flip.guard.takeover import LockWaiter, OrphanedHook
 from flip.programs.call import HookCall
-from flip.simulation.hooks import NARROWLY, SimulatedHooks, begin, finish, is_affected
+from flip.simulation.hooks import NARROWLY, SimulatedHooks, begin, finish, is_affected, run_units
 from flip.simulation.machine import DAEMON, Machine
 from flip.simulation.reactor import VirtualReactor
 from flip.simulation.watchdog import PATH, WatchdogHandle
@@ -192,7 +192,10 @@ class GuardedHooks:
             self._guard.ended(number, failure)
 
         self._ends[number] = call, end
-        self._plan(call, end)
+        if call.hook.units:
+            run_units(machine, call, lambda: pid in machine.guarded_hooks, end)
+        else:
+            self._plan(call, end)
         return pid
 
     def signal(self, number: int, number_of_signal: signal.Signals) -> None:
@@ -200,7 +203,7 @@ class GuardedHooks:
         run = self._ends.get(number)
         if run is not None:
             call, end = run
-            hangs = is_affected(call, self._machine.hanging)
+            hangs = not call.hook.units and is_affected(call, self._machine.hanging)
             if number_of_signal == signal.SIGKILL or not hangs:
                 end(False, f"killed by {number_of_signal.name}")
 

@@ -9,11 +9,13 @@ from twisted.internet.defer import Deferred
 
 from flip.checks.link import LinkProbe
 from flip.config import Check, Config
+from flip.config.values import VERIFY_NAME
 from flip.errors import CheckFailed
 from flip.simulation.distributions import Uniform
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
+from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, penalties
 from flip.wire.roles import ServiceRole, role_report
 
@@ -31,9 +33,10 @@ class TrueHealth(NamedTuple):
 def affects(faulty: Collection[str], system: str, check: Check) -> bool:
     """Return whether a check is among `faulty`, which has SYSTEM and SYSTEM/CHECK entries.
 
-    Link checks are never affected, because they follow the state of their interface.
+    Link checks and `verify` are never affected: they follow their interface and their service.
     """
-    return check.kind != "link" and (system in faulty or f"{system}/{check.name}" in faulty)
+    exempt = check.kind == "link" or check.name == VERIFY_NAME
+    return not exempt and (system in faulty or f"{system}/{check.name}" in faulty)
 
 
 def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
@@ -113,6 +116,11 @@ def misjudged_penalty(machine: Machine, system: str) -> str | None:
     return f"{machine.id} deserves a penalty of {best.penalty} for {system} but reports {penalty}"
 
 
+def _held(machine: Machine, system: str) -> list[tuple[str, str]]:
+    claims = machine.beliefs.claims.get(system, {})
+    return [(system, datum) for datum, phase in claims.items() if phase is Phase.HELD]
+
+
 class SimulatedProber:
     """The health checks of one process, which pass, fail or hang as `Machine.check_faults` says.
 
@@ -132,7 +140,7 @@ class SimulatedProber:
     def probe(self, system: str, name: str = "") -> Deferred[None]:
         machine = self._machine
         check_faults, rng = machine.check_faults, machine.rng
-        checks = (self._config or machine.config).systems[system].checks
+        checks = (self._config or machine.config).systems[system].probed
         (check,) = (one for one in checks if one.name == name)
         if check.kind == "link":
             return LinkProbe(self.links, check.target).look()
@@ -143,6 +151,8 @@ class SimulatedProber:
         takes = CHECK_TIME.draw(rng)
         if affects(check_faults.hangs, system, check) or takes > check.timeout:
             takes, fails = check.timeout, True
+        if name == VERIFY_NAME:
+            fails = not all(map(machine.service_works, _held(machine, system)))
         done: Deferred[None] = Deferred()
 
         def end() -> None:

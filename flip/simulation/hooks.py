@@ -9,12 +9,17 @@ from collections.abc import Callable, Container
 
 from twisted.internet.defer import Deferred, fail, succeed
 
+from flip.config.values import UNLIMITED
 from flip.errors import HookFailed
+from flip.hooks.failure import HookError
+from flip.hooks.units import handle
 from flip.log import few
 from flip.programs.call import EventCall, no_executable, not_started
 from flip.programs.runner import HookCall, HookResult, run_group
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
+from flip.simulation.services import UnitState
+from flip.unit_names import RESTART, instance
 
 FLAKY, FLAKY_TIME = 0.25, 0.3  # failure rate and mean seconds of unreliable state hooks
 NARROWLY = 0.99  # fraction of its timeout that a slow hook takes
@@ -48,7 +53,32 @@ class SimulatedHooks:
         if call.hook.argv[0] in machine.lacks:
             return fail(HookFailed(not_started(call, OSError(errno.ENOENT, "")), clean=True))
         begin(machine, call)
+        if call.hook.units:
+            return self._run_units(call)
         return self._spawn(*self._outcome(call), lambda good: finish(machine, call, good))
+
+    def _run_units(self, call: HookCall) -> Deferred[HookResult]:
+        machine, began = self._machine, self._reactor.seconds()
+        done: Deferred[HookResult] = Deferred(lambda _: end(False))
+
+        def end(good: bool, failure: str | None = "killed") -> None:
+            if machine.running_hooks.pop(end, None) is not None:
+                finish(machine, call, good)
+                self._reactor.deliver(lambda: report(failure))
+
+        def report(failure: str | None) -> None:
+            if done.called:
+                return  # cancelled
+            if failure is None:
+                done.callback(HookResult(self._reactor.seconds() - began))
+            else:
+                done.errback(HookFailed(f"units: {failure}", killed=failure == "killed"))
+
+        machine.running_hooks[end] = self._reactor
+        run_units(machine, call, lambda: end in machine.running_hooks, end)
+        if call.event != "check" and call.timeout < UNLIMITED:
+            machine.clock.after(call.timeout, lambda: end(False))
+        return done
 
     def tell(self, call: EventCall) -> Deferred[HookResult]:
         """Run a state hook; the resource's state is undefined until the hook succeeds."""
@@ -132,21 +162,77 @@ class SimulatedHooks:
             duration = max(duration, NARROWLY * limit)
         if is_affected(call, machine.hanging) or duration > limit:
             return limit, False
+        if call.event == "check" and machine.is_service(call):
+            return duration, machine.service_works((call.system, call.datum))
         if call.event == "check":
             return duration, machine.has((call.system, call.datum), *call.members)
         return duration, not is_affected(call, machine.failing)
 
 
+def run_units(
+    machine: Machine,
+    call: HookCall,
+    lives: Callable[[], bool],
+    ended: Callable[[bool, str | None], None],
+) -> None:
+    """Run the production logic of the units hook against a machine's systemd.
+
+    :param lives: returns False once the hook has been killed.
+    :param ended: called with whether it succeeded, and its error.
+    """
+    steps = handle(call.event, call.datum, list(call.words))
+    boot, stack = machine.services.boots, _stack(call)
+
+    def proceed(answer: tuple[int, str] | None = None) -> None:
+        if not lives() or machine.services.boots != boot:
+            return
+        try:
+            command = next(steps) if answer is None else steps.send(answer)
+        except StopIteration:
+            ended(True, None)
+        except HookError as error:
+            ended(False, str(error))
+        else:
+            machine.services.systemctl(command, proceed, call, stack)
+
+    machine.clock.after(machine.hook_time.draw(machine.rng) / 2, proceed)
+
+
+def _stack(call: HookCall) -> tuple[str, ...]:
+    units = (instance(unit, call.datum) for unit in call.hook.units if unit != RESTART)
+    return tuple(units) or (call.datum,)
+
+
 def begin(machine: Machine, call: HookCall) -> None:
     """Record the start of a hook; a resource counts as served as soon as `alive` starts."""
+    point, services = (call.system, call.datum), machine.services
+    if call.event == "check" and call.hook.units:
+        return  # too frequent for the history
     machine.hook_started(call)
-    if call.event == "alive":
-        machine.serve((call.system, call.datum), *call.members)
+    if not machine.is_service(call):
+        if call.event == "alive":
+            machine.serve(point, *call.members)
+    elif call.hook.units:
+        if call.event == "alive":
+            services.adopt(point, _stack(call))
+    elif call.event == "alive" and not services[call.datum].works:
+        services.set(services[call.datum], UnitState.ACTIVATING, call, _stack(call))
+    elif call.event == "alive":
+        services.adopt(point, _stack(call))
+    elif call.event == "down" and services[call.datum].runs:
+        services.set(services[call.datum], UnitState.DEACTIVATING, call)
 
 
 def finish(machine: Machine, call: HookCall, good: bool) -> None:
     """Record the end of a hook; a resource counts as served until `down` succeeds."""
-    if call.event == "down" and good:
+    if call.event == "check" and call.hook.units:
+        return
+    unit = None if call.hook.units else machine.services.units.get(call.datum)
+    begun = {"alive": UnitState.ACTIVATING, "down": UnitState.DEACTIVATING}.get(call.event)
+    if unit is not None and unit.state is begun:
+        state = UnitState.ACTIVE if call.event == "alive" else UnitState.INACTIVE
+        machine.services.set(unit, state if good else UnitState.FAILED, leftover=not good)
+    elif call.event == "down" and good and not machine.is_service(call):
         machine.cease((call.system, call.datum), *call.members)
     machine.hook_ended(call, good)
 

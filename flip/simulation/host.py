@@ -19,8 +19,8 @@ from flip.consensus.host import Programs
 from flip.errors import ConfigError
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets
-from flip.programs.call import UNITS_PROGRAM, Hook
-from flip.programs.hooks import missing_hook, wanted_programs, with_built_in
+from flip.programs.call import Hook
+from flip.programs.hooks import OWN, missing_hook, wanted_programs, with_built_in
 from flip.reconfiguration.inspection import interfaces_of
 from flip.simulation.machine import Machine
 from flip.simulation.placement import DETECTED, SUBNETS
@@ -131,7 +131,7 @@ def _hooks(system: System, id: str) -> dict[str, Hook]:
 
 def _hook(program: Program) -> Hook:
     if program[0] == UNITS_HOOK:
-        return Hook("units", (UNITS_PROGRAM,), tuple(program[1:]))
+        return Hook("units", (str(OWN / UNITS_HOOK),), tuple(program[1:]))
     if isinstance(program, str):
         return Hook(program, (program,))
     return Hook(program[0], program[:1], program[1:])

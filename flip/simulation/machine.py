@@ -24,8 +24,9 @@ from flip.simulation.clock import Clock
 from flip.simulation.disk import MemoryDisk
 from flip.simulation.distributions import Distribution, Uniform
 from flip.simulation.environment import Environment
-from flip.simulation.placement import Placement, Point, interfaces
+from flip.simulation.placement import Placement, Point, interfaces, units_of
 from flip.simulation.reactor import WORK, VirtualReactor
+from flip.simulation.services import Services, SimulatedUnit, UnitState
 from flip.simulation.stack import Stack
 from flip.simulation.watchdog import Watchdog
 from flip.wire.eligibility import EligibilityState, eligibility_state
@@ -52,8 +53,10 @@ class FailingSystems:
 class Machine:
     """A simulated host, whose disk and served resources outlive its processes.
 
-    :ivar served: the data points that are at least partly active here, from the start of `alive` to
-        the end of `down`, or while an address is in `stack`. Use `serve` and `cease` to change.
+    :ivar served: the data points that are at least partly active here: those in `addressed`, and
+        those for which a unit of `services` runs.
+    :ivar addressed: the data points with an address in `stack`, and those of plain hooks from the
+        start of `alive` to the end of `down`. Use `serve` and `cease` to change.
     :ivar check_faults: the systems with faulty health checks.
     :ivar drained: per system, the drain that the operator wants; `drained_node` for the node.
     :ivar pausing: the systems that the operator wants to be paused.
@@ -88,6 +91,10 @@ class Machine:
         self.clock = Clock(world.agenda)
         self.rng = random.Random(f"{world.seed} {self.id}")
         self.served: set[Point] = set()
+        self.addressed: set[Point] = set()
+        self.services = Services(
+            self.clock, random.Random(f"{world.seed} {self.id} services"), self._unit_changed
+        )
         self._members: dict[Point, set[str]] = {}  # the active members of each data point
         self.check_faults = FailingSystems()
         self.drained: dict[str, bool] = {}
@@ -168,6 +175,11 @@ class Machine:
     def guarded(self) -> bool:
         """True if an unfrozen daemon or guard can release exclusive data points in time."""
         return self.running or any(not guard.frozen for guard in self.guards.values())
+
+    @property
+    def hindered(self) -> bool:
+        """True if a fault makes hooks fail or hang, or makes units fail or slow."""
+        return bool(self.failing or self.hanging) or self.services.hindered
 
     @property
     def running_node(self) -> Node:
@@ -298,8 +310,9 @@ class Machine:
         self.watchdog.lose_power()
         self.disk.lose_power(self.rng)
         self.stack.lose_power()
-        for point in sorted(self.served):
+        for point in sorted(self.addressed):
             self.cease(point)
+        self.services.lose_power()
 
     def _reset(self) -> None:
         """Reboot because the watchdog device has expired; a daemon that was up starts again."""
@@ -393,27 +406,74 @@ class Machine:
     def serve(self, point: Point, member: str | None = None) -> None:
         """Mark a data point, or one of its members, as served, as an `alive` hook does."""
         self._members.setdefault(point, set()).add(point[1] if member is None else member)
-        if point not in self.served:
-            self.served.add(point)
-            for served_changed in self.world.observers.served_changed:
-                served_changed(self, point, True)
+        if point not in self.addressed:
+            self.addressed.add(point)
+            self._addressed_changed(point)
 
     def cease(self, point: Point, member: str | None = None) -> None:
         """Mark a data point, or one of its members, as no longer served, as after `down`."""
         left = self._members.get(point, set())
         left.discard(member) if member is not None else left.clear()
-        if point in self.served and not left:
-            self.served.discard(point)
+        if point in self.addressed and not left:
+            self.addressed.discard(point)
+            self._addressed_changed(point)
+
+    def _addressed_changed(self, point: Point) -> None:
+        self._update_served(point)
+        for addressed_changed in self.world.observers.addressed_changed:
+            addressed_changed(self, point, point in self.addressed)
+
+    def _unit_changed(
+        self, unit: SimulatedUnit, before: Point | None, call: HookCall | None
+    ) -> None:
+        self.world.note(f"{self.id}: {unit.name} is {'hung' if unit.hung else unit.state.value}")
+        for point in filter(None, (before, unit.point)):
+            self._update_served(point)
+        for unit_changed in self.world.observers.unit_changed:
+            unit_changed(self, unit, unit.point or before, call)
+
+    def _update_served(self, point: Point) -> None:
+        serves = point in self.addressed or bool(self.services.of(point))
+        if serves != (point in self.served):
+            (self.served.add if serves else self.served.discard)(point)
             for served_changed in self.world.observers.served_changed:
-                served_changed(self, point, False)
+                served_changed(self, point, serves)
+
+    def _units(self, point: Point) -> list[SimulatedUnit]:
+        system = self.config.systems.get(point[0])
+        return [self.services[one] for one in units_of(system, point[1])] if system else []
+
+    def service_works(self, point: Point) -> bool:
+        """Return whether all configured units of a data point work."""
+        return all(unit.works for unit in self._units(point))
+
+    def service_is_whole(self, point: Point) -> bool:
+        """Return `service_works`, apart from failures that flip is not configured to notice."""
+        system = self.config.systems.get(point[0])
+        if system is None or system.verify or system.verify_check:
+            return self.service_works(point)
+        states = {unit.state for unit in self._units(point)}
+        return states <= {UnitState.ACTIVE, *(() if system.units else (UnitState.FAILED,))}
+
+    def is_service(self, call: HookCall) -> bool:
+        """Return whether a call is for a service, rather than for VIPs or plain resources."""
+        if call.hook.provided or call.hook.units:
+            return not call.hook.provided
+        point = call.system, call.datum
+        if call.event != "down":
+            return bool(self._units(point))
+        plain = point in self.addressed and self.placement.gone(point)
+        return not plain and (call.datum in self.services.units or bool(self._units(point)))
 
     def whole(self, point: Point) -> bool:
         """Return whether all members of a data point are active and reachable on this machine."""
+        if self.services.units and not self.service_is_whole(point):
+            return False
         if self.placement.addresses_of(point):
             return self.placement.whole(point)
         system, datum = self.config.systems.get(point[0]), point[1]
-        if system is None or datum not in system.points:
-            return True  # no longer configured, so no member can be missing
+        if system is None or datum not in system.points or system.units:
+            return True  # no member can be missing
         return self._members.get(point, set()).issuperset(system.points[datum].members)
 
     def has(self, point: Point, member: str) -> bool:
@@ -424,6 +484,8 @@ class Machine:
         """Remove a data point's resources without flip's involvement, as an operator might."""
         for address in self.placement.addresses_of(point):
             self.stack.remove(address)
+        if not self.placement.addresses_of(point):
+            self.services.crash(self.services.of(point))
         self.cease(point)
 
     def announce(self, address: Address) -> None:

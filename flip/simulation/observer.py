@@ -6,6 +6,7 @@ from flip.membership.roster import Change, State
 from flip.programs.runner import HookCall
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
+from flip.simulation.services import SimulatedUnit
 from flip.wire.eligibility import EligibilityState
 
 
@@ -23,6 +24,14 @@ class WorldObserver:
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
         """Handle a machine starting or ceasing to serve a data point."""
+
+    def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
+        """Handle a change in `Machine.addressed`."""
+
+    def unit_changed(
+        self, machine: Machine, unit: SimulatedUnit, point: Point | None, call: HookCall | None
+    ) -> None:
+        """Handle a change of a unit that runs or ran for `point`; `call` has begun it, if any."""
 
     def announced(self, machine: Machine, point: Point) -> None:
         """Handle a machine announcing an address of a data point to its neighbours."""

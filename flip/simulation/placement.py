@@ -14,6 +14,7 @@ from flip.config.build import seen_by
 from flip.config.values import System
 from flip.kernel.interface import Address
 from flip.simulation.stack import Stack
+from flip.unit_names import instance
 
 Point = tuple[str, str]  # a system and one of its data points
 DETECTED = "eth0"  # where every machine finds the VIPs whose config names no interface
@@ -23,6 +24,18 @@ SUBNETS = (Address(DETECTED, "198.18.0.1", 0), Address(DETECTED, "100::1", 0))  
 def provided(system: System) -> bool:
     """Return whether flip manages a system's addresses itself rather than through hooks."""
     return system.provider is not None
+
+
+def has_service(system: System) -> bool:
+    """Return whether a system has units, or hooks beside the provider."""
+    return bool(system.units) or (provided(system) and system.runs_programs)
+
+
+def units_of(system: System, datum: str) -> tuple[str, ...]:
+    """Return the names of a data point's units; the service of hooks has the data point's name."""
+    if system.units:
+        return tuple(instance(unit, datum) for unit in system.units)
+    return (datum,) if has_service(system) else ()
 
 
 def addresses_in(config: Config, node: str | None = None) -> Iterator[tuple[Point, Address]]:

@@ -88,8 +88,9 @@ class _HookFault(Fault):
 
     def _systems(self, config: Config, node: str) -> Iterator[System]:
         for name in config.servers[node].systems:
-            if self.of_kernel or config.systems[name].provider is None:
-                yield config.systems[name]
+            system = config.systems[name]
+            if (system.runs_programs and not system.units) or (self.of_kernel and system.provider):
+                yield system
 
     @abstractmethod
     def affected(self, machine: Machine) -> set[tuple[str, str]]:

@@ -17,6 +17,7 @@ from flip.simulation.faults import (
     operators,
     processes,
     roles,
+    units,
 )
 from flip.simulation.faults.fault import Fault
 from flip.simulation.faults.notation import number
@@ -53,6 +54,13 @@ KINDS: dict[str, type[Fault]] = {
         hooks.FlapCheck,
         roles.Promote,
         roles.Demote,
+        units.CrashUnit,
+        units.HangUnit,
+        units.StartUnit,
+        units.FailStart,
+        units.FailStop,
+        units.SlowStart,
+        units.SlowStop,
         links.LinkDown,
         links.Unplug,
         links.Vanish,

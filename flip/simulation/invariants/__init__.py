@@ -30,6 +30,12 @@ from flip.simulation.invariants.isolation import Isolated, LiveNextOwner
 from flip.simulation.invariants.owners import Exclusive, LeaseStability, Neighbours, Overlaps
 from flip.simulation.invariants.roles import FollowsPrimary
 from flip.simulation.invariants.served import Served
+from flip.simulation.invariants.services import (
+    ExclusiveParts,
+    PatientStart,
+    ServiceOrder,
+    ServiceRestarted,
+)
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.world import World
 
@@ -51,6 +57,10 @@ class Invariants:
             ClaimsPersisted(world, truth),
             self.overlaps,
             self.exclusive,
+            ExclusiveParts(world, truth, self.exclusive),
+            ServiceOrder(world, truth),
+            PatientStart(world, truth),
+            ServiceRestarted(world, truth),
             self.neighbours,
             UnpairedCalls(truth),
             FalseDown(world, truth),

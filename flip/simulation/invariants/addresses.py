@@ -67,7 +67,7 @@ class LeaseExpiry(Invariant):
         elif machine.id not in self._stopped:
             self._stopped[machine.id] = since = machine.clock.seconds()
             ending: defaultdict[float, set[Point]] = defaultdict(set)
-            for point in sorted(machine.served):
+            for point in sorted(machine.addressed):
                 end = since + self.truth.leases.lease(machine, point)
                 if not machine.exclusive(point[0]):
                     end = max(end, self.truth.restarts.deadline(machine))
@@ -85,7 +85,7 @@ class LeaseExpiry(Invariant):
         # the clock's rate has changed in the meantime
         if machine.clock.seconds() < due - SLACK / 2:
             self._await(machine, points, since, due)
-        elif left := sorted(datum for _, datum in points & machine.served):
+        elif left := sorted(datum for _, datum in points & machine.addressed):
             stopped = machine.clock.seconds() - since
             raise self.violated(
                 f"{machine.id} still has {left} {stopped:.3f} s after its daemon stopped"
@@ -131,10 +131,10 @@ class WaitForLease(Invariant):
     def _drifts(self) -> bool:
         return any(machine.drift for machine in self.world.machines.values())
 
-    def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
+    def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
         """Check that no stopped machine still has a newly added address."""
         system = machine.config.systems.get(point[0])
-        addressing = system.addressing if serves and system is not None else None
+        addressing = system.addressing if has and system is not None else None
         if addressing is None or not addressing.wait_for_lease:
             return
         for id, exempt in self._stopped.items():
@@ -142,7 +142,7 @@ class WaitForLease(Invariant):
             if (
                 other is not machine
                 and machine.id not in exempt
-                and point in other.served
+                and point in other.addressed
                 and id in machine.config.servers_of(point[0])
                 and self.truth.single(point, machine)
                 and self.truth.leases.lease(other, point) <= addressing.kernel_lease
@@ -167,9 +167,9 @@ class RegainAfterStall(Invariant):
         if not machine.exclusive(point[0]):
             self._lapsed.add((machine.id, point))
 
-    def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
+    def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
         """Check that an expired address returns through `alive`."""
-        if serves and (machine.id, point) in self._lapsed:
+        if has and (machine.id, point) in self._lapsed:
             self._lapsed.discard((machine.id, point))
             hook = machine.current_hooks.get(point)
             if machine.node is None or hook is None or hook.event != "alive":
@@ -209,9 +209,9 @@ class AddressRestored(Invariant):
         """Restart the timer, because no address can be restored without a link."""
         self._disturbed[machine.id] = self.world.now
 
-    def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
+    def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
         """Schedule a check if a held address has disappeared."""
-        if serves:
+        if has:
             self._gone.pop((machine.id, point), None)
         elif machine.placement.addresses_of(point) and holds(machine, point):
             gone = self._gone[machine.id, point] = self.world.now

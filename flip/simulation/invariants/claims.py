@@ -101,7 +101,8 @@ class BreakBeforeMake(Invariant):
         begun = self._processes.get((machine.id, point)) is machine.node
         self._processes[machine.id, point] = machine.node
         adopted = machine.beliefs.is_adopted(point)
-        kept = (begun or adopted) and point in machine.served
+        restarts = machine.is_service(call) and machine.beliefs.claim(point) is Phase.HELD
+        kept = (begun or adopted) and (point in machine.served or restarts)
         fresh = not kept and self.truth.single(point, machine)
         if fresh and not machine.exclusive(call.system):
             self._check_known_claims(machine, point)

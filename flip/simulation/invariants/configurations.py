@@ -10,7 +10,7 @@ from flip.config.resources import resource_of
 from flip.membership.detector import rotation
 from flip.membership.health import WORST
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
+from flip.simulation.placement import Point, units_of
 from flip.simulation.world import World
 
 
@@ -122,9 +122,11 @@ class Configurations:
 
 
 def resources(system: System | None, datum: str) -> frozenset[str]:
-    """Return the identities of a data point's members, which outlast renaming and regrouping."""
+    """Return the identities of a data point's members and units, which outlast any renaming."""
     point = None if system is None else system.special.get(datum)
-    return frozenset(map(resource_of, (datum,) if point is None else point.members))
+    members = map(resource_of, (datum,) if point is None else point.members)
+    units = units_of(system, datum) if system is not None and system.units else ()
+    return frozenset((*members, *(f"unit {unit}" for unit in units)))
 
 
 def _delay(config: Config) -> float:

@@ -87,7 +87,9 @@ class Convergence:
 
     def _misdirected(self, placement: Plan) -> Iterator[str]:
         for system, shares in placement.items():
-            if TOPOLOGIES[self._world.base.systems[system].type].single_owner:
+            settings = self._world.base.systems[system]
+            has_traffic = settings.provider is not None or not settings.units
+            if has_traffic and TOPOLOGIES[settings.type].single_owner:
                 for id, due in shares.items():
                     for datum in due:
                         there = self._neighbours.pointing.get((system, datum))
@@ -148,6 +150,10 @@ def _suspicions(machine: Machine) -> Iterator[str]:
 
 def _pending(machine: Machine) -> Iterator[str]:
     yield from machine.beliefs.pending_actions()
+    for name, claims in machine.beliefs.claims.items() if machine.services.units else ():
+        for datum, phase in claims.items():
+            if phase is Phase.HELD and not machine.service_is_whole((name, datum)):
+                yield f"{machine.id} has yet to restart {datum}"  # see `ServiceRestarted`
     for system in machine.config.me.systems:
         if problem := misjudged_penalty(machine, system) or misjudged_role(machine, system):
             yield problem

@@ -20,7 +20,7 @@ from flip.simulation.health import (
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
+from flip.simulation.placement import Point, provided
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
 
@@ -325,6 +325,8 @@ def begins(machine: Machine, call: HookCall) -> bool:
     """Return whether this is the first hook of a call; a group runs one hook per member."""
     system = machine.config.systems.get(call.system)
     known = system is not None and call.datum in system.points
+    if system and provided(system) and system.runs_programs:  # the service is a call of its own
+        return call.hook.provided == (call.event == "down")
     members = system.points[call.datum].members if system and known else call.members
     first = members[-1] if call.event == "down" else members[0]
     return call.members in (members, (first,))

@@ -61,6 +61,12 @@ class Isolated(Invariant):
     def _lasting(self, machine: Machine) -> float:
         return self.world.now - self._since.get(machine.id, 0.0)
 
+    def _hindered(self, machine: Machine, name: str) -> bool:
+        """Return whether a release may fail, or wait for a unit or for the retry of a stop."""
+        beliefs = machine.beliefs
+        units = bool(machine.services.units) and beliefs.manages(name)
+        return machine.hindered or (units and beliefs.is_busy(name))
+
     def _check(self, machine: Machine, alone: float) -> None:
         config = self.truth.configs.slowest
         stretch, pace = machine.beliefs.probe_multiplier, 1 / (1 + machine.drift)
@@ -77,7 +83,7 @@ class Isolated(Invariant):
             )
         due = [knows]
         for system in machine.config.systems.values():
-            if system.on_isolation == "release" and not machine.failing and not machine.hanging:
+            if system.on_isolation == "release" and not self._hindered(machine, system.name):
                 hooks = queueing(system, (machine,))
                 empty = knows + (config.ping_timeout + hooks) * pace
                 held = [datum for name, datum in machine.served if name == system.name]

@@ -16,7 +16,7 @@ from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, STRETCH, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
-from flip.simulation.placement import Point, provided
+from flip.simulation.placement import Point
 from flip.simulation.reactor import WORK
 from flip.simulation.world import World
 
@@ -183,6 +183,8 @@ class Overlaps(Invariant):
         key = "down", datum
         if key in machine.failing or key in machine.hanging or machine.beliefs.awaits_retry(datum):
             return True
+        if machine.services.hindered:
+            return True
         latest = self.world.now - machine.hook_time.longest
         return (
             bool(machine.running_hooks)
@@ -216,17 +218,21 @@ class Neighbours(WorldObserver):
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Record an announcement, because an `alive` hook may announce as soon as it starts."""
-        if call.event == "alive" and not call.hook.provided:
+        if call.event == "alive" and _announces(machine, call):
             self.announced(machine, (call.system, call.datum))
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
         """Record an announcement, because an `alive` hook may also announce just before exit."""
-        if call.event == "alive" and good and not call.hook.provided:
+        if call.event == "alive" and good and _announces(machine, call):
             self.announced(machine, (call.system, call.datum))
 
     def announced(self, machine: Machine, point: Point) -> None:
         """Direct the data point's traffic to this machine; the latest announcement wins."""
         self.pointing[point] = machine.id
+
+
+def _announces(machine: Machine, call: HookCall) -> bool:
+    return not (call.hook.provided or machine.is_service(call))
 
 
 class Exclusive(Invariant):
@@ -237,7 +243,7 @@ class Exclusive(Invariant):
     neither was running is exempt until the machine stops serving it, or until one of them has run
     long enough for every `down` hook (a restarted owner releases first). The time with two owners
     under this exemption is `unguarded`. For addresses that flip manages itself, the kernel enforces
-    the lease and there is no exemption.
+    the lease and there is no exemption, unless they have a service (`ExclusiveParts`).
 
     Each machine is judged by its own configuration, and a resource keeps its identity when a change
     renames or regroups it. A data point that a machine held when its system became exclusive there
@@ -275,7 +281,7 @@ class Exclusive(Invariant):
 
     def _require_grant(self, machine: Machine, point: Point, since: float) -> bool:
         if self._ungranted.get((machine.id, point)) == since and machine.running:
-            if machine.failing or machine.hanging or machine.guards_starve:
+            if machine.hindered or machine.guards_starve:
                 self._await_grant(machine, point)
             else:
                 del self._ungranted[machine.id, point]
@@ -309,7 +315,7 @@ class Exclusive(Invariant):
         self._resources[holding] = resources(system, point[1])
         for resource in self._resources[holding]:
             self._names[resource].add(holding)
-        if provided(system):
+        if not system.runs_programs:
             self._kernels.add(holding)
         if not self._promised(machine, point):
             self._exempt.add(holding)
@@ -368,7 +374,7 @@ class Exclusive(Invariant):
         return (evicted + hooks + SLACK) / (1 - DRIFT) + CALLS * machine.slowness
 
     def _end_exemption(self, machine: Machine, name: str, since: float) -> bool:
-        fails = machine.failing or machine.hanging
+        fails = machine.hindered
         if self._guarded.get(machine.id) == since and not fails:
             for point in sorted(machine.served):
                 if point[0] == name:
@@ -389,6 +395,14 @@ class Exclusive(Invariant):
         else:
             since = self._unguarded_since.pop(point, self.world.now)
             self._unguarded += self.world.now - since
+
+    def leases(self, id: str, point: Point) -> bool:
+        """Return whether a machine serves a data point that needs a lease."""
+        return (id, point) in self._resources and (id, point) not in self._ungranted
+
+    def binds(self, id: str, point: Point) -> bool:
+        """Return `leases`, unless the machine is exempt."""
+        return self.leases(id, point) and self._is_bound(id, point)
 
     def _is_bound(self, id: str, point: Point) -> bool:
         return (id, point) not in self._exempt and (id, point) not in self._ungranted

@@ -222,7 +222,7 @@ class Served(Invariant):
 
     def _impaired(self, machine: Machine, system: System) -> bool:
         """Return whether a machine's hooks, guard or failure detector are impaired."""
-        if machine.failing or machine.hanging or machine.slow or machine.blind:
+        if machine.hindered or machine.slow or machine.blind:
             return True
         beliefs = machine.beliefs
         if beliefs.has_failures(system.name) or any(one.frozen for one in machine.guards.values()):
@@ -242,7 +242,8 @@ class Served(Invariant):
         elif addressing is not None and addressing.wait_for_lease:
             lease = addressing.kernel_lease + longest_delay(addressing.kernel_lease)
         # A resource that disappears without notification is detected by the next `verify`.
-        detection = system.check_interval if system.verify is not None else 0.0
+        verifies = system.verify or system.verify_check or system.units
+        detection = system.check_interval if verifies else 0.0
         return self.truth.settling + lease + detection + queueing(system, side)
 
 

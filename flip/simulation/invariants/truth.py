@@ -17,6 +17,7 @@ from flip.simulation.invariants.configurations import Configurations, resources
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point
+from flip.simulation.services import JOB_TIME
 from flip.simulation.world import World
 from flip.wire.claims import Phase
 from flip.wire.messages import RESTART_GRACE, Record, RestartState
@@ -361,14 +362,14 @@ class PromisedLeases(WorldObserver):
     def reconfigured(self, machine: Machine) -> None:
         """Record the addresses whose lease has become shorter."""
         before = self._configs.previous(machine).systems
-        for point in sorted(machine.served):
+        for point in sorted(machine.addressed):
             former = lease_of(before[point[0]]) if point[0] in before else 0.0
             if former > self._configured(machine, point):
                 self._former[machine, point] = max(former, self.lease(machine, point))
                 self._disturbed[machine] = self._world.now
                 self._await(machine, point)
 
-    def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
+    def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
         """Forget the former lease of an address that is gone."""
         self._former.pop((machine, point), None)
 
@@ -459,16 +460,18 @@ def queueing(system: System, machines: Iterable[Machine]) -> float:
     `hook_concurrency` hooks run at once, and every other data point may have a hook queued ahead in
     each stage: hooks still running, `down` on the previous owner, `down` for what the new owner
     must release, and then `alive`. The hooks of a group run in sequence and share one
-    `hook_timeout`. A system whose addresses flip manages itself has no hooks.
+    `hook_timeout`. A system of nothing but VIPs has no hooks.
     """
-    if system.provider is not None:
+    if not system.runs_programs:
         return 0.0
     members = max((len(point.members) for point in system.special.values()), default=1)
     longest = max((_longest(machine, system) for machine in machines), default=0.0)
     rounds = 1 + math.ceil(len(system.data) / system.hook_concurrency)
-    return 3 * rounds * min(members * longest, system.hook_timeout)
+    return 3 * rounds * min(members * longest, system.time_limit)
 
 
 def _longest(machine: Machine, system: System) -> float:
     """Return the maximum seconds that one hook takes on a machine."""
+    if system.units:
+        return machine.hook_time.longest + 2 * len(system.units) * JOB_TIME.longest
     return system.hook_timeout if machine.slow else machine.hook_time.longest

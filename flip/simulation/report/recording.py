@@ -21,6 +21,7 @@ from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point, provided
 from flip.simulation.report.series import Series
+from flip.simulation.services import SimulatedUnit, UnitState
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
 
@@ -104,6 +105,15 @@ class LinkMark(NamedTuple):
     up: bool
 
 
+class UnitChange(NamedTuple):
+    """A unit's new state on a machine; None if it has hung."""
+
+    at: float
+    id: str
+    unit: str
+    state: UnitState | None
+
+
 class EligibilityChange(NamedTuple):
     """A change in the eligibility state that a node advertises for a system."""
 
@@ -172,6 +182,7 @@ class Recording(WorldObserver):
         self.faults: list[FaultMark] = []
         self.views: list[View] = []
         self.hooks: list[HookChange] = []
+        self.units: list[UnitChange] = []
         self.links: list[LinkMark] = []
         self.eligibility_changes: list[EligibilityChange] = []
         self.penalties: list[PenaltyChange] = []
@@ -294,7 +305,8 @@ class Recording(WorldObserver):
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
         point = call.system, call.datum
         self.hooks.append(HookChange(self._world.now, machine.id, call.event, point, good))
-        if call.event == "alive":
+        beside = call.system not in self._by_hooks and not call.hook.provided
+        if call.event == "alive" and not (beside and good):  # the VIPs follow
             (self._activated.add if good else self._activated.discard)((machine.id, point))
             self._set_confirmed_live(machine, point, good and machine.node is not None)
             if good and call.system in self._by_hooks:
@@ -313,6 +325,17 @@ class Recording(WorldObserver):
         (owners.add if serves else owners.discard)(machine.id)
         if TOPOLOGIES[self.points[point].type].single_owner:
             self._touched.add(point)  # classified at the end of the step
+
+    def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
+        self._update_live(machine, point)
+
+    def unit_changed(
+        self, machine: Machine, unit: SimulatedUnit, point: Point | None, call: HookCall | None
+    ) -> None:
+        state = None if unit.hung else unit.state
+        self.units.append(UnitChange(self._world.now, machine.id, unit.name, state))
+        if point is not None:
+            self._update_live(machine, point)
 
     def link_changed(self, machine: Machine, interface: str, up: bool) -> None:
         self.links.append(LinkMark(self._world.now, machine.id, interface, up))

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from flip.membership.roster import State
 from flip.simulation.placement import Point
 from flip.simulation.report.recording import ProcessState, Recording, Sharing, View
+from flip.simulation.services import UnitState
 from flip.wire.eligibility import EligibilityState
 
 APART = 1.0  # maximum seconds between two events that are merged into one line
@@ -89,6 +90,12 @@ ELIGIBILITY = {
 }
 PENALTY = Verb("has a penalty of {what}", "have a penalty of {what}", Tone.BAD)
 NO_PENALTY = Verb("has no penalty for {what}", "have no penalty for {what}", Tone.GOOD)
+UNITS = {
+    UnitState.ACTIVE: Verb("has started {what}", "have started {what}"),
+    UnitState.INACTIVE: Verb("has stopped {what}", "have stopped {what}"),
+    UnitState.FAILED: Verb("has a failed unit: {what}", "have a failed unit: {what}", Tone.BAD),
+    None: Verb("has a hung unit: {what}", "have a hung unit: {what}", Tone.BAD),
+}
 FAILS = {
     "alive": Verb(
         "cannot acquire {what}: alive failed", "cannot acquire {what}: alive failed", Tone.BAD
@@ -173,6 +180,9 @@ def _events(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
         if view.by != view.member:
             yield view.at, view.by, SEES[view.after], (view.member,)
     yield from _of_processes(recording)
+    for change in recording.units:
+        if change.state in UNITS:
+            yield change.at, change.id, UNITS[change.state], (change.unit,)
     for run in recording.hooks:
         if run.good is False:
             yield run.at, run.id, FAILS[run.event], (naming.point(run.point),)
@@ -311,4 +321,4 @@ class _Naming:
             return f"{len(names)} nodes"
         if set(names) == self._points:
             return f"all {len(names)} data points"
-        return f"{len(names)} data points"
+        return f"{len(names)} {'units' if self._points.isdisjoint(names) else 'data points'}"

@@ -13,9 +13,12 @@ from flip.config import Config
 from flip.config.changes.rules import obstacles
 from flip.config.sections.points import id_of
 from flip.errors import ConfigError
+from flip.simulation.faults import read
+from flip.simulation.faults.units import SlowStop
 from flip.simulation.scaling import configured
 from flip.simulation.schedules.clusters import INTERFACE, STATE_HOOKS
 from flip.simulation.schedules.schedule import Schedule
+from flip.simulation.schedules.services import SERVICE_CHANGES, main_system
 
 MOST = 3  # maximum number of changes per schedule
 CALM = 0.4  # share of the schedules that keep at most two other faults
@@ -28,16 +31,20 @@ SPARE = "eth1"  # the second interface of every machine
 OTHER = "t"  # the system that is added and removed
 
 Settings = dict[str, Any]
+Edit = Callable[[random.Random, Settings], None]
 
 
-def changing(rng: random.Random, schedule: Schedule, *, consensus: bool = False) -> Schedule:
+def changing(
+    rng: random.Random, schedule: Schedule, *, consensus: bool = False, services: bool = False
+) -> Schedule:
     """Add configuration changes to a schedule, and drop the faults incompatible with them.
 
     :param consensus: make the changes with commands, reloads and restarts instead of a node-by-node
         file rollout.
+    :param services: make half of the changes to the system's service.
     """
-    ordinary = not _system(dict(schedule.config)).get("exclusive")
-    if consensus and ordinary and rng.random() < 2 * DISASTERS:
+    ordinary = not main_system(dict(schedule.config)).get("exclusive")
+    if consensus and ordinary and not services and rng.random() < 2 * DISASTERS:
         return _disaster(rng, schedule)
     faults = schedule.faults
     if rng.random() < CALM:
@@ -46,7 +53,10 @@ def changing(rng: random.Random, schedule: Schedule, *, consensus: bool = False)
     files: dict[str, Settings] = {}
     description, config = copy.deepcopy(dict(schedule.config)), configured(schedule.config)
     for at in moments[: rng.randint(1, MOST)]:
-        found = _change(rng, description, config, consensus)
+        changes = CHANGES | BY_CONSENSUS if consensus else CHANGES
+        if services and rng.random() < 0.5:
+            changes = SERVICE_CHANGES
+        found = _change(rng, description, config, changes)
         if found is not None:
             what, description, config = found
             name = f"{len(files) + 1}-{what}"
@@ -65,7 +75,7 @@ def _method(rng: random.Random, what: str) -> str:
         return "rotate"
     return (
         "apply"
-        if what in ("server", "regroup")
+        if what in ("server", "regroup", "rename", "readdress")
         else rng.choice(("apply", "apply", "reload", "reload", "deploy"))
     )
 
@@ -78,7 +88,7 @@ def _disaster(rng: random.Random, schedule: Schedule) -> Schedule:
     versions = {}
     for number in range(3):
         first = copy.deepcopy(first)
-        _system(first)["data"].append(f"192.0.2.{60 + number}")
+        main_system(first)["data"].append(f"192.0.2.{60 + number}")
         versions[f"{number + 1}-more"] = first
     back = round(rng.uniform(15, 17), 2)
     faults = ["apply 1-more@2", f"reboot {lost}@6-{back}", f"confirm-down {lost}@11"]
@@ -96,15 +106,28 @@ def _tolerable(faults: Iterable[str], descriptions: Iterable[Mapping[str, Any]])
     for fault in faults:
         kind, _, what = fault.partition(" ")
         breaks = kind in ("fail-hook", "hang-hook") and "/down" in what and True in exclusive
+        if kind in ("fail-stop", "slow-stop"):
+            breaks = any(map(_needs_quick_stops, found)) and (
+                kind == "fail-stop" or _is_slow(fault)
+            )
         if not breaks and not (kind == "mistrust" and False in exclusive):
             yield fault
 
 
+def _needs_quick_stops(system: Settings) -> bool:
+    return bool(system.get("exclusive")) and "fence" not in system
+
+
+def _is_slow(fault: str) -> bool:
+    """Return whether a stop may outlast the shortest `hook_timeout` that a change sets."""
+    slow = read(fault)
+    return isinstance(slow, SlowStop) and slow.seconds > 0.075
+
+
 def _change(
-    rng: random.Random, description: Settings, before: Config, consensus: bool
+    rng: random.Random, description: Settings, before: Config, changes: Mapping[str, Edit]
 ) -> tuple[str, Settings, Config] | None:
     """Return a random change's name, JSON and `Config`, or None if no allowed one was found."""
-    changes = CHANGES | BY_CONSENSUS if consensus else CHANGES
     for _ in range(TRIES):
         changed, what = copy.deepcopy(description), rng.choice(list(changes))
         changes[what](rng, changed)
@@ -119,11 +142,6 @@ def _change(
         if what == "key" or next(obstacles(before, after), None) is None:
             return what, changed, after
     return None
-
-
-def _system(description: Settings) -> Settings:
-    system: Settings = description["cluster"]["system"]["s"]
-    return system
 
 
 def _another(rng: random.Random, system: Settings) -> str:
@@ -142,24 +160,24 @@ def _absent(system: Settings, text: str) -> list[str]:
 
 
 def _more(rng: random.Random, description: Settings) -> None:
-    system = _system(description)
+    system = main_system(description)
     system["data"] += _absent(system, _another(rng, system))
 
 
 def _in_front(rng: random.Random, description: Settings) -> None:
-    system = _system(description)
+    system = main_system(description)
     system["data"][:0] = _absent(system, _another(rng, system))
 
 
 def _less(rng: random.Random, description: Settings) -> None:
-    data = _system(description)["data"]
+    data = main_system(description)["data"]
     if len(data) > 1:
         del data[rng.randrange(len(data))]
 
 
 def _config(rng: random.Random, description: Settings) -> None:
     """Change the interface of one data point or of the whole system."""
-    system = _system(description)
+    system = main_system(description)
     config = {"interface": rng.choice((INTERFACE, SPARE))}
     if rng.random() < 0.3:
         system["config"] = system.get("config", {}) | config
@@ -173,13 +191,13 @@ def _config(rng: random.Random, description: Settings) -> None:
 
 
 def _hooks(rng: random.Random, description: Settings) -> None:
-    system = _system(description)
+    system = main_system(description)
     if "alive" in system:
         system[rng.choice(("alive", "down"))] = rng.choice(("ip_up", "ip_down", "another"))
 
 
 def _times(rng: random.Random, description: Settings) -> None:
-    system = _system(description)
+    system = main_system(description)
     description["gossip_interval"] = rng.choice((300, 500, 1000))
     description["ping_timeout"] = rng.choice((500, 1000, 1500))
     system["delay"] = rng.choice((0, 50, 300))
@@ -199,11 +217,11 @@ def _priority(rng: random.Random, description: Settings) -> None:
 
 
 def _type(rng: random.Random, description: Settings) -> None:
-    _system(description)["type"] = rng.choice(("shard", "failover", "replicate"))
+    main_system(description)["type"] = rng.choice(("shard", "failover", "replicate"))
 
 
 def _exclusive(rng: random.Random, description: Settings) -> None:
-    system = _system(description)
+    system = main_system(description)
     if system.pop("exclusive", False):
         system.pop("lease", None)
         system.pop("voters", None)
@@ -212,7 +230,7 @@ def _exclusive(rng: random.Random, description: Settings) -> None:
 
 
 def _check(rng: random.Random, description: Settings) -> None:
-    system = _system(description)
+    system = main_system(description)
     if isinstance(checks := system.get("check"), list) and len(checks) > 1 and rng.random() < 0.7:
         del checks[rng.randrange(len(checks))]
     elif "check" in system and rng.random() < 0.5:
@@ -223,7 +241,7 @@ def _check(rng: random.Random, description: Settings) -> None:
 
 
 def _failback(rng: random.Random, description: Settings) -> None:
-    _system(description)["failback"] = rng.choice(
+    main_system(description)["failback"] = rng.choice(
         ("auto", "manual", {"after": 1000}, {"after": 6000})
     )
 
@@ -263,14 +281,14 @@ def _key(rng: random.Random, description: Settings) -> None:
 
 def _regroup(rng: random.Random, description: Settings) -> None:
     """Give a data point a different ID, making it a new data point for the same resource."""
-    data = _system(description)["data"]
+    data = main_system(description)["data"]
     number = rng.randrange(len(data))
     # A simulated host maps an address to one data point only.
-    if isinstance(data[number], str) and "provider" not in _system(description):
+    if isinstance(data[number], str) and "provider" not in main_system(description):
         data[number] = {"id": f"group{rng.randrange(1000)}", "members": [data[number]]}
 
 
-CHANGES: dict[str, Callable[[random.Random, Settings], None]] = {
+CHANGES: dict[str, Edit] = {
     "more": _more,
     "front": _in_front,
     "less": _less,

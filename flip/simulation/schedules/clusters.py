@@ -26,12 +26,19 @@ UPLINK = "eth9"  # carries neither VIPs nor gossip
 PROBED = ("main", "minor", "major")  # the names of the checks that run periodically
 
 
-def cluster(rng: random.Random, *, exclusive: bool, servers: int | None = None) -> Settings:
+def cluster(
+    rng: random.Random,
+    *,
+    exclusive: bool,
+    servers: int | None = None,
+    addresses: bool | None = None,
+) -> Settings:
     """Return a random cluster configuration, often with non-default settings.
 
     The cluster has three servers (with or without an arbiter), four, five, or two and a witness.
 
     :param servers: a fixed number of servers to use instead.
+    :param addresses: whether the system uses the address provider; by default, at random.
     """
     count, arbiters, data = rng.choice(SIZES) if servers is None else (servers, 0, servers)
     pair = servers is None and not exclusive and rng.random() < PAIRS
@@ -50,7 +57,8 @@ def cluster(rng: random.Random, *, exclusive: bool, servers: int | None = None) 
         "servers": described,
         "cluster": {"system": {"s": system}},
     }
-    addresses = rng.random() < (EXCLUSIVE_ADDRESSES if exclusive else ADDRESSES)
+    if addresses is None:
+        addresses = rng.random() < (EXCLUSIVE_ADDRESSES if exclusive else ADDRESSES)
     if pair:
         config["witness"] = {"ping": [WITNESS]}
     if addresses:

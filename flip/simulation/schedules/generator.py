@@ -29,6 +29,7 @@ from flip.simulation.schedules.lease_faults import (
     stuck,
 )
 from flip.simulation.schedules.schedule import Schedule
+from flip.simulation.schedules.services import add_service, service_faults
 
 SHORTEST, LONGEST = 3.0, 7.0  # seconds during which faults occur
 FEWEST, MOST = 2, 9  # number of faults
@@ -44,6 +45,7 @@ CHANGING = 1_000_000  # first seed with configuration changes; lower seeds are u
 CONSENSUS = 2_000_000  # first seed whose changes go through consensus
 RESTARTS = 3_000_000  # first seed with graceful restarts
 PENALTIES = 4_000_000  # first seed with several checks and penalties
+SERVICES = 5_000_000  # first seed with units, roles, pauses and watchdogs
 DEMOTIONS = 0.5  # share of those: one node stays demoted after the other faults have ended
 DEMOTED = 15.0  # seconds; longer than the cluster may take to move its data points
 SIEGES = 0.4  # share of exclusive schedules: a siege, which targets the lease protocol
@@ -55,10 +57,12 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     From seed `CHANGING` on, the configuration also changes: by node-by-node file rollout, or from
     seed `CONSENSUS` on by consensus. From seed `RESTARTS` on, nodes also restart gracefully, and
     only a quarter of the schedules have changes. From seed `PENALTIES` on, the system has several
-    checks.
+    checks. From seed `SERVICES` on, it has a service instead.
 
     :param servers: the cluster size; by default, two to five at random.
     """
+    if seed >= SERVICES:
+        return _with_service(seed, servers)
     schedule = _with_guard_faults(seed, servers)
     settings = schedule.config["cluster"]["system"]["s"]
     if "provider" in settings:
@@ -73,6 +77,25 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
         return schedule
     changed = changing(random.Random(f"{seed} changes"), schedule, consensus=seed >= CONSENSUS)
     return replace(changed, faults=tuple(sorted(changed.faults, key=_begin)))
+
+
+def _with_service(seed: int, servers: int | None) -> Schedule:
+    """Return a schedule with a service; a quarter have restarts, and a quarter have changes."""
+    rng = random.Random(seed)
+    config = cluster(rng, exclusive=bool(seed % 2), servers=servers, addresses=rng.random() < 0.6)
+    add_service(rng, config)
+    duration = round(rng.uniform(SHORTEST, LONGEST) + 2, 1)
+    draw = _Draw(rng, config, duration, _kinds(config))
+    faults = [draw.fault() for _ in range(rng.randint(1, 5))]
+    if seed % 2 and rng.random() < SIEGES:
+        faults += draw.siege()
+    faults += service_faults(rng, config, duration, map(_begin, faults))
+    if rng.random() < 0.25:
+        faults.append(draw.upgrade())
+    schedule = Schedule(config, seed, duration, tuple(faults))
+    if rng.random() < 0.25:
+        schedule = changing(rng, schedule, consensus=True, services=True)
+    return replace(schedule, faults=tuple(sorted(schedule.faults, key=_begin)))
 
 
 def _with_penalties(rng: random.Random, schedule: Schedule) -> Schedule:
@@ -403,9 +426,13 @@ def _kinds(config: dict[str, Any]) -> Kinds:
     """Return the kinds of fault that apply to a cluster, with their weights."""
     system = config["cluster"]["system"]["s"]
     kinds = EXCLUSIVE if system.get("exclusive") else ORDINARY
+    if "alive" not in system:
+        useless = BY_HOOKS if "units" in system else BY_HOOKS | OF_GUARD
+        kinds = {kind: weight for kind, weight in kinds.items() if kind not in useless}
     if "provider" in system:
-        kinds = {kind: weight for kind, weight in kinds.items() if kind not in BY_HOOKS | OF_GUARD}
-        kinds |= ADDRESSES
+        kinds = kinds | ADDRESSES
+        if system.get("exclusive") and ("alive" in system or "units" in system):
+            del kinds[_Draw.refuse]  # a service is not stopped under a VIP that remains
     if "witness" in config:
         kinds = kinds | WITNESS
     return kinds | CHECKS if "check" in system else kinds

@@ -170,10 +170,15 @@ def _settle(world: World, convergence: Convergence, limit: ConvergenceLimit) -> 
         return False
 
     try:
-        world.run_until(settled, recovery_bound(world.base))
+        world.run_until(settled, recovery_bound(world.base) + _slow_jobs(world))
     except AssertionError as error:
         raise convergence.violated(error) from None
     return world.now
+
+
+def _slow_jobs(world: World) -> float:
+    """Return the seconds for which a slow job of any unit may still run."""
+    return max(machine.services.slow_for for machine in world.machines.values())
 
 
 def _delays_failback(world: World) -> bool:

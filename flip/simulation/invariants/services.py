@@ -1,0 +1,209 @@
+"""Invariants for services, judged by the state of each unit on each host."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from flip.programs.call import HookCall
+from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.owners import Exclusive
+from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
+from flip.simulation.machine import Machine
+from flip.simulation.placement import Point, units_of
+from flip.simulation.reactor import WORK
+from flip.simulation.services import SimulatedUnit, UnitState
+from flip.simulation.world import World
+from flip.wire.claims import Phase
+
+SLACK = 1.0  # seconds allowed for scheduling delays
+
+
+class ServiceOrder(Invariant):
+    """Units start in order and then the VIPs come up; a release goes in reverse.
+
+    flip starts a unit only while the earlier ones are active, and adds a VIP only while all are.
+    It stops a unit only while the later ones and the VIPs are gone, and never to run `alive` for a
+    service that works. The exceptions are:
+
+    - After a unit has crashed or hung, and until all work again, anything may be missing below a
+      start, and `alive` may stop units under the VIPs.
+    - A unit that an operator has started does not count as a later one.
+    - In an exclusive system, the guard does not wait for the kernel to expire the VIPs of a daemon
+      that is dead or frozen, or whose lease has run out.
+    """
+
+    def __init__(self, world: World, truth: GroundTruth) -> None:
+        super().__init__(world, truth)
+        self._damaged: set[tuple[str, Point]] = set()
+        self._abandoned: set[tuple[str, Point]] = set()  # the last exception
+
+    def hook_started(self, machine: Machine, call: HookCall) -> None:
+        """Record whether the guard begins a release on its own."""
+        point = call.system, call.datum
+        if call.event == "down" and not call.hook.provided:
+            system = self.truth.configs.system(machine, call.system)
+            guarded = system is not None and system.exclusive
+            alone = not machine.running or machine.beliefs.lease_expired(point)
+            former = machine.node is not None and not machine.beliefs.has_begun(point)
+            (self._abandoned.add if guarded and (alone or former) else self._abandoned.discard)(
+                (machine.id, point)
+            )
+
+    def unit_changed(
+        self, machine: Machine, unit: SimulatedUnit, point: Point | None, call: HookCall | None
+    ) -> None:
+        """Check a job that flip begins, and track the damage by faults."""
+        if point is None:
+            return
+        if call is None:
+            if unit.hung or (unit.state is UnitState.FAILED and not unit.leftover):
+                self._damaged.add((machine.id, point))
+            return
+        at, services = unit.stack.index(unit.name), machine.services
+        damaged = (machine.id, point) in self._damaged
+        if unit.state is UnitState.ACTIVATING:
+            missing = [one for one in unit.stack[:at] if not services[one].works]
+            if missing and not damaged:
+                raise self.violated(f"{machine.id} starts {unit.name} without {missing[0]}")
+            return
+        above = [one for one in unit.stack[at + 1 :] if services[one].point == point]
+        if above:
+            raise self.violated(f"{machine.id} stops {unit.name} beneath {above[0]}")
+        if call.event == "alive":
+            if not damaged and all(services[one].works for one in unit.stack[:at]):
+                raise self.violated(f"{machine.id} restarts {unit.name} without a reason")
+        elif point in machine.addressed and (machine.id, point) not in self._abandoned:
+            raise self.violated(f"{machine.id} stops {unit.name} under the VIP of {point[1]}")
+
+    def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
+        """Forget the damage of a data point that has been repaired or released."""
+        point = call.system, call.datum
+        ended = self._damaged and good and not call.hook.provided and call.event != "check"
+        if ended and (call.event == "down" or machine.service_works(point)):
+            self._damaged.discard((machine.id, point))
+
+    def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
+        """Check that a VIP comes up on top of its whole service."""
+        if not has or (machine.id, point) in self._damaged:
+            return
+        stacks = (unit.stack for unit in machine.services.of(point))
+        system = machine.config.systems.get(point[0])
+        stack = next(stacks, () if system is None else units_of(system, point[1]))
+        missing = [one for one in stack if not machine.services[one].works]
+        if missing and not machine.placement.gone(point) and not self._outdated(machine, point):
+            raise self.violated(f"{machine.id} adds the VIP of {point[1]} without {missing[0]}")
+
+    def _outdated(self, machine: Machine, point: Point) -> bool:
+        """Return whether a VIP was acquired before its system had a service, and awaits release."""
+        without = machine.node is not None and machine.beliefs.is_outdated(point)
+        return without and not machine.services.of(point)
+
+
+class ExclusiveParts(Invariant):
+    """In an exclusive system, a unit never runs on two hosts, and neither does a VIP above one.
+
+    A unit is known by its name, whatever the system, the data point and the other units are called.
+    It has the exemptions of `Exclusive`, and does not count if an operator has started it. A VIP is
+    exempt only if it was held when its system became exclusive.
+    """
+
+    def __init__(self, world: World, truth: GroundTruth, exclusive: Exclusive) -> None:
+        super().__init__(world, truth)
+        self._exclusive = exclusive
+
+    def unit_changed(
+        self, machine: Machine, unit: SimulatedUnit, point: Point | None, call: HookCall | None
+    ) -> None:
+        """Check the other hosts when flip starts a unit."""
+        if call is None or unit.state is not UnitState.ACTIVATING:
+            return
+        hosts = [
+            one.id
+            for one in self.world.machines.values()
+            if (there := one.services[unit.name].point) and self._exclusive.binds(one.id, there)
+        ]
+        if len(hosts) > 1:
+            raise self.violated(f"split brain: {' and '.join(hosts)} run {unit.name}")
+
+    def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
+        """Check the other hosts when a VIP comes up above a service."""
+        if has and machine.services.of(point):
+            hosts = [
+                one.id
+                for one in self.world.machines.values()
+                if point in one.addressed
+                and not one.placement.gone(point)
+                and self._exclusive.leases(one.id, point)
+            ]
+            if len(hosts) > 1:
+                raise self.violated(f"split brain: {' and '.join(hosts)} have {point[1]}")
+
+
+class PatientStart(Invariant):
+    """A slow start is no failure: flip does not give up on a unit that is still starting.
+
+    Exempt is a hook that ends with its daemon or guard, or within a lease of any fault or change,
+    or while packets are lost or a machine is slow, all of which may cost the lease.
+    """
+
+    def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
+        """Check a failed `alive` once the reason for its end is known."""
+        if call.event == "alive" and not good and call.hook.units:
+            for unit in machine.services.of((call.system, call.datum)):
+                if unit.state is UnitState.ACTIVATING:
+                    self.world.schedule(0.0, partial(self._verify, machine, call, unit))
+
+    def _verify(self, machine: Machine, call: HookCall, unit: SimulatedUnit) -> bool:
+        system = self.truth.configs.system(machine, call.system)
+        if system is None or not machine.running or machine.leaving or self.truth.lossy:
+            return False
+        if any(one.slowness > WORK for one in self.world.machines.values()):
+            return False
+        if self.truth.calm > (system.lease if system.exclusive else 0.0):
+            raise self.violated(f"{machine.id} gives up on {unit.name}, which is still starting")
+        return False
+
+
+class ServiceRestarted(Invariant):
+    """The owner restarts or releases a service that has failed, if it can find out.
+
+    It has one `check_interval` for each failure that `verify` needs, one more, and `SLACK`. The
+    time restarts with any fault or change, while a hook for the data point runs or awaits a retry,
+    and while the node may not act or is paused.
+    """
+
+    def __init__(self, world: World, truth: GroundTruth) -> None:
+        super().__init__(world, truth)
+        self._since: dict[tuple[Machine, Point], float] = {}
+
+    def unit_changed(
+        self, machine: Machine, unit: SimulatedUnit, point: Point | None, call: HookCall | None
+    ) -> None:
+        """Begin to watch a data point whose unit has crashed or hung."""
+        if point is not None and (unit.hung or unit.state is UnitState.FAILED):
+            if (machine, point) not in self._since:
+                self.world.schedule(PACE, partial(self._verify, machine, point))
+            self._since[machine, point] = self.world.now
+
+    def _verify(self, machine: Machine, point: Point) -> bool:
+        system, now = machine.config.systems.get(point[0]), self.world.now
+        if system is None or machine.node is None or machine.service_is_whole(point):
+            del self._since[machine, point]
+            return False
+        beliefs = machine.beliefs
+        if beliefs.claim(point) is not Phase.HELD:
+            del self._since[machine, point]
+            return False
+        busy = beliefs.is_running_hook(point, "alive") or beliefs.awaits_retry(point[1])
+        if busy or not machine.running or not beliefs.may_act or machine.leaving:
+            self._since[machine, point] = now
+        if point[0] in machine.check_faults.paused:
+            self._since[machine, point] = now
+        check = system.verify_check
+        rounds = 2 if check is None else check.fall + 1
+        bound = rounds * system.check_interval * 1.1 + SLACK + CALLS * machine.slowness
+        waited = min(now - self._since[machine, point], self.truth.calm)
+        if waited > bound and not machine.services.hindered:
+            raise self.violated(f"{machine.id} has not restarted {point[1]} for {waited:.3f} s")
+        self.world.schedule(PACE, partial(self._verify, machine, point))
+        return False

@@ -1,0 +1,141 @@
+"""Random services: the settings that give a system one, their faults and their changes."""
+
+from __future__ import annotations
+
+import copy
+import random
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from flip.config.sections.points import id_of
+from flip.simulation.placement import units_of
+from flip.simulation.scaling import configured
+
+PLAIN = ("data.mount", "db.service", "pool.service")
+TEMPLATES = ("data@.mount", "db@.service", "pool@.service")
+HOOKS = 0.3  # share of the systems with VIPs whose service has hooks instead of units
+VERIFIED = 0.5  # share of the services with `verify`
+RENAMED = "r"  # the system's name after a renaming
+SLOW = (0.7, 2.0, 4.0)  # seconds that a slow job takes; more than any `hook_timeout`
+
+Settings = dict[str, Any]
+
+
+def add_service(rng: random.Random, config: Settings) -> None:
+    """Give the system units, or hooks beside its provider."""
+    system = config["cluster"]["system"]["s"]
+    system["hook_timeout"] = min(system.get("hook_timeout", 600), 600)
+    if rng.random() < 0.6:
+        del system["data"][1:]
+    if "provider" in system and rng.random() < HOOKS:
+        system |= {"alive": "start", "down": "stop"}
+    else:
+        for setting in ("alive", "down", "remove_on_start"):
+            system.pop(setting, None)
+        if "provider" not in system:
+            system["data"] = [one for one in system["data"] if not isinstance(one, list)]
+        _units(rng, system)
+    system["check_interval"] = rng.choice((500, 1000, 2000))
+    if rng.random() < VERIFIED:
+        _verify(rng, system)
+    if "provider" in system and "lease" in system:
+        system["lease"] = max(system["lease"], config["ping_timeout"] + 2000)
+
+
+def _units(rng: random.Random, system: Settings) -> None:
+    names = PLAIN if len(system["data"]) == 1 and rng.random() < 0.8 else TEMPLATES
+    system["units"] = rng.sample(names, rng.choice((1, 2, 2, 3)))
+
+
+def _verify(rng: random.Random, system: Settings) -> None:
+    """Set `verify`; one address to test suits only one data point."""
+    forms: list[object] = ["probe", {"run": "probe", "fall": 2}]
+    if len(system["data"]) == 1:
+        forms += [{"tcp": "127.0.0.1:5432", "timeout": 200, "fall": fall} for fall in (1, 2)]
+    system["verify"] = rng.choice(forms)
+
+
+def service_faults(
+    rng: random.Random, config: Mapping[str, Any], duration: float, moments: Iterable[float]
+) -> list[str]:
+    """Return faults of the service, some of which begin near the given times."""
+    system = configured(config).systems["s"]
+    holders = [id for id, server in config["servers"].items() if "systems" in server]
+    units = [unit for datum in system.data for unit in units_of(system, datum)]
+    kinds = ["fail-start", "slow-start", "slow-start", "slow-stop", "start-unit"]
+    kinds = kinds if system.units else []
+    if system.units and (system.fence or not system.exclusive):
+        kinds += ["fail-stop", "fail-stop"]
+    verifies = system.verify or system.verify_check
+    kinds += ["crash-unit"] * 3 * bool(system.units or verifies) + ["hang-unit"] * 2 * bool(
+        verifies
+    )
+    times, faults = [*moments, rng.uniform(0, duration)], list[str]()
+    for kind in rng.choices(kinds, k=rng.randint(1, 4)) if kinds else ():
+        at = rng.choice(times) + rng.uniform(-1, 1)
+        at = round(min(max(at, 0.001), duration - 0.01), 3)
+        nodes = ",".join(holders) if rng.random() < 0.5 else rng.choice(holders)
+        target = f"{nodes}/{rng.choice(units)}"
+        if kind.endswith("-unit"):
+            again = rng.choice((1, 1, 3)) if kind == "crash-unit" else 1
+            repeats = (round(at + 2.2 * number, 3) for number in range(again))
+            faults += [f"{kind} {target}@{one}" for one in repeats if one < duration]
+            continue
+        if kind == "slow-stop" and system.exclusive and not system.fence:
+            target += f":{system.hook_timeout / 4:g}s"  # all stops together must fit
+        elif kind.startswith("slow-"):
+            target += f":{rng.choice(SLOW)}s"
+        faults.append(f"{kind} {target}@{at}-{round(rng.uniform(at + 0.005, duration), 3)}")
+    return faults
+
+
+def main_system(description: Settings) -> Settings:
+    """Return the settings of the system that every schedule has."""
+    systems: dict[str, Settings] = description["cluster"]["system"]
+    return systems.get("s") or systems[RENAMED]
+
+
+def _rename(rng: random.Random, description: Settings) -> None:
+    systems = description["cluster"]["system"]
+    old, new = ("s", RENAMED) if "s" in systems else (RENAMED, "s")
+    systems[new] = systems.pop(old)
+    for server in description["servers"].values():
+        if "systems" in server:
+            server["systems"] = [new if one == old else one for one in server["systems"]]
+
+
+def _readdress(rng: random.Random, description: Settings) -> None:
+    """Give the first data point a different VIP or name."""
+    system = main_system(description)
+    new = f"192.0.2.{rng.randrange(70, 80)}" if "provider" in system else f"e{rng.randrange(9)}"
+    if new not in map(id_of, system["data"]):
+        system["data"][0] = new
+
+
+def _reunit(rng: random.Random, description: Settings) -> None:
+    """Change the units, or add or remove the service beside the VIPs."""
+    system = main_system(description)
+    before = copy.copy(system)
+    for setting in ("units", "alive", "down", "remove_on_start"):
+        system.pop(setting, None)
+    if "provider" not in system or rng.random() < 0.6:
+        _units(rng, system)
+    elif "alive" not in before and rng.random() < 0.5:
+        system |= {"alive": "start", "down": "stop"}
+    else:
+        for setting in ("hook_timeout", "hook_concurrency", "verify"):
+            system.pop(setting, None)
+
+
+def _reverify(rng: random.Random, description: Settings) -> None:
+    system = main_system(description)
+    if system.pop("verify", None) is None:
+        _verify(rng, system)
+
+
+SERVICE_CHANGES: dict[str, Callable[[random.Random, Settings], None]] = {
+    "rename": _rename,
+    "readdress": _readdress,
+    "units": _reunit,
+    "verify": _reverify,
+}

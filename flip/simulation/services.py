@@ -1,0 +1,234 @@
+"""A simulated host's services: systemd's units, and what hooks beside the provider start.
+
+Jobs belong to the host, as they do to systemd: they go on when the process that asked has died.
+"""
+
+from __future__ import annotations
+
+import enum
+import random
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+
+from flip.programs.call import HookCall
+from flip.simulation.clock import Clock
+from flip.simulation.distributions import Uniform
+from flip.simulation.placement import Point
+
+JOB_TIME = Uniform(0.001, 0.004)  # seconds for a start or a stop that no fault slows down
+
+Reply = Callable[[tuple[int, str]], None]  # receives the exit status and the output of systemctl
+
+
+class UnitState(enum.Enum):
+    """A unit's `ActiveState`."""
+
+    INACTIVE = "inactive"
+    ACTIVATING = "activating"
+    ACTIVE = "active"
+    DEACTIVATING = "deactivating"
+    FAILED = "failed"
+
+
+@dataclass(eq=False)
+class SimulatedUnit:
+    """A systemd unit, or the service of a data point's hooks, which has the data point's name.
+
+    :ivar leftover: processes remain, although the unit has failed.
+    :ivar hung: the unit is active, but does not work until it is started anew.
+    :ivar point: the data point for which flip runs it; None if it is stopped or a stray.
+    :ivar stack: all units of that data point, in the order in which they start.
+    :ivar job: the verb of the queued or running job, whose results go to `waiting`.
+    """
+
+    name: str
+    state: UnitState = UnitState.INACTIVE
+    leftover: bool = False
+    hung: bool = False
+    point: Point | None = None
+    stack: tuple[str, ...] = ()
+    job: str | None = None
+    waiting: list[Reply] = field(default_factory=list)
+    changes: int = 0
+
+    @property
+    def runs(self) -> bool:
+        """True if any of the unit's processes exists."""
+        return self.leftover or self.state not in (UnitState.INACTIVE, UnitState.FAILED)
+
+    @property
+    def works(self) -> bool:
+        """True if a client would be served."""
+        return self.state is UnitState.ACTIVE and not self.hung
+
+
+class Services:
+    """The units of one host, by name.
+
+    :param changed: called after each change with the unit, its data point before the change, and
+        the hook call that began it, if one did.
+    :ivar failing: the (verb, unit) pairs whose jobs fail.
+    :ivar slow: the seconds that the jobs of some (verb, unit) pairs take.
+    :ivar boots: the number of power losses.
+    """
+
+    def __init__(
+        self,
+        clock: Clock,
+        rng: random.Random,
+        changed: Callable[[SimulatedUnit, Point | None, HookCall | None], None],
+    ) -> None:
+        self.units: dict[str, SimulatedUnit] = {}
+        self.failing: set[tuple[str, str]] = set()
+        self.slow: dict[tuple[str, str], float] = {}
+        self.boots = 0
+        self._clock = clock
+        self._rng = rng
+        self._changed = changed
+        self._slow_until = 0.0
+        self._callers: dict[str, tuple[HookCall | None, tuple[str, ...]]] = {}  # of each last job
+
+    def __getitem__(self, name: str) -> SimulatedUnit:
+        if name not in self.units:
+            self.units[name] = SimulatedUnit(name)
+        return self.units[name]
+
+    def of(self, point: Point) -> list[SimulatedUnit]:
+        """Return the units that run for a data point."""
+        return [unit for unit in self.units.values() if unit.point == point]
+
+    @property
+    def hindered(self) -> bool:
+        """True if jobs may fail or be slow, or a slow one may still be running."""
+        return bool(self.failing or self.slow or self.slow_for)
+
+    @property
+    def slow_for(self) -> float:
+        """The seconds until the last slow job that has begun ends."""
+        return max(0.0, self._slow_until - self._clock.seconds())
+
+    def adopt(self, point: Point, stack: Sequence[str]) -> None:
+        """Count the units that already run for a data point whose `alive` begins."""
+        for unit in map(self.__getitem__, stack):
+            if unit.runs:
+                before, unit.point, unit.stack = unit.point, point, tuple(stack)
+                self._changed(unit, before, None)
+
+    def systemctl(
+        self,
+        arguments: Sequence[str],
+        reply: Reply,
+        call: HookCall | None = None,
+        stack: tuple[str, ...] = (),
+    ) -> None:
+        """Run a command; `reply` may be called at once.
+
+        :param call: the hook call that runs it, and `stack` its units; None for an operator.
+        """
+        verb, units = arguments[0], [self[one] for one in arguments[arguments.index("--") + 1 :]]
+        if verb == "show":
+            reply((0, "\n".join(map(_shown, units))))
+        elif verb == "reset-failed":
+            for unit in units:
+                if unit.state is UnitState.FAILED:
+                    unit.state = UnitState.INACTIVE
+            reply((0, ""))
+        else:
+            (unit,) = units
+            self._callers[unit.name] = call, stack
+            self._enqueue(unit, verb, reply)
+
+    def _enqueue(self, unit: SimulatedUnit, verb: str, reply: Reply) -> None:
+        """Join a job of the same kind, or replace the opposite one."""
+        cancelled: list[Reply] = []
+        if unit.job != verb:
+            cancelled, unit.waiting, unit.job = unit.waiting, [], verb
+        unit.waiting.append(reply)
+        self._proceed(unit)
+        for waiter in cancelled:
+            waiter((1, f"Job for {unit.name} canceled."))
+
+    def _proceed(self, unit: SimulatedUnit) -> None:
+        """Begin a unit's job, unless it must wait for a change that is under way."""
+        if unit.job is None or unit.state is UnitState.DEACTIVATING:
+            return
+        if unit.state is UnitState.ACTIVE if unit.job == "start" else not unit.runs:
+            self._finish(unit, good=True)
+        elif unit.job == "stop":
+            self._begin(unit, "stop", UnitState.DEACTIVATING)
+        elif unit.state is not UnitState.ACTIVATING:
+            self._begin(unit, "start", UnitState.ACTIVATING)
+
+    def _begin(self, unit: SimulatedUnit, verb: str, state: UnitState) -> None:
+        call, stack = self._callers[unit.name]
+        self.set(unit, state, call, stack)
+        key, number = (verb, unit.name), unit.changes
+        good, takes = key not in self.failing, self.slow.get(key) or JOB_TIME.draw(self._rng)
+        if key in self.slow:
+            self._slow_until = max(self._slow_until, self._clock.seconds() + takes)
+
+        def end() -> bool:
+            if unit.changes != number:
+                return False
+            ends = UnitState.ACTIVE if verb == "start" else UnitState.INACTIVE
+            self.set(unit, ends if good else UnitState.FAILED, leftover=verb == "stop" and not good)
+            if unit.job == verb:
+                self._finish(unit, good=good or verb == "stop")  # as `systemctl stop` does
+            else:
+                self._proceed(unit)
+            return True
+
+        self._clock.after(takes, end)
+
+    def _finish(self, unit: SimulatedUnit, *, good: bool) -> None:
+        waiting, unit.waiting, unit.job = unit.waiting, [], None
+        for reply in waiting:
+            reply((0, "") if good else (1, f"Job for {unit.name} failed."))
+
+    def set(
+        self,
+        unit: SimulatedUnit,
+        state: UnitState,
+        call: HookCall | None = None,
+        stack: tuple[str, ...] = (),
+        *,
+        leftover: bool = False,
+    ) -> None:
+        """Change a unit's state, and notify the host."""
+        before = unit.point
+        unit.state, unit.leftover, unit.hung = state, leftover, False
+        unit.changes += 1
+        if call is not None and state is UnitState.ACTIVATING:
+            unit.point, unit.stack = (call.system, call.datum), stack
+        elif not unit.runs:
+            unit.point = None
+        self._changed(unit, before, call)
+
+    def crash(self, units: Iterable[SimulatedUnit]) -> None:
+        """End the processes of those units that are active."""
+        for unit in units:
+            if unit.state is UnitState.ACTIVE:
+                self.set(unit, UnitState.FAILED)
+
+    def hang(self, unit: SimulatedUnit) -> None:
+        """Make an active unit stop working, which systemd does not notice."""
+        if unit.works:
+            unit.hung = True
+            self._changed(unit, unit.point, None)
+
+    def lose_power(self) -> None:
+        """End all units and their jobs."""
+        self.boots += 1
+        self._slow_until = 0.0
+        for unit in self.units.values():
+            unit.job, unit.waiting = None, []
+            if unit.runs:
+                self.set(unit, UnitState.INACTIVE)
+
+
+def _shown(unit: SimulatedUnit) -> str:
+    result = "exit-code" if unit.state is UnitState.FAILED else "success"
+    return (
+        f"LoadState=loaded\nActiveState={unit.state.value}\nResult={result}\n"
+        f"Job={unit.changes if unit.job else ''}\nTasksCurrent={int(unit.runs)}\n"
+    )
