@@ -11,6 +11,8 @@ from hamcrest import (
     empty,
     equal_to,
     has_entries,
+    has_length,
+    less_than,
     not_,
     string_contains_in_order,
 )
@@ -222,6 +224,30 @@ class UpgradeTests(ReleaseTestCase):
             "flip reports the older node",
         )
         assert_that(cluster.logged("flip2"), not_(contains_string(TRACEBACK)))
+
+
+class PreviousReleaseTests(ReleaseTestCase):
+    """Two new nodes beside flip1, which runs the last release."""
+
+    release = "7c2254b"
+
+    def test_latest_settings_are_refused_and_the_new_commands_work(self):
+        self.prepare(cluster := self.cluster())
+        for id in IDS:
+            self.start(id, old=id == "flip1")
+        self.await_agreement(*DATA)
+        file, changed = json.loads(self.path.read_text()), cluster.root / "changed.json"
+        file["cluster"]["system"]["ip"]["verify"] = {"tcp": "127.0.0.1:9"}
+        changed.write_text(json.dumps(file))
+        refused = cluster.flip("apply", str(changed), "-c", str(self.path), "--id", "flip", *FORCE)
+        assert_that(refused.returncode, equal_to(1))
+        assert_that(refused.stderr, string_contains_in_order("ip.verify", "on flip1 does not"))
+        self.flip("flip2", "move", "192.168.0.1", "flip1")
+        assert_that(cluster.workspace.files("flip1"), has_length(2))
+        self.flip("flip", "pause", "--for", "10m")
+        self.flip("flip", "restart")
+        assert_that(cluster.status("flip")["systems"]["ip"]["paused"], less_than(600))
+        self.flip("flip1", "status", old=True)
 
 
 class RestartTests(ReleaseTestCase):
