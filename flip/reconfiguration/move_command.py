@@ -113,6 +113,8 @@ class MoveCommand:
             raise CannotMove("\n  ".join(("The change is unsafe:", *review["refusals"])))
         if self._node.parts.config.systems[what.system].role_check:
             return  # the appointment moves it, which is not part of the reviewed change
+        if what.system in review["uncertain"]:
+            return  # for example, the target has failed before, and may have been repaired
         moves = (one for one in review["moves"] if one["system"] == what.system)
         arriving = {one["datum"] for one in moves if one["target"] == target}
         claims = _claims(self._node.parts, what, target)
@@ -148,8 +150,11 @@ def _text(request: Mapping[str, Any], name: str) -> str:
     return value
 
 
-def obstacle(node: NodeParts, system: str, target: str) -> str | None:
-    """Return why a node cannot be given a system's data points, and the remedy; else None."""
+def obstacle(node: NodeParts, system: str, target: str, *, begun: bool = False) -> str | None:
+    """Return why a node cannot be given a system's data points, and the remedy; else None.
+
+    :param begun: the move is under way, and outlasts a restart or a missed probe of the node.
+    """
     config, view = node.config, node.reconciler.cluster_view
     if target not in config.servers:
         return f"There is no node {shown(target)}{suggestion(target, config.servers)}"
@@ -157,13 +162,15 @@ def obstacle(node: NodeParts, system: str, target: str) -> str | None:
     if target not in config.servers_of(system):
         listing = few(config.servers_of(system))
         return f'{prefix} its "systems" do not list it. Add it there, or choose from {listing}.'
-    member = node.membership.roster[target]
-    if (absence := server_view(node, member).absence) is not None or member.record is None:
-        return f"{prefix} it {absence}. Wait until 'flip status' shows it as alive and active."
+    member, states = node.membership.roster[target], view.eligibility_states(system)
+    absence = server_view(node, member).absence
+    if (absence and not begun) or target not in states or member.record is None:
+        wait = "Wait until 'flip status' shows it as alive and active"
+        return f"{prefix} it {absence or 'is down'}. {wait}."
     if config.systems[system].role_check:
         why = _role_obstacle(member.record, system)
         return why and f"{prefix} {why}."
-    state, chosen = view.eligibility_states(system)[target], view.candidates(system).servers
+    state, chosen = states[target], view.candidates(system).servers
     if state <= EligibilityState.RETURNED and target in chosen:
         return None
     if state is EligibilityState.FIT:
@@ -198,7 +205,7 @@ def progress(node: NodeParts, what: Selection, target: str, revision: int) -> tu
     homes = owners(config, name) if name in config.systems else {}
     if any(homes.get(datum) != target for datum in what.data):
         return FAILED, "A later change of the configuration has replaced it."
-    if (why := obstacle(node, name, target)) is not None:
+    if (why := obstacle(node, name, target, begun=True)) is not None:
         return FAILED, why
     points = {(name, datum) for datum in what.data}
     for id in config.servers_of(name):

@@ -13,6 +13,8 @@ from flip.cli.changes import move
 from flip.control import client
 from flip.control.commands import commands
 from flip.errors import ControlUnavailable, FlipError, RequestRefused
+from flip.reconfiguration import config_commands
+from flip.reconfiguration.prediction import Prediction
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import language
 from tests.cli.case import CommandCase
@@ -95,6 +97,33 @@ class MoveTests(CommandLineCase):
         assert_that(self.on("n0", "move ip n1 --json"), equal_to(0))
         assert_that(self.world.now - began, greater_than(25))
         assert_that(json.loads(self.out.getvalue())["state"], equal_to("served"))
+
+    def test_command_outlasts_a_restart_of_the_target(self):
+        self.start(data=1, type="failover")
+        self.world["n0"].hook_time = Uniform(5, 5)
+        self.world.schedule(1, lambda: language.read("upgrade n1@0").impose(self.world))
+        assert_that(self.on("n2", "move d0 n1"), equal_to(0), self.err.getvalue())
+
+    def test_move_that_the_review_does_not_predict_is_refused(self):
+        self.start()
+        self.patch(config_commands, "predict", lambda change: Prediction([], [], [], [], []))
+        self.expect_refusal("move d0 n1", "cannot acquire d0")
+
+    def test_move_is_refused_if_the_candidates_change_during_the_review(self):
+        self.start()
+        self.world.schedule(0, lambda: language.read("drain n2@0").impose(self.world))
+        self.expect_refusal("move d0 n1", "just changed")
+
+    def test_move_back_works_after_a_repair(self):
+        self.start(data=1, type="failover")
+        self.world["n1"].failing.add(("alive", "d0"))
+        assert_that(self.on("n2", "move d0 n1"), equal_to(move.NOT_SERVED))
+        self.world.run(3)
+        assert_that(self.on("n2", "move d0 n0"), equal_to(0))
+        self.world["n1"].failing.clear()
+        assert_that(self.on("n1", "retry"), equal_to(0))
+        self.world.run(1)
+        assert_that(self.on("n2", "move d0 n1"), equal_to(0), self.err.getvalue())
 
     def test_move_that_is_in_effect_commits_once_and_runs_no_hook(self):
         self.start()
