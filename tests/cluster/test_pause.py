@@ -17,6 +17,7 @@ from tests.cluster.case import holdings, larger
 from tests.cluster.test_move import CommandLineCase
 
 VIP = "192.0.2.20"
+UNIT = "db.service"
 POINT = "ip", VIP
 CHECK = {"tcp": "127.0.0.1:80", "interval": 1000, "fall": 3, "rise": 1}
 JOB = {"alive": "start", "down": "stop", "verify": "test", "check_interval": 1000}
@@ -171,6 +172,55 @@ class ServiceTests(PauseCase):
         self.fault("upgrade n0", 10)
         assert_that(self.owner.node is before, equal_to(False))
         assert_that(self.status()["systems"]["ip"]["paused"], close_to(3590, 1))
+
+
+class UnitTests(PauseCase):
+    def systemctl(self, verb):
+        self.owner.services.systemctl((verb, "--", UNIT), lambda reply: None)
+
+    def running_on(self):
+        return [id for id, one in self.world.machines.items() if one.services[UNIT].runs]
+
+    def test_stopped_unit_is_started_only_after_the_pause(self):
+        """Not by its watch, a re-announcement, the repair of its VIP or a restart of flip."""
+        for settings in ({}, ADDRESS):
+            self.begin(units=[UNIT], **settings)
+            self.pause()
+            self.systemctl("stop")
+            self.world.run(5)
+            self.owner.node.parts.reconciler.reannounce()
+            addresses = [*self.owner.placement.addresses_of(POINT)] if settings else []
+            for address in addresses:
+                self.owner.stack.remove(address)
+            self.world.run(3)
+            assert_that(POINT in self.owner.addressed, equal_to(bool(settings)))
+            self.fault("upgrade n0", 6)
+            assert_that(self.running_on(), empty())
+            self.resume()
+            self.world.run(3)
+            assert_that(self.running_on(), equal_to(["n0"]))
+
+    def test_pause_ends_a_repair_that_keeps_failing(self):
+        self.begin(units=[UNIT], **ADDRESS)
+        self.owner.services.failing.add(("start", UNIT))
+        self.systemctl("stop")
+        self.world.run_until(lambda: self.status()["systems"]["ip"]["failed"], 5)
+        self.pause()
+        self.world.run(10)
+        assert_that(self.status()["systems"]["ip"]["standing"], equal_to("fit"))
+
+    def test_restart_by_hand_does_not_count_towards_quarantine(self):
+        self.begin(units=[UNIT], exclusive=True, **ADDRESS)
+        for _ in range(3):
+            self.pause()
+            self.systemctl("stop")
+            self.world.run(3)
+            self.systemctl("start")
+            self.world.run(0.1)
+            self.resume()
+            self.world.run(2.5)
+        kinds = {event.kind for event in self.owner.node.journal.events(100)}
+        assert_that((self.running_on(), kinds & {"drift"}), equal_to((["n0"], set())))
 
 
 class ScheduleTests(PauseCase):

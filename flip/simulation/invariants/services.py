@@ -25,8 +25,8 @@ class ServiceOrder(Invariant):
     It stops a unit only while the later ones and the VIPs are gone, and never to run `alive` for a
     service that works. The exceptions are:
 
-    - After a unit has crashed or hung, and until all work again, anything may be missing below a
-      start, and `alive` may stop units under the VIPs.
+    - After a unit has crashed, hung or been stopped by hand, and until all work again, anything may
+      be missing below a start, and `alive` may stop units under the VIPs.
     - A unit that an operator has started does not count as a later one.
     - In an exclusive system, the guard does not wait for the kernel to expire the VIPs of a daemon
       that is dead or frozen, or whose lease has run out.
@@ -56,7 +56,8 @@ class ServiceOrder(Invariant):
         if point is None:
             return
         if call is None:
-            if unit.hung or (unit.state is UnitState.FAILED and not unit.leftover):
+            by_hand = unit.state is UnitState.DEACTIVATING
+            if unit.hung or by_hand or (unit.state is UnitState.FAILED and not unit.leftover):
                 self._damaged.add((machine.id, point))
             return
         at, services = unit.stack.index(unit.name), machine.services
