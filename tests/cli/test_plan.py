@@ -72,6 +72,12 @@ class PlanTests(SynchronousTestCase):
         assert_that(self.run_plan(*options, "--json"), equal_to(0))
         return json.loads(self.out.getvalue())
 
+    def test_placement_that_follows_a_primary_states_its_assumption(self) -> None:
+        self.description = copy.deepcopy(EXAMPLE)
+        check = {"run": "primary", "role": True}
+        self.description["cluster"]["system"]["ip"] |= {"type": "failover", "check": check}
+        assert_that(self.lines(), has_item(contains_string("the owner is the primary")))
+
     def test_plan_needs_no_node_id(self) -> None:
         self.description = {name: EXAMPLE[name] for name in EXAMPLE if name != "id"}
         self.patch(os, "environ", {"COLUMNS": "80"})

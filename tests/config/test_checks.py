@@ -221,6 +221,44 @@ class SeveralChecksTests(ConfigurationCase):
         assert_that(self.load().digest, is_not(before))
 
 
+class RoleTests(ConfigurationCase):
+    """`role` on a check."""
+
+    def configure(self, *checks, **settings):
+        listed = [{"name": f"c{n}", "role": True, **one} for n, one in enumerate(checks)]
+        self.systems["ip"] |= {"type": "failover", "check": listed, **settings}
+
+    def test_role_check_is_part_of_the_digest(self):
+        self.configure({"run": "primary", "role": False})
+        before = self.load().digest
+        self.configure({"run": "primary"})
+        assert_that(self.load().systems["ip"].role_check.title, equal_to('role check "c0"'))
+        assert_that(self.load().digest, is_not(before))
+
+    def test_settings_that_contradict_a_single_primary_are_rejected(self):
+        run = {"run": "primary"}
+        for checks, type, problem in (
+            ([run], "shard", '[0].role: requires "type": "failover", not "shard"'),
+            ([run], "replicate", '[0].role: requires "type": "failover"'),
+            ([run, run], "failover", f"[1].role: {PLACE}[0] is already the role check"),
+            ([run | {"penalty": 5}], "failover", '[0].penalty: not allowed with "role"'),
+            ([{"link": "eth1"}], "failover", "[0].role: not allowed in a link check"),
+            ([run | {"role": "primary"}], "failover", "[0].role: expected true or false"),
+        ):
+            self.configure(*checks, type=type)
+            assert_that(self.problems(), contains_exactly(starts_with(PLACE + problem)))
+
+    def test_failback_is_only_a_warning(self):
+        self.configure({"run": "primary"}, failback="manual")
+        assert_that(map(str, self.load().warnings), has_item(contains_string("has no effect")))
+
+    def test_too_many_systems_with_role_checks_are_rejected(self):
+        """Peers drop a record whose `roles` are too long."""
+        self.configure({"run": "primary"})
+        self.systems |= {f"{number:064}": self.systems["ip"] for number in range(30)}
+        assert_that(self.problems(), has_item(contains_string("too many systems have role")))
+
+
 class FailbackTests(ConfigurationCase):
     """`failback`, `all_unfit`."""
 

@@ -36,7 +36,19 @@ class State(NamedTuple):
 def generate(seed):
     rng = random.Random(f"state {seed}")
     file = cluster(rng)
-    return State(seed, file, history(rng, file))
+    faults = history(rng, file)
+    return State(seed, file, (*faults, *follow_primary(random.Random(f"role {seed}"), file)))
+
+
+def follow_primary(rng, file):
+    """Give some failover systems a role check; return their promotions of a second primary."""
+    for name, system in file["cluster"]["system"].items():
+        if system["type"] == "failover" and rng.random() < 0.4:
+            role = {"name": "role", "tcp": "127.0.0.1:79", "role": True}
+            system["check"] = [*system.get("check", ()), role | {"interval": 2000, "fall": 1}]
+            ids = [id for id, one in file["servers"].items() if name in one["systems"]]
+            if rng.random() < 0.5:
+                yield f"promote {rng.choice(ids)}/{name}@{BEGIN + 1}"
 
 
 def server(number, systems):

@@ -6,6 +6,7 @@ history: once it has converged, and after one more fault.
 For a campaign, run ``python -m tests.laws.test_changes --count 3000``.
 """
 
+import copy
 import random
 import re
 from contextlib import closing
@@ -110,10 +111,11 @@ def twin_of(state, world, file):
     twin, renamed = World(file, state.seed), names(state.file, file)
     revision = next(iter(running(world).values())).node.committed
     twin.store_first_revision(revision.homes if revision else {})
+    twin.primaries = copy.deepcopy(world.primaries)
     faults = []
     for text in state.faults:
         kind, id, name = re.match(r"(\S+) (\w+)/?(\w*)", text).groups()
-        if id not in twin.machines or kind == "fail-hook":
+        if id not in twin.machines or kind in ("fail-hook", "promote"):
             continue
         if name:
             text = text.replace(f"/{name}", f"/{renamed[name]}", 1)

@@ -7,39 +7,27 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
 from flip.config import Config
-from flip.simulation.faults.fault import Scoped
+from flip.simulation.faults.fault import Scoped, SingleEvent
 
 if TYPE_CHECKING:
     from flip.simulation.machine import Machine
 
 
 @dataclass(frozen=True)
-class _RoleChange(Scoped):
-    """Base class for a change of role, which the end time reverses."""
+class _RoleChange(SingleEvent, Scoped):
+    """Base class for a change of role."""
 
-    form: ClassVar[str] = "NODE[,NODE][/SYSTEM]@TIME[-TIME]"
+    form: ClassVar[str] = "NODE[,NODE][/SYSTEM]@TIME"
     part: ClassVar[str] = "system with a role check"
     lacking: ClassVar[str] = "has no system with a role check"
     promotes: ClassVar[bool]
-
-    @property
-    def lasts(self) -> bool:
-        return False
 
     def parts(self, config: Config, node: str) -> Sequence[str]:
         return [name for name in config.servers[node].systems if config.systems[name].role_check]
 
     def inject(self, machine: Machine, name: str) -> None:
-        _assign(machine, name, primary=self.promotes)
-
-    def clear(self, machine: Machine, name: str) -> None:
-        _assign(machine, name, primary=not self.promotes)
-
-
-def _assign(machine: Machine, system: str, *, primary: bool) -> None:
-    if system in machine.config.systems:
-        primaries = machine.world.primaries.of(machine.config, system)
-        (primaries.add if primary else primaries.discard)(machine.id)
+        primaries = machine.world.primaries.of(machine.config, name)
+        (primaries.add if self.promotes else primaries.discard)(machine.id)
 
 
 @dataclass(frozen=True)

@@ -55,7 +55,7 @@ class FollowsPrimary(Invariant):
     - A node whose check has passed beside the owner's for `OVERLAP`, while they reached each other,
       acquires nothing until its check fails.
 
-    An operator's choice, the loss of a disk and a change of the check end the last two.
+    An operator's choice, the loss of a disk and a change of the check on any node end the last two.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -119,7 +119,8 @@ class FollowsPrimary(Invariant):
         history.passed |= {id: now for id, passes in results.items() if passes is not False}
         passing = {id for id, passes in results.items() if passes}
         history.barred &= passing
-        if history.owner not in passing:
+        listing = (one for one in self.truth.running() if name in one.config.me.systems)
+        if history.owner not in passing or any(one.id not in results for one in listing):
             history.replace_owner(None, now)
         if history.owner is None:
             return

@@ -28,6 +28,7 @@ from flip.simulation.schedules.lease_faults import (
     slow_guards,
     stuck,
 )
+from flip.simulation.schedules.roles import with_roles
 from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.schedules.services import add_service, service_faults
 
@@ -93,6 +94,7 @@ def _with_service(seed: int, servers: int | None) -> Schedule:
     if rng.random() < 0.25:
         faults.append(draw.upgrade())
     schedule = Schedule(config, seed, duration, tuple(faults))
+    schedule = with_roles(random.Random(f"{seed} roles"), schedule)
     if rng.random() < 0.25:
         schedule = changing(rng, schedule, consensus=True, services=True)
     return replace(schedule, faults=tuple(sorted(schedule.faults, key=_begin)))

@@ -29,7 +29,7 @@ from flip.simulation.schedules.stops import StopLimit
 from flip.simulation.world import Violation, World
 
 SIGNAL = 0.2  # seconds within which a slow process handles a signal or a check result
-CHECK_FAULTS = {"fail-check", "hang-check", "flap-check"}
+CHECK_FAULTS = {"fail-check", "hang-check", "flap-check", "promote", "demote"}
 STARTING = 5.0  # seconds that a node may take to become ready, in addition to its probes
 
 
