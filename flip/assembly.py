@@ -42,6 +42,7 @@ class NodeEnvironment:
     :ivar in_thread: runs other blocking work in a thread.
     :ivar host: reads the configuration file, and finds programs and interfaces.
     :ivar guard: makes the lease watchdog, given the configuration and its longest hook timeout.
+    :ivar left_armed: returns whether an earlier run has left the watchdog device armed.
     :ivar history: keeps the committed revisions, if they are kept.
     :ivar switching: surrounds each change of configuration. An error on entry prevents the change.
     """
@@ -61,6 +62,7 @@ class NodeEnvironment:
     failed: Callable[[], None]
     ciphers: Ciphers = Cipher
     history: RevisionHistory | None = None
+    left_armed: Callable[[Config], bool] = lambda config: False
     switching: Callable[[ActiveConfig], AbstractContextManager[object]] = nullcontext
 
 
@@ -151,7 +153,8 @@ class ReconfigurableNode(Node):
     def _provide_guard(self, config: Config) -> None:
         """Create the lease watchdog if a system needs one, and give it the new settings."""
         systems = [config.systems[name] for name in config.me.systems]
-        if self.guard is None and not any(one.guarded for one in systems):
+        needed = any(one.guarded for one in systems)
+        if self.guard is None and not (needed or self._env.left_armed(config)):
             return
         from flip.guard.daemon import longest_hook  # slow to import
 
@@ -160,8 +163,7 @@ class ReconfigurableNode(Node):
             self.guard = self._env.guard(config, longest)
         else:
             self.guard.switch(longest)
-        leases = {one.name: one.lease for one in systems if one.fence is not None}
-        self.guard.use_device(config.watchdog_device, leases)
+        self.guard.use_device(config.watchdog_device, config.fenced_leases)
 
 
 def _acceptor_store(env: NodeEnvironment, stored: AcceptorState) -> AcceptorStore:

@@ -36,6 +36,7 @@ from flip.control.commands import commands
 from flip.control.server import Command, ControlService
 from flip.control.socket_discovery import directories
 from flip.errors import BAD_CONFIGURATION, FlipError
+from flip.guard.fence import RECORD
 from flip.journal.disk import StateDirectory
 from flip.kernel.interface import Kernel
 from flip.membership.witness import Echo
@@ -129,6 +130,7 @@ class Daemon(MultiService):
             runner=runner,
             kernel=partial(_kernel, reactor),
             guard=partial(_guard, reactor, runner),
+            left_armed=_left_armed,
             prober=lambda active: Probes(active.config, reactor, runner, active.hooks),
             echo=partial(_echo, reactor),
             failed=self._fail,
@@ -339,6 +341,14 @@ def _guard(reactor: Any, runner: HookRunner, config: Config, longest: float) -> 
             LinuxWatchdog(str(config.state_dir)), partial(device_path, environ=os.environ)
         ),
     )
+
+
+def _left_armed(config: Config) -> bool:
+    if not (config.state_dir / RECORD).exists():
+        return False
+    from flip.guard.device import LinuxWatchdog
+
+    return LinuxWatchdog(str(config.state_dir)).recorded() is not None
 
 
 def _kernel(reactor: Any) -> Kernel:

@@ -418,6 +418,12 @@ class Config:
     watchdog_device: str | None = None
 
     @property
+    def fenced_leases(self) -> dict[str, float]:
+        """The lease of each of this node's systems that has a `fence`."""
+        systems = (self.systems[name] for name in self.me.systems)
+        return {one.name: one.lease for one in systems if one.fence is not None}
+
+    @property
     def current(self) -> Config:
         """This configuration, which is thereby a `ConfigSource` that never changes."""
         return self

@@ -74,6 +74,9 @@ class HostAccess(Protocol):
     def obstacles(self, puts: Iterable[AddAddress], ours: Container[str]) -> Mapping[Address, str]:
         """Return why the kernel would reject addresses; see `flip.kernel.obstacles`."""
 
+    def watchdog_problems(self, config: Config) -> Mapping[str, str]:
+        """Return why the watchdog device, which is not opened, cannot protect fenced systems."""
+
 
 class LocalHost:
     """The `HostAccess` implementation for the real host."""
@@ -145,6 +148,12 @@ class LocalHost:
         return subnets_of(
             table.addresses, table.links, vips, lambda ip: outgoing(HostSockets(), ip)
         )
+
+    def watchdog_problems(self, config: Config) -> Mapping[str, str]:
+        from flip.guard.device import device_path, host_problems
+
+        path = device_path(config.watchdog_device, os.environ)
+        return host_problems(path, str(config.state_dir), config.fenced_leases)
 
     def address_error(self) -> str | None:
         from flip.kernel import capabilities

@@ -26,13 +26,14 @@ WITHDRAWN = 20_000  # the number of values that a revision lists as given up
 Values = Mapping[str, Any]  # a file's JSON
 
 
-class Fence(msgspec.Struct, frozen=True):
+class Fence(msgspec.Struct, frozen=True, omit_defaults=True):
     """Resources that have left exclusive data points; see `flip.consensus.successors`.
 
     :ivar since: the revision that took them out of `system`, which had this `lease` (seconds)
         and these `voters`.
     :ivar owners: the nodes that may still hold them.
     :ivar blocked: the systems and data points that must not be granted.
+    :ivar prolonged: whether voters renew the old leases until they are released (E13).
     """
 
     since: int
@@ -42,6 +43,7 @@ class Fence(msgspec.Struct, frozen=True):
     owners: tuple[str, ...]
     resources: tuple[str, ...]
     blocked: tuple[tuple[str, str], ...]
+    prolonged: bool = False
 
 
 class Revision(msgspec.Struct, frozen=True):

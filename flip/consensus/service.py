@@ -126,6 +126,21 @@ class FenceWatch:
         }
         return [one for one, since in self._unrenewable.items() if now >= since + kept(one.lease)]
 
+    async def ended(self, expired: list[Fence], revision: Revision) -> list[Fence]:
+        """Return the `expired` fences whose old leases too few voters may be prolonging (E13)."""
+        voters = sorted({id for fence in expired if fence.prolonged for id in fence.voters})
+        answers = await self._poll(filter(self._acceptor_set.present, voters)) if voters else {}
+
+        def prolonging(fence: Fence) -> int:
+            done = {id for id, one in answers.items() if one.released >= fence.since}
+            return sum(id in revision.members and id not in done for id in fence.voters)
+
+        return [
+            one
+            for one in expired
+            if not one.prolonged or prolonging(one) < majority(len(one.voters))
+        ]
+
     def _renewable(self, fence: Fence, revision: Revision) -> bool:
         """Return whether a majority of the old voters may still run an earlier revision."""
         voters = (id for id in fence.voters if id in revision.members)
@@ -490,7 +505,7 @@ class ConsensusService:
 
     async def _lift_fences(self, base: bytes) -> None:
         revision = decode(base)
-        lifted = self._fences.expired(revision)
+        lifted = await self._fences.ended(self._fences.expired(revision), revision)
         if self.acceptor_set.coordinator(revision) == self._me:
             for _ in range(FENCE_POLLS if revision.fenced else 1):
                 lifted = lifted or await self._fences.released(revision)

@@ -56,6 +56,7 @@ def fences_after(before: Revision, now: Revision) -> tuple[Fence, ...]:
                     owners=tuple(servers),
                     resources=tuple(one.resource for one in lost[name]),
                     blocked=_points(one for one in lost[name] if one[1:] in remaining),
+                    prolonged=systems[name].fence is not None,
                 )
             )
     fences.sort(key=lambda fence: (fence.since, fence.system))

@@ -75,9 +75,10 @@ class LeaseServer:
 
     def _refuses(self, sender: str, request: GrantRequest | GrantRenewal) -> bool:
         objection = self.voter.objection(request)
-        if objection is not None:
-            self._log_mismatch(sender, request.system, objection)
-        return objection is not None
+        if objection is None or self.voter.prolonged(sender, request, self._clock.seconds()):
+            return False
+        self._log_mismatch(sender, request.system, objection)
+        return True
 
     def _released(self, sender: str, release: GrantRelease) -> None:
         now = self._clock.seconds()

@@ -87,6 +87,22 @@ class _GrantDigest:
     renewed: float | None = None
 
 
+class _Fenced(NamedTuple):
+    """The claims that a fenced system allows, and the hash of its voters."""
+
+    data: frozenset[str]
+    claimants: frozenset[str]
+    voters: bytes
+
+
+class _Outgoing(NamedTuple):
+    """A claim of a fenced system that a change has ended, and the hash of that system's voters."""
+
+    node: str
+    number: ClaimNumber
+    voters: bytes
+
+
 NONE = ClaimNumber(0, 0)  # lower than every real claim number
 
 
@@ -116,6 +132,8 @@ class Voter:
         self._unleased = unleased
         self._store = store
         self._digests: dict[tuple[str, str, int], _GrantDigest] = {}  # by holder, system and lease
+        self._fenced: dict[str, _Fenced] = {}
+        self._outgoing: dict[Point, _Outgoing] = {}
         self.switch(config, timeout, hold_down_until)
         self._answered = dict.fromkeys(store.grants(), now)
         self._histories: dict[tuple[Point, str], _History] = {}
@@ -137,6 +155,64 @@ class Voter:
                 self._data[name] = frozenset(system.data) - system.fenced
                 self._hashes[name] = voters_hash(system.voters)
                 self._leases[name] = LeaseTerms.of(system).asked_for()
+        self._note_outgoing(config)
+
+    def _note_outgoing(self, config: Config) -> None:
+        """Remember the fenced claims that a new configuration ends.
+
+        Their release may be slow, and the holder's host is reset unless they are still renewed.
+        """
+        before, self._fenced = self._fenced, {
+            name: _Fenced(data, self._claimants[name], self._hashes[name])
+            for name, data in self._data.items()
+            if config.systems[name].fence is not None
+        }  # fmt: skip
+
+        def supported(systems: Mapping[str, _Fenced], point: Point, node: str) -> bool:
+            system = systems.get(point[0])
+            return system is not None and point[1] in system.data and node in system.claimants
+
+        for point, grant in self._store.grants().items() if before else ():
+            if supported(before, point, grant.node):
+                self._outgoing[point] = _Outgoing(grant.node, grant.number, before[point[0]].voters)
+        self._outgoing = {
+            point: one
+            for point, one in self._outgoing.items()
+            if not supported(self._fenced, point, one.node)
+        }
+
+    def outgoing(self, now: float) -> list[Point]:
+        """Return the data points whose grants are renewed only until they are released (E13).
+
+        Such a grant is never revived after it has expired, or after a restart of this voter.
+        """
+        grants = self._store.grants()
+        self._outgoing = {
+            point: one
+            for point, one in self._outgoing.items()
+            if (grant := grants.get(point)) is not None and (grant.node, grant.number) == one[:2]
+            if not self._is_over(point, grant, now)
+        }
+        return [*self._outgoing]
+
+    def prolonged(
+        self, sender: str, request: GrantRequest | GrantRenewal, now: float
+    ) -> set[Numbered]:
+        """Return the `outgoing` claims that a request may renew, whatever the configuration."""
+        if not self._outgoing or not self.outgoing(now):
+            return set()
+        name, grants = request.system, self._store.grants()
+        return {
+            (point[1], one.number)
+            for point, one in self._outgoing.items()
+            if (point[0], one.node) == (name, sender)
+            if request.voters == self._hashes.get(name, one.voters)
+            if request.lease <= max(grants[point].lease, self._leases.get(name, 0))
+        }
+
+    def _admits(self, sender: str, request: GrantRequest | GrantRenewal) -> bool:
+        known = sender in self._claimants.get(request.system, ())
+        return known and self.objection(request) is None
 
     @property
     def systems(self) -> Iterable[str]:
@@ -171,15 +247,15 @@ class Voter:
 
     def request(self, sender: str, request: GrantRequest, now: float) -> Reply | None:
         """Grant, renew or refuse each claim; return None if the request must be ignored."""
-        name = request.system
-        if self._abstains(now) or sender not in self._claimants.get(name, ()):
-            return None
-        if self.objection(request) is not None:
+        name, prolonged = request.system, self.prolonged(sender, request, now)
+        admitted = self._admits(sender, request)
+        if self._abstains(now) or not (admitted or prolonged):
             return None
         reply = Reply()
         for datum, number in request.points:
             point = name, datum
-            if datum not in self._data[name] or point in self._store.doubtful:
+            known = (admitted and datum in self._data[name]) or (datum, number) in prolonged
+            if not known or point in self._store.doubtful:
                 continue
             history = self._heard(point, sender, number)
             grant = self._store.grants().get(point)
@@ -213,10 +289,10 @@ class Voter:
         Return None if the request must be ignored.
         """
         name = renewal.system
-        if self._abstains(now) or sender not in self._claimants.get(name, ()):
+        if self._abstains(now):
             return None
-        if self.objection(renewal) is not None:
-            return None
+        if not self._admits(sender, renewal):  # a mismatch makes the sender name its claims
+            return False if self.prolonged(sender, renewal, now) else None
         key = sender, name, renewal.lease
         if key not in self._digests:
             claims = dict(self._claims(*key))

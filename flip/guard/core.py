@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import assert_never
 
-from flip.guard.fence import Fence, WatchdogDevice
+from flip.guard.fence import DeviceKeeper, WatchdogDevice
 from flip.guard.interface import ForcedRelease, Point, ReleaseStage
 from flip.guard.messages import (
     Arm,
@@ -58,7 +58,7 @@ class GuardCore:
         report: Callable[[Report], None],
         device: WatchdogDevice | None = None,
     ) -> None:
-        self._fence = Fence(clock, device, report)
+        self._keeper = DeviceKeeper(clock, device, report)
         self._clock = clock
         self._hooks = hooks
         self._lock = lock
@@ -84,14 +84,14 @@ class GuardCore:
 
         A host that is shutting down signals its remaining processes last, and waits for them.
         """
-        if self._fence.holds_device:
+        if self._keeper.holds_device:
             return False  # at the end of a shutdown, systemd would open it and postpone the reset
         return not self.armed or (self._host_stopping and self._lost and not self._running)
 
     @property
     def finished(self) -> bool:
         """True if the daemon has exited and nothing is left to release."""
-        return self._lost and not self.armed and not self._fence.needs_lock
+        return self._lost and not self.armed and not self._keeper.needs_lock
 
     def receive(self, order: Order) -> None:
         """Handle an order from the daemon."""
@@ -101,20 +101,20 @@ class GuardCore:
             case Arm():
                 self._arm(order)
             case ArmFenced():
-                self._fence.extend(dict(order.ends))
+                self._keeper.extend(dict(order.ends))
                 self._arm(order.arm)
             case UseDevice():
-                self._fence.extend(dict(order.ends))
-                self._fence.use(order.path, order.timeout)
+                self._keeper.extend(dict(order.ends))
+                self._keeper.use(order.path, order.timeout)
             case Disarm():
-                self._fence.forget(order.points)
+                self._keeper.forget(order.points)
                 self._disarm(order.points)
             case Run():
                 self._run(order)
             case Kill():
                 self._kill(order.point)
             case HostStopping():
-                self._host_stopping = self._fence.keep_open = True
+                self._host_stopping = self._keeper.keep_open = True
             case GuardPing():
                 self._report(GuardPong(order.number))
             case _:
@@ -123,7 +123,7 @@ class GuardCore:
     def lost(self) -> None:
         """Handle the daemon's exit: release every armed data point and drop queued orders."""
         self._lost = True
-        self._fence.retire()
+        self._keeper.retire()
         for point, state in list(self._points.items()):
             state.orders.clear()
             state.release_duration = None
@@ -162,15 +162,15 @@ class GuardCore:
             self._pending[point] = None
         wanted = self._needs_lock()
         locked = wanted and self._lock.take(now, self._note)
-        self._fence.act(locked=locked)
+        self._keeper.act(locked=locked)
         if locked:
             self._start(now)
-            self._fence.act(locked=True)  # an `alive` may have armed the device
+            self._keeper.act(locked=True)  # an `alive` may have armed the device
         elif wanted and self._lost and not self._running and self._lock.denied(now):
             self._abandon()
         if not self._needs_lock():
             self._lock.give_up()
-            self._fence.unlocked()
+            self._keeper.unlocked()
 
     def due(self) -> float | None:
         """Return when `act` must be called next, or None if only an event can create work."""
@@ -180,7 +180,7 @@ class GuardCore:
             times.append(self._earliest)
         if self._needs_lock() and (self._pending or not self._lock.held):
             times.append(self._lock.next_attempt(self._clock()))
-        if (device := self._fence.due(locked=self._lock.held)) is not None:
+        if (device := self._keeper.due(locked=self._lock.held)) is not None:
             times.append(device)
         return min(times, default=None)
 
@@ -342,7 +342,7 @@ class GuardCore:
     def _refusal(self, point: Point) -> str | None:
         """Arm the device for a fenced data point; return why `alive` must not start, or None."""
         state = self._points[point]
-        refusal = state.refusal(self._clock()) or self._fence.admit(point)
+        refusal = state.refusal(self._clock()) or self._keeper.admit(point)
         return refusal or state.refusal(self._clock())  # arming takes time
 
     def _begin(self, running: RunningCall, step: HookCall) -> str | None:
@@ -377,7 +377,7 @@ class GuardCore:
         elif reason is None:
             self._timeouts.pop(kind, None)
         if call.event == "down" and reason is None:
-            self._fence.released(point)
+            self._keeper.released(point)
         for order in running.orders:
             self._report(Ended(order.number, reason, now - running.began))
         if call.event == "down":
@@ -408,14 +408,14 @@ class GuardCore:
     def _needs_lock(self) -> bool:
         # Once the daemon has exited, the lock is released between retries so that a new guard can
         # take over.
-        if self._running or self._pending or self._fence.needs_lock:
+        if self._running or self._pending or self._keeper.needs_lock:
             return True
         return not self._lost and (bool(self._deferred) or self.armed)
 
     def _abandon(self) -> None:
         if self.armed:
             self._note("a newer instance has taken over and will release the remaining resources")
-        self._fence.hand_over()
+        self._keeper.hand_over()
         self._points.clear()
         self._pending.clear()
         self._deferred.clear()

@@ -184,7 +184,7 @@ class RemoteGuard:
     def host_stopping(self) -> None:
         """Let the guard exit at the end of the host's shutdown, even if a `down` still fails."""
         if self.fencing is not None:
-            self.fencing.fence.keep_open = True
+            self.fencing.keeper.keep_open = True
         for handle in self._handles():
             handle.link.send(messages.HostStopping())
 
@@ -226,8 +226,9 @@ class RemoteGuard:
         return [handle for handle in (self._active, self._standby) if handle is not None]
 
     def _brief(self, handle: GuardHandle) -> None:
-        if self.fencing is not None and (order := self.fencing.order()) is not None:
-            handle.send(order)
+        if (fencing := self.fencing) is not None and fencing.wanted:
+            ends = tuple(fencing.keeper.ends.items())
+            handle.send(messages.UseDevice(fencing.path, fencing.wanted, ends))
             self._schedule_check()
 
     def _extend_leases(self, deadlines: Mapping[Point, Deadline]) -> dict[Point, float]:
@@ -236,17 +237,17 @@ class RemoteGuard:
             return {}
         ends = {point: one.end for point, one in deadlines.items() if one.end is not None}
         if ends:
-            self.fencing.fence.extend(ends)
+            self.fencing.keeper.extend(ends)
             self._timers.ensure(self.fencing.timeout / KEEPALIVES, self._ping_feeder)
         return ends
 
     def _forget_leases(self, points: Iterable[Point]) -> None:
         if self.fencing is not None:
-            self.fencing.fence.forget(points)
+            self.fencing.keeper.forget(points)
 
     def _ping_feeder(self) -> None:
         """Ping the guard as often as it must feed the watchdog device."""
-        if self.fencing is not None and self.fencing.fence.ends:
+        if self.fencing is not None and self.fencing.keeper.ends:
             self._timers.start(self.fencing.timeout / KEEPALIVES, self._ping_feeder)
             if self._active is not None:
                 self._active.ping()
@@ -462,7 +463,7 @@ class RemoteGuard:
         if ordered is None:
             return
         if ended.failure is None:
-            ends = {} if self.fencing is None else self.fencing.fence.ends
+            ends = {} if self.fencing is None else self.fencing.keeper.ends
             if ordered.call.event == "down" and ends.get(ordered.point) == LEFTOVER:
                 self.disarm((ordered.point,))
             ordered.done.callback(HookResult(ended.duration))

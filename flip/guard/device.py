@@ -11,11 +11,10 @@ import struct
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 
-from flip.guard.fence import IN_USE, Arming, Inspection, UnusableDevice
+from flip.guard.fence import IN_USE, RECORD, Arming, Inspection, UnusableDevice, evident_problems
 
 DEFAULT = "/dev/watchdog"
 VARIABLE = "FLIP_WATCHDOG_DEVICE"
-RECORD = "watchdog"  # the file in the state directory
 ALIAS = 10, 130  # the device number of /dev/watchdog, which stands for watchdog0
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
@@ -68,6 +67,14 @@ def inspect(path: str) -> Inspection:
     with suppress(OSError, ValueError):  # older kernels lack this attribute
         shortest = int(_attribute(directory, "min_timeout"))
     return Inspection(state != "inactive", timeout, shortest)
+
+
+def host_problems(path: str, directory: str, leases: Mapping[str, float]) -> dict[str, str]:
+    """Return `evident_problems` for a node with this state directory, in any user's process."""
+    if os.path.exists(directory) and not os.access(directory, os.R_OK):
+        return evident_problems(path, leases, inspect, lambda: True)  # not the node's user
+    device = LinuxWatchdog(directory)
+    return evident_problems(path, leases, device.inspect, lambda: device.has_armed(path))
 
 
 class LinuxWatchdog:
@@ -135,6 +142,10 @@ class LinuxWatchdog:
             if boot == _boot():
                 return Arming(path, frozenset((system, datum) for system, datum in points))
         return None
+
+    def has_armed(self, path: str) -> bool:
+        """Return whether the record names a device."""
+        return (arming := self.recorded()) is not None and arming.path == path
 
     def record(self, arming: Arming | None) -> None:
         """Replace the record atomically. It need not survive a power loss, so it is not synced."""

@@ -88,7 +88,7 @@ class FallbackGuard:
             if self._standing_in:
                 self._lock.take(self._clock.seconds(), lambda text: None)
             if self._lock.held:
-                self._fencing.fence.act(locked=True)
+                self._fencing.keeper.act(locked=True)
             self._timers.start(TENDING, self._tend)
         self._unlock_if_idle()
 
@@ -112,7 +112,7 @@ class FallbackGuard:
         if not (self._running or self._standing_in):
             self._timers.clear()
             if self._fencing is not None:
-                self._fencing.fence.hand_over()
+                self._fencing.keeper.hand_over()
             self._lock.give_up()
 
     def _start(self, point: Point, down: HookCall) -> None:

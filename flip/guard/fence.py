@@ -21,6 +21,7 @@ KEEPALIVES = 6  # per timeout of the device
 INSPECTION = 2.0  # seconds between inspections of a device that is not armed
 RETRY = 0.05  # seconds between attempts to open a device that this node has left armed
 LEFTOVER = -math.inf  # the end of an earlier run's lease, which is not known
+RECORD = "watchdog"  # the file in the state directory that holds the `Arming`
 IN_USE = "is in use by a different program, such as systemd (RuntimeWatchdogSec=) or another node"
 
 
@@ -110,7 +111,29 @@ class WatchdogDevice(Protocol):
         """Replace or remove the record, which outlives this process but not the host's uptime."""
 
 
-class Fence:
+def evident_problems(
+    path: str,
+    leases: Mapping[str, float],
+    inspect: Callable[[str], Inspection],
+    ours: Callable[[], bool],
+) -> dict[str, str]:
+    """Return why a device cannot protect each system, as far as is known without opening it.
+
+    :param leases: by system.
+    :param ours: returns whether this node has armed the device.
+    """
+    armed = ours()  # before and after, because the node may be arming or disarming it
+    try:
+        found = inspect(path)
+    except UnusableDevice as error:
+        return dict.fromkeys(leases, str(error))
+    if found.active and not (armed or ours()):
+        return dict.fromkeys(leases, f"{path} {IN_USE}")
+    reasons = ((name, too_coarse(path, found.shortest, lease)) for name, lease in leases.items())
+    return {name: reason for name, reason in reasons if reason is not None}
+
+
+class DeviceKeeper:
     """Arms, feeds and disarms the watchdog device in one process.
 
     Only the holder of the takeover lock opens the device, because no other process knows what is

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from flip.guard import messages  # a daemon of an earlier version may have loaded its own
 from flip.guard.fence import (
     IN_USE,
     LEFTOVER,
+    DeviceKeeper,
     DeviceState,
-    Fence,
     Point,
     UnusableDevice,
     WatchdogDevice,
@@ -39,22 +38,23 @@ class Fencing:
     An earlier run may have left the device armed. Its leases have no known end, so nothing feeds
     the device until those data points are released.
 
-    :ivar fence: has all leases, and feeds the device while no guard does.
+    :ivar keeper: has all leases, and feeds the device while no guard does.
     :ivar path: the device; None while no system of this node is fenced.
+    :ivar wanted: the timeout to request, in seconds; 0 if nothing has ever been fenced.
     :ivar state: as last reported by a guard.
     """
 
     def __init__(self, clock: Callable[[], float], access: DeviceAccess) -> None:
-        self.fence = Fence(clock, access.device)
+        self.keeper = DeviceKeeper(clock, access.device)
         self.path: str | None = None
         self.state = DeviceState()
         self._device, self._locate = access
         self._leases: Mapping[str, float] = {}
-        self._wanted = 0
+        self.wanted = 0
         self._observers: list[Callable[[], None]] = []
         if (left := self._device.recorded()) is not None:
             self._want(self._present_timeout(left.path))
-            self.fence.extend(dict.fromkeys(left.points, LEFTOVER))
+            self.keeper.extend(dict.fromkeys(left.points, LEFTOVER))
             _log.warn(
                 "the previous run left {path} armed: this host is reset unless its fenced data"
                 " points are released within seconds",
@@ -64,17 +64,17 @@ class Fencing:
     @property
     def armed(self) -> bool:
         """True if any process of this node has armed the device, and none has disarmed it."""
-        return bool(self._wanted) and self._device.recorded() is not None
+        return bool(self.wanted) and self._device.recorded() is not None
 
     @property
     def timeout(self) -> int:
         """The device's timeout in seconds, or less."""
-        return min(self.state.timeout or self._wanted, self._wanted)
+        return min(self.state.timeout or self.wanted, self.wanted)
 
     @property
     def leftovers(self) -> list[Point]:
         """The data points for which an earlier run has left the device armed."""
-        return sorted(point for point, end in self.fence.ends.items() if end == LEFTOVER)
+        return sorted(point for point, end in self.keeper.ends.items() if end == LEFTOVER)
 
     def switch(self, configured: str | None, leases: Mapping[str, float]) -> None:
         """Apply a configuration: `watchdog_device`, and the lease of each fenced system."""
@@ -84,11 +84,6 @@ class Fencing:
             self._want(wanted_timeout(min(leases.values())))
         if self.path is not None and self.path != before and not self.armed:
             self.state = DeviceState(problem=self._inspect(self.path))
-
-    def order(self) -> messages.UseDevice | None:
-        """Return all that a guard must know, or None if nothing has ever been fenced."""
-        ends = tuple(self.fence.ends.items())
-        return messages.UseDevice(self.path, self._wanted, ends) if self._wanted else None
 
     def reported(self, state: DeviceState) -> None:
         """Handle a guard's report."""
@@ -105,16 +100,24 @@ class Fencing:
     def problems(self) -> dict[str, str]:
         """Return the fenced systems that the device cannot protect, each with the reason."""
         state, path = self.state, self.path or ""
-        timeout = state.timeout if state.wanted == self._wanted else 0
+        timeout = state.timeout if state.wanted == self.wanted else 0
         found = {
             system: state.problem or too_coarse(path, timeout, lease)
             for system, lease in self._leases.items()
         }
         return {system: problem for system, problem in found.items() if problem}
 
+    def foresee(self, configured: str | None, lease: float) -> str | None:
+        """Return what a guard's use of the device has revealed against a different lease."""
+        state, path = self.state, self._locate(configured)
+        if path != self.path:
+            return None
+        shortest = state.timeout if state.timeout > state.wanted > 0 else 0
+        return state.problem or too_coarse(path, shortest, lease)
+
     def _want(self, timeout: int) -> None:
-        self._wanted = timeout
-        self.fence.use(None, timeout)
+        self.wanted = timeout
+        self.keeper.use(None, timeout)
 
     def _present_timeout(self, path: str) -> int:
         try:

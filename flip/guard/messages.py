@@ -41,7 +41,7 @@ class ArmFenced(NamedTuple):
 
 
 class UseDevice(NamedTuple):
-    """The settings of the watchdog device; see `Fence.use`.
+    """The settings of the watchdog device; see `DeviceKeeper.use`.
 
     :ivar ends: the ends of all fenced leases. They must arrive with the settings, because a guard
         that knows of no lease disarms the device.

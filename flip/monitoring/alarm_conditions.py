@@ -89,7 +89,8 @@ def _releases(node: NodeParts) -> Iterator[Alarm]:
         for datum, holding in reconciler.holdings.items():
             if holding.failures < threshold:
                 continue
-            if permit is not None and permit.lapsed(datum):
+            # With a fence, the host is reset before a peer can serve.
+            if permit is not None and permit.lapsed(datum) and reconciler.system.fence is None:
                 yield _lease_expired(name, datum, holding.error)
             elif holding.phase is Phase.RELEASING:
                 yield _release_failed(name, datum, holding.error, "no other node can acquire it")

@@ -18,6 +18,7 @@ from flip.monitoring.problems import find_problems
 from flip.monitoring.status_types import (
     Check,
     Claimed,
+    DeviceStatus,
     GuardStatus,
     MemberStatus,
     NodeStatus,
@@ -171,6 +172,20 @@ def _guard(node: NodeParts) -> GuardStatus | None:
         "armed": health.armed,
         "restarts": health.restarts,
         "trouble": health.trouble,
+        "device": _device(node),
+    }
+
+
+def _device(node: NodeParts) -> DeviceStatus | None:
+    fencing = node.guard and node.guard.fencing
+    if fencing is None or not (fencing.path or fencing.armed):
+        return None
+    problems = fencing.problems()
+    return {
+        "path": fencing.path,
+        "armed": fencing.armed,
+        "timeout": fencing.state.timeout or None,
+        "systems": {name: problems.get(name) for name in node.config.fenced_leases},
     }
 
 

@@ -150,6 +150,15 @@ class Voting(TypedDict):
     granted: dict[str, dict[str, Granted]]  # by system and data point
 
 
+class DeviceStatus(TypedDict):
+    """The state of the watchdog device."""
+
+    path: str | None  # None if no system is fenced any more
+    armed: bool
+    timeout: int | None  # seconds, as the driver reports; None before it has been tried
+    systems: dict[str, str | None]  # for each fenced system, why the device cannot protect it
+
+
 class GuardStatus(TypedDict):
     """The state of the lease watchdog."""
 
@@ -158,6 +167,7 @@ class GuardStatus(TypedDict):
     armed: int  # number of data points that it watches
     restarts: int  # number of earlier watchdogs that died or were replaced
     trouble: str | None  # the current problem, if any
+    device: NotRequired[DeviceStatus | None]  # None if no system is fenced
 
 
 class WitnessStatus(TypedDict):

@@ -540,6 +540,9 @@ def interim(config: Config, hooks: Hooks, left: Sequence[SystemReconciler]) -> t
     if not left:
         return config, hooks
     emptied = {one.system.name: replace(one.system, data=(), special={}) for one in left}
+    for name, system in emptied.items():  # a fenced release needs renewals to its end (E13)
+        if system.fence is not None and name in config.systems and config.systems[name].voters:
+            emptied[name] = replace(system, voters=config.systems[name].voters)
     me = replace(config.me, systems=tuple(sorted({*config.me.systems, *emptied})))
     return (
         replace(

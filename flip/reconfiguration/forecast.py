@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from twisted.internet import defer
@@ -45,7 +46,7 @@ class Findings(NamedTuple):
 
     :ivar outdated: see `Forecast`, as for `subnets`.
     :ivar unreleasable: the systems whose `down` program is gone, and would have no replacement.
-    :ivar address_error: see `HostAccess`.
+    :ivar address_error: see `HostAccess`, as for `watchdog_problems`.
     """
 
     faults_before: Sequence[InterfaceFault]
@@ -55,6 +56,7 @@ class Findings(NamedTuple):
     address_error: str | None
     subnets: tuple[str, ...]
     unreleasable: frozenset[str]
+    watchdog_problems: Mapping[str, str] = MappingProxyType({})
 
 
 async def foresee(
@@ -104,6 +106,7 @@ def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
         host.address_error() if any(one.provider for one in systems) else None,
         () if subnets is None else tuple(subnets.around(after.me.ip)),
         _unreleasable(host, before, after),
+        watchdog_problems=host.watchdog_problems(after) if after.fenced_leases else {},
     )
 
 
@@ -253,18 +256,25 @@ class _Forecaster:
                 yield ExclusionCause.CHECK, f"the {check.title} fails" + (why and f": {why}")
         for problem in self._missing.get(name, ()):
             yield ExclusionCause.PROGRAM, str(problem)
+        if system.fence is not None and (problem := self._watchdog_problem(system)):
+            yield ExclusionCause.NO_WATCHDOG, f"{ExclusionCause.NO_WATCHDOG.message}: {problem}"
         if system.provider is not None and self._found.address_error:
             yield ExclusionCause.KERNEL, self._found.address_error
         for one, text in self._reconciler.eligibility.exclusions.items():
             if self._lasts(one.cause, one.system, system):
                 yield one.cause, text
 
+    def _watchdog_problem(self, system: System) -> str | None:
+        fencing = self._parts.guard and self._parts.guard.fencing
+        known = fencing and fencing.foresee(self._config.watchdog_device, system.lease)
+        return self._found.watchdog_problems.get(system.name) or known
+
     def _lasts(self, cause: ExclusionCause, former: str, system: System) -> bool:
         """Return whether an exclusion from the system `former` applies to one after the change."""
         if cause is ExclusionCause.KERNEL:
             return system.provider is not None
         if cause is ExclusionCause.UNGUARDED:
-            return system.exclusive and system.provider is None
+            return system.guarded
         if cause in (ExclusionCause.ALIVE_FAILED, ExclusionCause.VANISHING):
             quarantine = self._reconciler.systems[former].quarantine
             inherited = former in self._origins[system.name]

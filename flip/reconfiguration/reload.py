@@ -141,7 +141,8 @@ class Reload:
         lease = max((fence.lease for fence in revision.fences), default=0.0) if revision else 0.0
         # Without its journal a node does not know what it held before the start.
         aware = parts.journal.clean or parts.clock.seconds() - parts.started > kept(lease)
-        return aware and not parts.reconciler.holds_outdated
+        prolongs = parts.lease_server.voter.outgoing(parts.clock.seconds())
+        return aware and not prolongs and not parts.reconciler.holds_outdated
 
     async def examine(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why this host cannot run a revision."""

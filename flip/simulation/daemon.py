@@ -58,6 +58,7 @@ class SimulatedNode(ReconfigurableNode):
             host=host,
             runner=runner,
             kernel=partial(SimulatedKernel, machine, reactor),
+            left_armed=lambda config: machine.watchdog.arming is not None,
             guard=lambda config, longest: simulated_guard(machine, reactor, runner, longest),
             prober=lambda active: SimulatedProber(machine, reactor, active.config),
             echo=lambda: SimulatedEcho(reactor, world.network, random.Random(f"{seed} echo")),

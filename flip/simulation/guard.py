@@ -19,7 +19,7 @@ from flip.programs.call import HookCall
 from flip.simulation.hooks import NARROWLY, SimulatedHooks, begin, finish, is_affected, run_units
 from flip.simulation.machine import DAEMON, Machine
 from flip.simulation.reactor import VirtualReactor
-from flip.simulation.watchdog import PATH, WatchdogHandle
+from flip.simulation.watchdog import DEVICE, WatchdogHandle
 from flip.timers import Timers
 
 
@@ -38,7 +38,7 @@ def simulated_guard(
         runner,
         SimulatedGuardLock(machine, DAEMON),
         longest,
-        DeviceAccess(WatchdogHandle(machine.watchdog, reactor.at_end), lambda path: path or PATH),
+        DeviceAccess(WatchdogHandle(machine.watchdog, reactor.at_end), lambda path: path or DEVICE),
     )
 
 

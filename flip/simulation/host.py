@@ -17,6 +17,7 @@ from flip.config.sections.keepalived_notify import programs_of
 from flip.config.values import UNITS_HOOK, Program
 from flip.consensus.host import Programs
 from flip.errors import ConfigError
+from flip.guard.fence import evident_problems
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets
 from flip.programs.call import Hook
@@ -24,6 +25,7 @@ from flip.programs.hooks import OWN, missing_hook, wanted_programs, with_built_i
 from flip.reconfiguration.inspection import interfaces_of
 from flip.simulation.machine import Machine
 from flip.simulation.placement import DETECTED, SUBNETS
+from flip.simulation.watchdog import DEVICE, WatchdogHandle
 
 PATH = "/etc/flip/flip.json"
 STATE = Path("/var/lib/flip")
@@ -92,6 +94,11 @@ class SimulatedHost:
 
     def subnets(self, vips: Container[str]) -> Subnets | None:
         return Subnets(SUBNETS if DETECTED in (self.interfaces() or ()) else ())
+
+    def watchdog_problems(self, config: Config) -> Mapping[str, str]:
+        device, path = WatchdogHandle(self._machine.watchdog), config.watchdog_device or DEVICE
+        leases = config.fenced_leases
+        return evident_problems(path, leases, device.inspect, lambda: bool(device.recorded()))
 
     def address_error(self) -> str | None:
         return None

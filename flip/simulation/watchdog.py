@@ -8,7 +8,7 @@ from functools import partial
 from flip.guard.fence import IN_USE, Arming, Inspection, UnusableDevice
 from flip.simulation.clock import Clock
 
-PATH = "/dev/simulated-watchdog"
+DEVICE = "/dev/simulated-watchdog"
 TIMEOUT = 60  # seconds; what the driver starts with
 DEFECTS = {
     "missing": "does not exist",

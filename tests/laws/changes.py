@@ -174,7 +174,7 @@ def provider(draft, system):
 
 
 def exclusive(draft, system):
-    for name in ("on_isolation", "lease", "voters"):
+    for name in ("on_isolation", "lease", "voters", "fence"):
         system.pop(name, None)
     return not system.get("exclusive")
 
@@ -286,6 +286,7 @@ GENERATORS = {
         "exclusive": exclusive,
         "lease": leased(one_of(4000, 7000)),
         "voters": leased(voters),
+        "fence": leased(one_of("watchdog")),
     },
     "check": {
         "name": one_of("main", "minor", "other"),

@@ -369,6 +369,12 @@ def show_exclusive(status: Mapping[str, Any], page: Page) -> None:
         state = f"process {guard['pid']}" if guard["ready"] else "NOT READY"
         points = "1 data point" if guard["armed"] == 1 else f"{guard['armed']} data points"
         page.line(f"The lease watchdog ({state}) protects {points}.")
+        if device := guard.get("device"):
+            state = "UNUSABLE" if any(device["systems"].values()) else "not armed"
+            state = "armed" if device["armed"] else state
+            timeout = f" (timeout {device['timeout']} s)" if device["timeout"] else ""
+            name = " ".join(filter(None, ("The watchdog device", device["path"])))
+            page.line(f"{name}{timeout} is {state}.")
     for name, system in status["systems"].items():
         if system["grants"] is not None:
             _show_leases(name, system["grants"], page)

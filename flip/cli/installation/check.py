@@ -105,6 +105,7 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
         yield from unknown_sources(config, is_local)
     yield from _not_permitted(config)
     yield from _ip_up_problems(config)
+    yield from _watchdog_problems(config)
     with suppress(ConfigError):  # `run` reports it as an error
         yield from _validate_tls(config)
 
@@ -160,6 +161,16 @@ def _ip_up_problems(config: Config) -> Iterator[ValidationIssue]:
                 where = ("cluster", "system", name, "config")
                 yield ValidationIssue(where, f"ip_up will fail: {failure}")
                 break
+
+
+def _watchdog_problems(config: Config) -> Iterator[ValidationIssue]:
+    """Yield a warning for each fenced system that this host's watchdog device cannot protect."""
+    if config.fenced_leases:
+        from flip.consensus.host import LocalHost
+
+        for name, problem in LocalHost(str(config.path)).watchdog_problems(config).items():
+            message = f"this node will never be an owner, because {problem}"
+            yield ValidationIssue(("cluster", "system", name, "fence"), message)
 
 
 def _vip_problems(config: Config) -> Iterator[ValidationIssue]:

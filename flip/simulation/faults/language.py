@@ -18,6 +18,7 @@ from flip.simulation.faults import (
     processes,
     roles,
     units,
+    watchdogs,
 )
 from flip.simulation.faults.fault import Fault
 from flip.simulation.faults.notation import number
@@ -38,6 +39,7 @@ KINDS: dict[str, type[Fault]] = {
         processes.KillGuard,
         processes.FreezeGuard,
         processes.SlowGuard,
+        watchdogs.NoWatchdog,
         detector.BlindDetector,
         network.Cut,
         network.CutOneWay,

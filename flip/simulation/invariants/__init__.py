@@ -26,6 +26,7 @@ from flip.simulation.invariants.eligibility import (
     PauseHonoured,
 )
 from flip.simulation.invariants.failback import FailbackRespected
+from flip.simulation.invariants.fencing import Fenced
 from flip.simulation.invariants.isolation import Isolated, LiveNextOwner
 from flip.simulation.invariants.owners import Exclusive, LeaseStability, Neighbours, Overlaps
 from flip.simulation.invariants.roles import FollowsPrimary
@@ -61,6 +62,7 @@ class Invariants:
             ServiceOrder(world, truth),
             PatientStart(world, truth),
             ServiceRestarted(world, truth),
+            Fenced(world, truth),
             self.neighbours,
             UnpairedCalls(truth),
             FalseDown(world, truth),

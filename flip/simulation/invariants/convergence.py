@@ -12,6 +12,7 @@ from flip.exclusive.lease import kept
 from flip.membership.roster import State
 from flip.reconciler.candidates import candidates
 from flip.simulation.health import advertised_penalty, misjudged_penalty, misjudged_role
+from flip.simulation.invariants.fencing import lacks_device
 from flip.simulation.invariants.owners import Neighbours
 from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
@@ -155,6 +156,8 @@ def _pending(machine: Machine) -> Iterator[str]:
             if phase is Phase.HELD and not machine.service_is_whole((name, datum)):
                 yield f"{machine.id} has yet to restart {datum}"  # see `ServiceRestarted`
     for system in machine.config.me.systems:
+        if lacks_device(machine, system) and machine.watchdog.defect is None:
+            yield f"{machine.id} has not found its watchdog device"
         if problem := misjudged_penalty(machine, system) or misjudged_role(machine, system):
             yield problem
 

@@ -17,6 +17,7 @@ from flip.simulation.health import (
     true_health,
     unimpaired,
 )
+from flip.simulation.invariants.fencing import lacks_device
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
@@ -111,7 +112,7 @@ class FailureDetected(Invariant):
                 raise self.violated(
                     f"{machine.id} is unhealthy for {name} but reports {state.name}"
                 )
-            barred = machine.beliefs.defers_to_primary(name)
+            barred = machine.beliefs.defers_to_primary(name) or lacks_device(machine, name)
             if not worst.unhealthy and state >= EligibilityState.UNFIT and not barred:
                 raise self.violated(f"{machine.id} is healthy for {name} but reports {state.name}")
             if problem := misjudged_penalty(machine, name) or misjudged_role(machine, name):

@@ -12,6 +12,7 @@ from flip.guard.takeover import EVICTION
 from flip.membership.probe import TRIES
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.configurations import resources
+from flip.simulation.invariants.fencing import is_fenced
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, STRETCH, GroundTruth
 from flip.simulation.machine import Machine
@@ -243,7 +244,8 @@ class Exclusive(Invariant):
     neither was running is exempt until the machine stops serving it, or until one of them has run
     long enough for every `down` hook (a restarted owner releases first). The time with two owners
     under this exemption is `unguarded`. For addresses that flip manages itself, the kernel enforces
-    the lease and there is no exemption, unless they have a service (`ExclusiveParts`).
+    the lease and there is no exemption, unless they have a service (`ExclusiveParts`). Nor is there
+    one in a fenced system.
 
     Each machine is judged by its own configuration, and a resource keeps its identity when a change
     renames or regroups it. A data point that a machine held when its system became exclusive there
@@ -315,7 +317,7 @@ class Exclusive(Invariant):
         self._resources[holding] = resources(system, point[1])
         for resource in self._resources[holding]:
             self._names[resource].add(holding)
-        if not system.runs_programs:
+        if not system.runs_programs or is_fenced(self.truth, machine, point[0]):
             self._kernels.add(holding)
         if not self._promised(machine, point):
             self._exempt.add(holding)

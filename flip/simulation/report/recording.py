@@ -155,6 +155,7 @@ class Recording(WorldObserver):
     :ivar points: every data point that was ever configured, with the latest version of its system.
     :ivar process_states: by machine, the state of its process.
     :ivar restarts: the time and machine of each exit that is part of a graceful restart.
+    :ivar resets: the time and machine of each reset by a watchdog device.
     :ivar has_quorum: by machine, whether its node believes that it has quorum.
     :ivar sound: the IDs of the machines whose process is running, is not leaving, and actually has
         direct two-way connectivity to a quorum. A witness counts as one more node, as does each
@@ -187,6 +188,7 @@ class Recording(WorldObserver):
         self.eligibility_changes: list[EligibilityChange] = []
         self.penalties: list[PenaltyChange] = []
         self.restarts: set[tuple[float, str]] = set()
+        self.resets: set[tuple[float, str]] = set()
         self.lapses: list[Lapse] = []
         self.process_states = {id: Series(ProcessState.STOPPED) for id in ids}
         self.has_quorum = {id: Series(False) for id in ids}
@@ -234,6 +236,9 @@ class Recording(WorldObserver):
         else:
             self.process_states[machine.id] = Series(ProcessState.STOPPED)
             self.has_quorum[machine.id] = Series(False)
+
+    def reset(self, machine: Machine) -> None:
+        self.resets.add((self._world.now, machine.id))
 
     def refused(self, machine: Machine, why: str) -> None:
         self.answers.append(Answer(self._world.now, machine.id, why))

@@ -60,6 +60,7 @@ STARTS = Verb("starts", "start")
 LEFT = Verb("has left", "have left")
 RESTARTS = Verb("exits for a graceful restart", "exit for a graceful restart")
 ENDS = Verb("exits unexpectedly", "exit unexpectedly", Tone.BAD)
+RESET = Verb("is reset by its watchdog device", "are reset by their watchdog devices", Tone.BAD)
 GAINS_QUORUM = Verb("has quorum", "have quorum", Tone.GOOD)
 LOSES_QUORUM = Verb("loses quorum", "lose quorum", Tone.BAD)
 SEES = {
@@ -236,6 +237,8 @@ def _lasting(views: Iterable[View]) -> Iterator[View]:
 
 def _of_processes(recording: Recording) -> Iterator[_RawEvent]:
     killed = {mark.at for mark in recording.faults if mark.began}
+    yield from ((at, id, RESET, ()) for at, id in sorted(recording.resets))
+    killed |= {at for at, _ in recording.resets}
     for id, series in recording.process_states.items():
         before = ProcessState.STOPPED
         for at, state in series.changes[1:]:

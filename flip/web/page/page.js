@@ -92,6 +92,11 @@ function system([name, data]) {
   const made = element("li", `${name}: ${number.format(data.points)} data points`);
   if (data.unserved.length) made.append(", ", element("span", `unserved: ${few(data.unserved)}`, "bad"));
   if (data.twice.length) made.append(", ", element("span", `split brain: ${few(data.twice)}`, "bad"));
+  const device = status.guard?.device;
+  if (device && name in device.systems) {
+    const state = device.systems[name] ? "unusable" : device.armed ? "armed" : "not armed";
+    made.append(", ", element("span", `this node's watchdog device is ${state}`, device.systems[name] ? "bad" : "dim"));
+  }
   return made;
 }
 

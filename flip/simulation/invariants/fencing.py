@@ -1,0 +1,103 @@
+"""Invariants for fenced systems; `flip.simulation.invariants.owners.Exclusive` has the rest."""
+
+from __future__ import annotations
+
+from flip.programs.runner import HookCall
+from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.truth import CALLS, GroundTruth
+from flip.simulation.machine import Machine
+from flip.simulation.placement import Point
+from flip.simulation.reactor import WORK
+from flip.simulation.world import World
+from flip.wire.eligibility import ExclusionCause, exclusion_cause
+
+NOTICE = 0.5  # seconds for a running process to disarm a device that protects nothing
+SWITCH = 1.0  # seconds after a change in which an `alive` of the earlier configuration may start
+PLANNED = ("drain", "leave", "upgrade", "apply", "move", "pause", "slow-hook", "no-watchdog")
+
+
+class Fenced(Invariant):
+    """The watchdog device is armed for every fenced data point, and resets no host needlessly.
+
+    - A fenced data point becomes active only on a machine whose device is armed.
+    - A machine is not reset if nothing fenced is active on it, once a daemon or guard has been able
+      to learn that. A new daemon learns it by running `down`.
+    - A machine is not reset by planned work: if for a whole lease there was no fault other than
+      those in `PLANNED`, its daemon and guard ran, and it reached a majority of the voters.
+    """
+
+    def __init__(self, world: World, truth: GroundTruth) -> None:
+        super().__init__(world, truth)
+        self._active: dict[Machine, dict[Point, tuple[float, tuple[str, ...]]]] = {}
+        self._changed: dict[Machine, float] = {}  # its processes, or its hooks
+        self._disturbed = 0.0
+        self._unplanned = 0  # faults that have begun and not ended
+
+    def fault(self, text: str, began: bool) -> None:
+        """Record a fault that may keep an owner from renewing."""
+        if text.partition(" ")[0] not in PLANNED:
+            self._disturbed = self.world.now
+            self._unplanned += (1 if began else -1) if "-" in text.rpartition("@")[2] else 0
+
+    def process_changed(self, machine: Machine) -> None:
+        """Record a start or a failure; a stop also counts on the other machines, as a voter's."""
+        self._changed[machine] = self.world.now
+        if not (machine.leaving and machine.running):
+            self._disturbed = self.world.now
+
+    def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
+        """Record that the machine may have just learnt of a release."""
+        self._changed[machine] = self.world.now
+
+    def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
+        """Check that the device is armed."""
+        active = self._active.setdefault(machine, {})
+        if not serves:
+            if active.pop(point, None):
+                self._changed[machine] = self.world.now
+        elif is_fenced(self.truth, machine, point[0]):
+            if not machine.watchdog.armed and machine.node is not None:
+                raise self.violated(f"{machine.id} acquires {point[1]} without an armed watchdog")
+            system = machine.config.systems[point[0]]
+            active[point] = system.lease, system.voters
+        elif machine.watchdog.arming is not None and point in machine.watchdog.arming.points:
+            active[point] = float("inf"), ()  # acquired while the configuration changed
+
+    def reset(self, machine: Machine) -> None:
+        """Check that the reset has a reason."""
+        active = self._active.get(machine)
+        if not active and self._could_disarm(machine):
+            raise self.violated(f"{machine.id} is reset although it holds nothing fenced")
+        if active and all(self._could_renew(machine, *terms) for terms in active.values()):
+            raise self.violated(f"{machine.id} is reset although nothing has failed")
+
+    def _could_disarm(self, machine: Machine) -> bool:
+        if not machine.running or machine.guards_starve or machine.failing or machine.hanging:
+            return False
+        if machine.guarded_hooks or machine.running_hooks or machine.watchdog.arming is None:
+            return False  # a `down` is still running, or the record was lost with the disk
+        waited = self.world.now - max(self._changed.get(machine, 0.0), machine.guards_thawed)
+        frozen = any(guard.frozen for guard in machine.guards.values())
+        return waited > NOTICE + CALLS * machine.slowness and not frozen
+
+    def _could_renew(self, machine: Machine, lease: float, voters: tuple[str, ...]) -> bool:
+        world, truth = self.world, self.truth
+        if self._unplanned or truth.lossy or world.now - self._disturbed <= 2 * lease:
+            return False
+        if not machine.running or any(guard.frozen for guard in machine.guards.values()):
+            return False
+        reached = [world[id] for id in truth.ids(truth.neighbours(machine.id)) if id in voters]
+        quick = all(one.slowness <= WORK for one in (machine, *reached))
+        return quick and 2 * len(reached) > len(voters)
+
+
+def lacks_device(machine: Machine, name: str) -> bool:
+    """Return whether a node advertises that it has no watchdog device for a system."""
+    return exclusion_cause(machine.beliefs.record, name) is ExclusionCause.NO_WATCHDOG
+
+
+def is_fenced(truth: GroundTruth, machine: Machine, name: str) -> bool:
+    """Return whether whatever a machine acquires now in a system must be fenced."""
+    periods = truth.configs.periods(machine)
+    recent = (one.config for one in periods if one.until > truth.world.now - SWITCH)
+    return all(name in one.systems and one.systems[name].fence is not None for one in recent)

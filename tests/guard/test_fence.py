@@ -1,0 +1,214 @@
+"""Tests for `DeviceKeeper`, against the simulator's device, which behaves like that of Linux."""
+
+from __future__ import annotations
+
+import math
+
+from hamcrest import assert_that, contains_string, equal_to, greater_than, less_than, none
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.config.sections.exclusive import FENCED_PARTS, SHORTEST_FENCED_LEASE
+from flip.guard.core import GuardCore
+from flip.guard.fence import (
+    LEFTOVER,
+    SERVING,
+    DeviceKeeper,
+    DeviceState,
+    longest_timeout,
+    too_coarse,
+    wanted_timeout,
+)
+from flip.guard.messages import (
+    Arm,
+    ArmFenced,
+    HostStopping,
+    UseDevice,
+    decode_order,
+    decode_report,
+    encode,
+)
+from flip.guard.takeover import LockWaiter
+from flip.simulation.clock import Agenda, Clock
+from flip.simulation.watchdog import DEVICE, Watchdog, WatchdogHandle
+from tests.guard.harness import A, B, GuardHarness, call
+from tests.samples import examples
+
+LEASE, TIMEOUT = 12.0, 3
+STEPS = st.tuples(
+    st.sampled_from(["renew", "acquire", "release", "run", "stall", "kill", "restart"]),
+    st.sampled_from([A, B]),
+    st.floats(0.01, 4),
+)
+
+
+class Host:
+    """A device, the process that tends it, and what is really active until the reset."""
+
+    def __init__(self):
+        self.agenda, self.is_reset = Agenda(), False
+        self.device = Watchdog(Clock(self.agenda), lambda: setattr(self, "is_reset", True))
+        self.ends, self.known, self.active = {}, {}, set()
+        self.replace()
+
+    def replace(self, known=None):
+        if self.device.holder is not None:
+            self.device.holder.close(disarm=False)
+        self.known = self.known if known is None else known
+        self.keeper = DeviceKeeper(lambda: self.agenda.now, WatchdogHandle(self.device))
+        self.keeper.extend(self.known)
+        self.keeper.use(DEVICE, TIMEOUT)
+        self.keeper.act(locked=True)
+
+    def renew(self, point):
+        self.known[point] = self.ends[point] = self.agenda.now + LEASE
+        self.keeper.extend({point: self.known[point]})
+
+    def acquire(self, point):
+        refusal = self.keeper.admit(point)
+        if refusal is None:
+            self.active.add(point)
+        return refusal
+
+    def stall(self, seconds):
+        end = self.agenda.now + seconds
+        while self.agenda.step(end):
+            pass
+        self.agenda.now = end
+
+    def run(self, seconds):
+        end = self.agenda.now + seconds
+        while self.agenda.now < end and not self.is_reset:
+            due = self.keeper.due(locked=True)
+            self.stall(max(1e-4, min(end, math.inf if due is None else due) - self.agenda.now))
+            if not self.is_reset:
+                self.keeper.act(locked=True)
+
+    def step(self, action, point, seconds):
+        if action == "renew" and self.known.get(point) != LEFTOVER:
+            self.renew(point)
+        elif action == "acquire" and self.known.get(point, LEFTOVER) != LEFTOVER:
+            self.acquire(point)
+        elif action == "release":
+            self.active.discard(point)
+            self.known.pop(point, None)
+            self.keeper.released(point)
+            self.keeper.forget([point])
+        elif action in ("run", "stall"):
+            getattr(self, action)(seconds)
+        elif action in ("kill", "restart"):
+            self.replace(dict.fromkeys(self.active, LEFTOVER) if action == "restart" else None)
+        if action != "stall" and not self.is_reset:
+            self.keeper.act(locked=True)
+
+
+class RuleTests(SynchronousTestCase):
+    @settings(max_examples=examples(500))
+    @given(st.lists(STEPS, min_size=10, max_size=40))
+    def test_device_is_armed_exactly_while_something_is_active_and_expires_in_time(self, steps):
+        host = Host()
+        for step in [("renew", A, 0), ("acquire", A, 0), *steps]:
+            host.step(*step)
+            if host.is_reset:
+                return
+            device = host.device
+            assert_that(device.armed, equal_to(bool(host.active)))
+            if host.active:  # the holder may die just before the expiry
+                latest = device.expiry + (device.timeout if device.holder else 0)
+                assert_that(latest, less_than(min(map(host.ends.get, host.active))))
+
+    def test_reset_comes_late_in_the_lease_but_leaves_room_for_the_holders_death(self):
+        host = Host()
+        host.renew(A)
+        host.acquire(A)
+        for _ in range(100):
+            host.run(0.1)
+            assert_that(host.device.expiry + TIMEOUT * bool(host.device.holder), less_than(LEASE))
+        assert_that(host.is_reset, equal_to(False))
+
+    def test_successor_does_not_open_the_device_late_in_the_lease(self):
+        host = Host()
+        host.renew(A)
+        host.acquire(A)
+        host.run(9)
+        expiry = host.device.expiry
+        host.replace()
+        assert_that((host.device.holder, host.device.expiry), equal_to((None, expiry)))
+
+    def test_timeout_that_the_driver_reports_decides(self):
+        host = Host()
+        host.device.defect, host.device.timeout = "coarse", 60
+        host.renew(A)
+        assert_that(host.acquire(A), contains_string("would not reset"))
+        host.keeper.act(locked=True)
+        assert_that(host.device.armed, equal_to(False))
+
+    def test_device_that_another_node_has_left_armed_is_not_opened(self):
+        host = Host()
+        host.device.feed()
+        expiry = host.device.expiry
+        host.stall(1)
+        host.replace()
+        host.renew(A)
+        assert_that(host.acquire(A), contains_string("in use"))
+        assert_that(host.device.expiry, equal_to(expiry))
+
+    def test_only_the_holder_of_the_lock_opens_the_device(self):
+        host = Host()
+        host.renew(A)
+        host.acquire(A)
+        host.device.holder.close(disarm=False)
+        stale = DeviceKeeper(lambda: host.agenda.now, WatchdogHandle(host.device))
+        stale.use(DEVICE, TIMEOUT)
+        stale.act(locked=False)
+        assert_that((host.device.armed, host.device.holder), equal_to((True, None)))
+
+    @given(st.integers(SHORTEST_FENCED_LEASE, 3_600_000))
+    def test_wanted_timeout_suits_every_valid_lease(self, lease):
+        assert_that(SERVING * FENCED_PARTS, equal_to(1))
+        assert_that(too_coarse(DEVICE, wanted_timeout(lease / 1000), lease / 1000), none())
+
+    @given(st.integers(2, 600))
+    def test_lease_named_for_a_coarse_device_is_enough(self, timeout):
+        lease = int(too_coarse(DEVICE, timeout, 4).split()[-1]) / 1000
+        assert_that(longest_timeout(lease) + 1e-9, greater_than(timeout))
+
+
+class CoreTests(SynchronousTestCase):
+    """The fence in a guard."""
+
+    def setUp(self):
+        self.guard = guard = GuardHarness()
+        self.device = Watchdog(Clock(Agenda()), self.fail)
+        lock, device = LockWaiter(guard.lock), WatchdogHandle(self.device)
+        guard.core = GuardCore(guard.clock.seconds, guard.hooks, lock, guard.reports.append, device)
+        now = guard.clock.seconds()
+        for order in (
+            UseDevice(DEVICE, TIMEOUT, ((B, LEFTOVER),)),
+            ArmFenced(Arm(((A, now + 4),), (call("down"),)), ((A, now + LEASE),)),
+        ):
+            assert_that(decode_order(encode(order)), equal_to(order))
+            guard.core.receive(order)
+        guard.core.act()
+
+    def test_alive_does_not_start_if_the_device_has_just_gone(self):
+        self.device.defect = "missing"
+        (failure,) = self.guard.ended(self.guard.order("alive"))
+        assert_that(failure, contains_string("not armed"))
+        assert_that(self.guard.take_started(), equal_to([]))
+
+    def test_failing_down_keeps_the_device_from_the_shutdown_of_the_host(self):
+        guard = self.guard
+        guard.order("alive")
+        guard.end()
+        guard.core.receive(HostStopping())
+        guard.lose_daemon()
+        guard.end(failure="exit status 1")
+        assert_that(guard.core.dispensable, equal_to(False))
+        guard.wait(LEASE)
+        assert_that((self.device.armed, bool(self.device.holder)), equal_to((True, True)))
+
+    def test_state_is_reported(self):
+        state = DeviceState(armed=False, timeout=TIMEOUT, wanted=TIMEOUT)
+        assert_that([decode_report(encode(one)) for one in self.guard.reports], equal_to([state]))
