@@ -87,8 +87,8 @@ class Moved:
             _replace_names(module, current)
         else:
             sys.modules[name] = current
-        if hasattr(current, "__path__"):
-            _forward_submodules(current, name)
+            if hasattr(current, "__path__"):
+                _forward_submodules(current, name)
 
 
 class _AliasingLoader(SourceFileLoader):
@@ -153,12 +153,7 @@ def _add_aliases(module: ModuleType, table: _Table) -> None:
             assert callable(decorate)
             setattr(owner, old, decorate(vars(owner)[old]))
         elif path in table.arguments or path in SIGNATURES or path in TAKE_NODE:
-            keywords = table.arguments.get(path, {})
-            member = vars(owner).get(new) or getattr(owner, new)
-            if isinstance(member, classmethod | staticmethod):
-                setattr(owner, old, type(member)(_accepting(path, keywords, member.__func__)))
-            else:
-                setattr(owner, old, _accepting(path, keywords, member))
+            _wrap(owner, path, new, table.arguments.get(path, {}))
         elif owner is module or callable(getattr(owner, new, None)):
             setattr(owner, old, vars(owner).get(new) or getattr(owner, new))
         else:
@@ -178,6 +173,21 @@ def _add_aliases(module: ModuleType, table: _Table) -> None:
         fallback = vars(module).get("__getattr__", missing)
         vars(moved)["lazy"] = (*lazy, *getattr(fallback, "lazy", ()))
         vars(module)["__getattr__"] = moved
+
+
+def _wrap(owner: object, path: str, current: str, keywords: dict[str, str]) -> None:
+    """Make a released name call a current function or method, with its released arguments."""
+    parent, _, name = path.rpartition(".")
+    member = vars(owner).get(current) or getattr(owner, current)
+    if isinstance(member, classmethod | staticmethod):
+        setattr(owner, name, type(member)(_accepting(path, keywords, member.__func__)))
+    else:
+        wrapper = _accepting(path, keywords, member)
+        if isinstance(owner, ModuleType) and name != current:  # pickle finds it by these
+            wrapper.__module__, wrapper.__qualname__ = parent, name
+        setattr(owner, name, wrapper)
+    if name == "__new__" and keywords and hasattr(owner, "_replace"):  # a named tuple
+        _wrap(owner, f"{parent}._replace", "_replace", keywords)
 
 
 def _replace_names(released: ModuleType, current: ModuleType) -> None:

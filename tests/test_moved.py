@@ -138,3 +138,18 @@ class ImportOrderTests(SynchronousTestCase):
             "from flip.holdings.holding import pause, LONGEST_PAUSE\n"
             "from flip.simulation.invariants import Violation"
         )
+
+    def test_renamed_function_can_be_sent_to_a_process_pool(self):
+        run(
+            "import pickle; from flip.simulation.playback import rehearse\n"
+            "assert pickle.loads(pickle.dumps(rehearse)) is rehearse"
+        )
+
+    def test_named_tuple_replaces_a_released_field(self):
+        run("from flip.cli.node_commands import ORDERS; ORDERS['retry']._replace(patience=9)")
+
+    def test_package_of_one_release_does_not_change_that_of_a_later_one(self):
+        run(
+            "import flip.holdings.address; from flip.addresses import kept, managed\n"
+            "assert kept.Kept is managed.ManagedPoint"
+        )
