@@ -584,6 +584,7 @@ flip.cli.apply
 flip.cli.drain
     ask flip.adapters.cli.ask
 flip.cli.events
+    UNITS flip.cli.arguments.UNITS
     PATIENCE TIMEOUT_MARGIN
 flip.cli.join
     FILE flip.config.paths.SYSTEM_FILE
