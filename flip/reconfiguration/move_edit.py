@@ -113,6 +113,7 @@ def edit(
     load, which it does change. Those that would shift are pinned to the nodes that have them.
 
     :param eligible: the present candidates, which include `target`.
+    :raises CannotMove: one of them is not a server of the system in this revision.
     """
     name = what.system
     before = placement(config, now, name)
@@ -127,9 +128,11 @@ def edit(
         file = _preferring(now.file, name, moved | pinned)
         after = placement(config, with_file(now, encode(now), file, move=True), name)
         placed = owners(after, name, eligible)
-        pins = {datum: id for datum, id in wanted.items() if placed[datum] != id}
+        pins = {datum: id for datum, id in wanted.items() if placed.get(datum) != id}
         if not pins:
             break
+        if pins.keys() <= {*moved, *pinned}:
+            raise CannotMove("The servers of the system are changing; run the command again.")
         pinned |= pins if round < SINGLY else displaced | pins
     return MoveEdit(file, pinned)
 

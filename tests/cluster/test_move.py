@@ -114,6 +114,26 @@ class MoveTests(CommandLineCase):
         self.world.schedule(0, lambda: language.read("drain n2@0").impose(self.world))
         self.expect_refusal("move d0 n1", "just changed")
 
+    def test_move_that_the_review_finds_unsafe_is_refused(self):
+        self.start()
+        outage = Prediction([], [], ["no node could serve d1"], [], ["ip"])
+        self.patch(config_commands, "predict", lambda change: outage)
+        self.expect_refusal("move d0 n1 --dry-run", "no node could serve d1")
+
+    def test_drained_target_is_refused_although_all_are_drained(self):
+        self.start()
+        self.fault("drain n0,n1,n2", 1)
+        self.expect_refusal("move d0 n1", "is drained")
+
+    def test_held_data_point_is_not_served_while_its_repair_fails(self):
+        self.start(data=1, verify="test", check_interval=500, alive_attempts=100)
+        self.fault("fail-hook n0/alive", 0)
+        self.fault("vanish n0", 2)
+        self.world.schedule(3, self.world["n0"].failing.clear)
+        began = self.world.now
+        assert_that(self.on("n2", "move d0 n0"), equal_to(0), self.err.getvalue())
+        assert_that(self.world.now - began, greater_than(3))
+
     def test_move_back_works_after_a_repair(self):
         self.start(data=1, type="failover")
         self.world["n1"].failing.add(("alive", "d0"))

@@ -87,6 +87,25 @@ class CheckTests(PauseCase):
         self.world.run(1.9)
         assert_that(self.started(), empty())
 
+    def test_probe_that_is_stuck_counts_only_after_the_pause(self):
+        self.begin(**JOB, check=CHECK | {"fall": 1})
+        self.pause()
+        self.patch(self.owner.node.parts.health._prober, "probe", lambda system: Deferred())
+        self.world.run(8)
+        assert_that(self.started(), empty())
+        self.resume()
+        self.world.run_until(lambda: self.holders() == ["n1"], 4)
+
+    def test_run_that_adopts_nothing_keeps_the_pause_and_takes_a_first_result(self):
+        self.begin(**JOB, check=CHECK)
+        self.pause()
+        self.world["n2"].node.parts.membership.own.amend(restart=0)  # it does not wait for n0
+        self.world.run(1)
+        self.fault("upgrade n0", 8)
+        shown = self.status()
+        assert_that((shown["adopted"], self.holders()), equal_to((False, ["n0"])))
+        assert_that(shown["systems"]["ip"]["paused"], close_to(3591, 1))
+
     def test_link_check_still_counts(self):
         self.begin(**JOB, check={"link": "eth1"})
         self.pause()
