@@ -20,7 +20,7 @@ PARALLEL ?= 4
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb test-deb test-hosts test-cutover
-.PHONY: test-kernel
+.PHONY: test-kernel test-watchdog
 .PHONY: schedules fuzz quiet models lint types format bench failover clean
 
 help:            ## list the targets
@@ -61,6 +61,10 @@ test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topolo
 test-kernel: $(STAMP)  ## a bond, a VLAN and a VRF, on this kernel or through KERNEL_WRAPPER (root)
 	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # a virtual machine may be slow
 	$(KERNEL_WRAPPER) env PYTHONPATH=$(CURDIR) $(BIN)/trial tests.drivers.scenarios
+
+test-watchdog: $(STAMP)  ## a real softdog, which resets the virtual machine of KERNEL_WRAPPER
+	@$(BIN)/python -m compileall -q flip tests > /dev/null || true
+	PYTHONPATH=$(CURDIR) $(BIN)/python -m tests.watchdog.softdog $(KERNEL_WRAPPER)
 
 schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus, restarts and penalties
 	$(BIN)/python -m flip.simulation.schedules --count $(COUNT)

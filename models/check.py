@@ -121,6 +121,26 @@ REACHED = (
 )
 
 
+def _fenced(
+    meaning: str, *defines: str, expected: Outcome = Outcome.BROKEN, often: bool = False
+) -> Check:
+    return Check("exclusive", meaning, expected, ("FENCE", *defines), often)
+
+
+FENCING = (
+    _fenced("all rules, with a fence", "CLAIMS=1", expected=Outcome.HOLDS, often=True),
+    _fenced("all rules, with a fence and two claims", *TWO_CLAIMS, expected=Outcome.HOLDS),
+    _fenced("E12: `alive` starts without an armed device", "NO_E12_ARM", *SMALL),
+    _fenced("E12: keepalives ignore the lease", "NO_E12_RULE", *SMALL),
+    _fenced("E12: the holder's death is not budgeted", "NO_E12_CLOSE", *SMALL, often=True),
+    _fenced("E12: a successor opens the device regardless", "NO_E12_OPEN", *SMALL),
+    _fenced("E12: the holder's death disarms the device", "NO_E12_MAGIC", *SMALL),
+    _fenced("E12: the device is disarmed when `down` starts", "NO_E12_RELEASE", *SMALL),
+    _fenced("reaches: a takeover from a host that was reset", "SEEK=8", *SMALL),
+    _fenced("reaches: a renewal during `down`", "SEEK=9", *SMALL),
+)
+
+
 def _consensus(
     rule: str, meaning: str, *size: str, expected: Outcome = Outcome.BROKEN, often: bool = False
 ) -> Check:
@@ -152,7 +172,7 @@ CONSENSUS = (
     _consensus("SEEK=2", "reaches: the survivors decide alone", "SERVERS=2", "LOSSES=1"),
     _consensus("SEEK=3", "reaches: a lost disk is replaced", "LOSSES=1"),
 )
-ALL = (*WITH_ALL_RULES, *WITHOUT_A_RULE, *REACHED, *CONSENSUS)
+ALL = (*WITH_ALL_RULES, *WITHOUT_A_RULE, *REACHED, *FENCING, *CONSENSUS)
 
 
 def missing() -> list[str]:

@@ -1,7 +1,7 @@
 /*
  * One data point of an exclusive system never has two owners.
  *
- * docs/internals/leases.md has the protocol and its rules E1 to E10, and README.md in this
+ * docs/internals/leases.md has the protocol and its rules E1 to E12, and README.md in this
  * directory explains how to run the model. Each rule can be disabled (-D NO_E...), and Spin must
  * then find the assertion in claimant() violated.
  *
@@ -20,6 +20,9 @@
  * scheduled in time. A killed daemon releases, withdraws and claims with a new number; a host that
  * is powered off releases at once. A node that is both claimant and voter is modelled as one of
  * each, whose messages and faults happen to coincide.
+ *
+ * Fencing. With -D FENCE, no process has to act in time, and `down` may never start or end. Only
+ * the watchdog device stops the clock (E12). Its holder may die, and be replaced, at any moment.
  */
 
 #ifndef VOTERS
@@ -46,8 +49,16 @@
 #else
 #define WAIT      LEASE
 #endif
+#define TIMEOUT   1             /* of the watchdog device */
+#ifdef NO_E12_CLOSE
+#define BUDGET    TIMEOUT
+#else
+#define BUDGET    (2 * TIMEOUT) /* the lease that a keepalive requires */
+#endif
 #ifdef NO_E5_MARGIN
 #define MARGIN    0
+#elif defined(FENCE)
+#define MARGIN    (BUDGET - 1)
 #else
 #define MARGIN    HOOK
 #endif
@@ -63,9 +74,12 @@
 #define HANDED_OVER 5
 #define RESTARTED   6
 #define LOST_DISK   7
+#define FENCED      8
+#define SLOW_DOWN   9
 #ifdef SEEK
 #define reach(k)  assert(k != SEEK)
 bool stolen, dropped, read, wiped;      /* events at the voters since the start */
+bool was_reset;                         /* a watchdog device has expired */
 bool had[CLAIMANTS];                    /* it has served */
 #define mark(flag) flag = true
 #else
@@ -80,6 +94,18 @@ bool pursued[CLAIMANTS];                /* ... which is neither withdrawn nor re
 byte released[CLAIMANTS];               /* the highest number that was released */
 mtype serving[CLAIMANTS] = gone;
 byte left[CLAIMANTS];                   /* served: until the lease ends; going: until `down` ends */
+
+#ifdef FENCE
+bool armed[CLAIMANTS], held[CLAIMANTS]; /* the device counts down; a process has it open */
+byte fuse[CLAIMANTS];                   /* until it resets the host */
+#define feed(c)   armed[c] = true; fuse[c] = TIMEOUT
+#define disarm(c) armed[c] = false; held[c] = false; fuse[c] = 0
+#ifdef NO_E12_RULE
+#define allowed(c) true
+#else
+#define allowed(c) (left[c] >= BUDGET)
+#endif
+#endif
 
 byte owner[VOTERS] = NO_OWNER;            /* the claimant that has the grant */
 byte granted[VOTERS];                   /* that claim's number */
@@ -191,12 +217,19 @@ active [CLAIMANTS] proctype claimant() {
 		pursued[c] = true }
 
 	/* Start `alive`, or extend the deadline (E5). */
+#ifdef FENCE
+	:: atomic { pursued[c] ->
+#else
 	:: atomic { pursued[c] && serving[c] != going ->
+#endif
 		d_step { weigh(c);
 		if
 		:: serving[c] == gone && best > MARGIN ->
 			serving[c] = served;
 			left[c] = best;
+#if defined(FENCE) && !defined(NO_E12_ARM)
+			feed(c); held[c] = true;
+#endif
 			count = 0;
 			for (j : 0 .. CLAIMANTS - 1) { count = count + (serving[j] != gone) };
 			assert(count == 1);                     /* mutual exclusion */
@@ -209,21 +242,55 @@ active [CLAIMANTS] proctype claimant() {
 			:: had[1 - c] && !read && wiped -> reach(LOST_DISK)
 			:: else
 			fi;
+			if :: had[1 - c] && was_reset && !released[1 - c] -> reach(FENCED) :: else fi;
 			had[c] = true;
 #endif
 		:: serving[c] == served && best > left[c] ->
 			left[c] = best;
 			reach(RENEWED)
+#ifdef FENCE
+		:: serving[c] == going && best > left[c] ->
+			left[c] = best;
+			reach(SLOW_DOWN)
+#endif
 		:: else
 		fi;
 		over } }
 
+#ifdef FENCE
+	/* `down` starts, and succeeds. */
+	:: atomic { serving[c] == served ->
+#ifdef NO_E12_RELEASE
+		disarm(c);
+#endif
+		serving[c] = going }
+	:: atomic { serving[c] == going -> serving[c] = gone; left[c] = 0; disarm(c) }
+
+	/* The holder sends a keepalive, or dies, which sends one too. A successor opens the device. */
+	:: atomic { held[c] && allowed(c) -> feed(c) }
+#ifdef NO_E12_MAGIC
+	:: atomic { held[c] -> disarm(c) }
+#else
+	:: atomic { held[c] -> feed(c); held[c] = false }
+#endif
+#ifdef NO_E12_OPEN
+	:: atomic { armed[c] && !held[c] -> feed(c); held[c] = true }
+#else
+	:: atomic { armed[c] && !held[c] && allowed(c) -> feed(c); held[c] = true }
+#endif
+
+	/* The device resets the host. */
+	:: atomic { armed[c] && fuse[c] == 0 ->
+		serving[c] = gone; left[c] = 0; disarm(c);
+		mark(was_reset) }
+#else
 	/* Start `down`, voluntarily or at the guard's deadline. */
 	:: atomic { serving[c] == served ->
 		if :: left[c] <= MARGIN -> reach(EXPIRED) :: else fi;
 		serving[c] = going;
 		left[c] = HOOK }
 	:: atomic { serving[c] == going -> serving[c] = gone; left[c] = 0 }
+#endif
 
 	/* Release, or withdraw (E6): from now on nothing counts for this number. */
 	:: atomic { pursued[c] && serving[c] == gone ->
@@ -260,7 +327,9 @@ active [VOTERS] proctype voter() {
 }
 
 /* The guard acts in time, regardless of the daemon (E10), and `down` ends in time. */
-#ifdef NO_E10
+#ifdef FENCE
+#define due(c) (armed[c] && fuse[c] == 0)
+#elif defined(NO_E10)
 #define due(c) (serving[c] == going && left[c] == 0)
 #else
 #define due(c) ((serving[c] == served && left[c] <= MARGIN) || (serving[c] == going && left[c] == 0))
@@ -272,6 +341,9 @@ active proctype time() {
 		!due(0) && !due(CLAIMANTS - 1) && !due(CLAIMANTS / 2) ->
 		for (i : 0 .. CLAIMANTS - 1) {
 			if :: left[i] > 0 -> left[i]-- :: else fi;
+#ifdef FENCE
+			if :: fuse[i] > 0 -> fuse[i]-- :: else fi;
+#endif
 			for (j : 0 .. VOTERS - 1) {
 				if :: answer[i].left[j] > 0 -> answer[i].left[j]-- :: else fi
 			}

@@ -32,6 +32,12 @@ class CheckTests(CommandCase):
         assert_that(self.err.getvalue(), equal_to(""))
         return json.loads(self.out.getvalue())
 
+    def test_fenced_system_without_a_watchdog_device_is_a_warning(self) -> None:
+        self.description["cluster"]["system"]["ip"] |= {"exclusive": True, "fence": "watchdog"}
+        self.description["watchdog_device"] = "/nonexistent/dog"
+        found = {one["place"]: one["message"] for one in self.json(0)["warnings"]}
+        self.assertIn("/nonexistent/dog does not exist", found["cluster.system.ip.fence"])
+
     def test_valid_file_prints_a_one_line_summary(self) -> None:
         assert_that(self.check(), equal_to(0))
         line = self.out.getvalue()

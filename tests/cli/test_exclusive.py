@@ -62,6 +62,14 @@ class ShowTests(SynchronousTestCase):
         show_exclusive(status, Page(file))
         assert_that(file.getvalue(), equal_to(""))
 
+    def test_watchdog_device_is_shown(self) -> None:
+        device = {"path": "/dev/dog", "armed": True, "timeout": 3, "systems": {"ip": None}}
+        guard = {"pid": 7, "ready": True, "armed": 1, "device": device}
+        armed = "The watchdog device /dev/dog (timeout 3 s) is armed."
+        self.assertIn(armed, self.shown({}, guard=guard))
+        device |= {"armed": False, "timeout": None, "systems": {"ip": "it is missing"}}
+        self.assertIn("The watchdog device /dev/dog is UNUSABLE.", self.shown({}, guard=guard))
+
     def test_lease_shows_its_voters_and_remaining_time(self) -> None:
         shown = self.shown({"192.168.0.1": POINT})
         assert_that(

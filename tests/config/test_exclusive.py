@@ -117,6 +117,22 @@ class RuleTests(ExclusiveCase):
         self.ip["lease"] = 3500
         assert_that(self.problems(), empty())
 
+    def test_fenced_lease_does_not_depend_on_the_hook_timeout(self) -> None:
+        self.ip["fence"] = "watchdog"
+        system = self.load().systems["ip"]
+        assert_that([system.lease, system.hook_timeout], equal_to([12.0, 10.0]))
+        self.ip |= {"hook_timeout": 600_000, "lease": 7500}
+        assert_that(self.problems(), empty())
+        self.ip["lease"] = 7499
+        (problem,) = self.problems()
+        self.assertIn("ip.lease: expected at least 7500 (with a fence", problem)
+
+    def test_fence_requires_an_exclusive_system_and_an_absolute_device(self) -> None:
+        self.ip |= {"fence": "watchdog", "exclusive": False}
+        self.description["watchdog_device"] = "watchdog0"
+        places = sorted(problem.partition(":")[0] for problem in self.problems())
+        assert_that(places, equal_to(["cluster.system.ip.fence", "watchdog_device"]))
+
     def test_minimum_lease_has_a_watchdog_margin_even_with_short_hooks(self) -> None:
         self.ip |= {"hook_timeout": 100, "lease": 1899}
         assert_that(

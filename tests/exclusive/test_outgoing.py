@@ -1,0 +1,55 @@
+"""Tests for `flip.exclusive.voter`: rule E13."""
+
+from hamcrest import assert_that, empty, equal_to, none
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.exclusive.lease import kept, voters_hash
+from flip.exclusive.voter import Voter
+from flip.wire.messages import GrantRequest
+from tests.configuration import config, system
+from tests.exclusive.test_voter import ONE, TWO, VOTERS, Disk
+
+LEASE = 12.0
+SERVERS = {"me": [], "flip1": ["ip"], "flip2": ["ip"]}
+
+
+class OutgoingTests(SynchronousTestCase):
+    """A change removes a system while flip1 holds its data point."""
+
+    def start(self, fence="watchdog"):
+        fenced = system(data="a", exclusive=True, lease=LEASE, voters=VOTERS, fence=fence)
+        disk = Disk()
+        self.voter = Voter(
+            config(fenced, servers=SERVERS), disk, timeout=1, now=0, hold_down_until=0
+        )
+        awards = self.ask(0).awards
+        disk.grant(awards)
+        self.voter.settle(awards, 0)
+        self.voter.switch(config(system("www"), servers=dict.fromkeys(SERVERS, ())), 1, 0)
+
+    def ask(self, now, sender="flip1", number=ONE, lease=LEASE, voters=VOTERS):
+        points = (("a", number),)
+        request = GrantRequest(0, 0, 1, "ip", voters_hash(voters), int(lease * 1000), points)
+        return self.voter.request(sender, request, now)
+
+    def test_claim_is_renewed_until_it_is_released(self):
+        self.start()
+        for now in (10, 20, 30):
+            assert_that(self.ask(now).granted, equal_to([("a", ONE)]))
+        self.voter.release("flip1", "ip", [("a", ONE)], 31)
+        assert_that(self.ask(32), none())
+
+    def test_expired_grant_is_not_revived(self):
+        self.start()
+        assert_that(self.ask(kept(LEASE)), none())
+        assert_that(self.voter.outgoing(kept(LEASE)), empty())
+
+    def test_nothing_else_is_granted(self):
+        self.start()
+        assert_that(self.ask(1, number=TWO).granted + self.ask(1, number=TWO).awards, empty())
+        for other in ({"sender": "flip2"}, {"lease": LEASE + 1}, {"voters": VOTERS[1:]}):
+            assert_that(self.ask(1, **other), none())
+
+    def test_claim_without_a_fence_is_not_renewed(self):
+        self.start(fence=None)
+        assert_that(self.ask(1), none())
