@@ -81,7 +81,8 @@ class GuardLock:
     def give_up(self) -> None:
         """Release the lock; see `TakeoverLock.give_up`."""
         if self._fd >= 0:
-            self._clear("")
+            lines = [_line(point, left) for point, left in self._running.items()]
+            self._clear("".join(("0\n", *lines)) if lines else "")
             os.close(self._fd)
             self._fd = -1
 

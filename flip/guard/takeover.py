@@ -40,7 +40,7 @@ class TakeoverLock(Protocol):
         """
 
     def give_up(self) -> None:
-        """Release the lock; no hook may be running."""
+        """Release the lock; the hooks that are still recorded pass to the next holder."""
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
         """Record that a hook may run until `until` if this guard dies; 0 means it has exited."""
@@ -88,6 +88,9 @@ class LockWaiter:
             self._orphans = {
                 point: one._replace(until=min(one.until, latest)) for point, one in left.items()
             }
+            for point, one in self._orphans.items():  # this holder may not stay to wait for them
+                if one.until > now:
+                    self._lock.extend(point, *one)
             return True
         if self._waiting_since is None:
             self._waiting_since = now
@@ -110,6 +113,7 @@ class LockWaiter:
         if now < left.until and (left.pid is None or self._lock.remains(left.pid)):
             return min(left.until, now + POLL)
         del self._orphans[point]
+        self.ended(point)
         return None
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:

@@ -149,7 +149,6 @@ class SimulatedGuardLock:
 
     def give_up(self) -> None:
         self._machine.guard_lock_holder = None
-        self._machine.left_running.clear()
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
         if until:

@@ -128,6 +128,15 @@ class FailureTests(FenceTestCase):
         self.owner.freeze_guard()
         self.expect_undisturbed()
 
+    def test_down_of_a_replaced_guard_is_awaited_although_the_daemon_stood_in(self):
+        self.slow(8)
+        self.inject(f"drain {OWNER}@T")
+        self.world.run(1)
+        runs = len(self.owner.runs)
+        self.inject(f"slow-guard {OWNER}@T-{self.world.now + 3:.2f}")
+        self.world.run(6)
+        assert_that(self.owner.runs[runs:], empty())
+
     def test_daemon_feeds_and_disarms_while_no_guard_runs(self):
         self.owner.starve_guards()
         self.expect_failover(reset=False, limit=20)

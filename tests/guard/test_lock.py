@@ -61,12 +61,14 @@ class GuardLockTests(SynchronousTestCase):
         assert_that(two.take(), equal_to({}))
         two.give_up()
 
-    def test_orderly_release_leaves_no_hook_records(self) -> None:
+    def test_orderly_release_passes_on_only_the_hooks_that_have_not_ended(self) -> None:
         one = self.lock()
         one.take()
         one.extend(POINT, 12.5)
+        one.extend(("ip", "c"), 1.0)
+        one.extend(POINT, 0.0)
         one.give_up()
-        assert_that(one.take(), equal_to({}))
+        assert_that(one.take(), equal_to({("ip", "c"): (1.0, None)}))
         one.give_up()
 
     def test_torn_lines_are_skipped(self) -> None:
