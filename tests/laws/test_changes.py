@@ -6,7 +6,6 @@ history: once it has converged, and after one more fault.
 For a campaign, run ``python -m tests.laws.test_changes --count 3000``.
 """
 
-import copy
 import random
 import re
 from contextlib import closing
@@ -16,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.monitoring.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
+from flip.simulation.host import validated
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 from tests.laws import changes, derived, states
@@ -111,11 +111,13 @@ def twin_of(state, world, file):
     twin, renamed = World(file, state.seed), names(state.file, file)
     revision = next(iter(running(world).values())).node.committed
     twin.store_first_revision(revision.homes if revision else {})
-    twin.primaries = copy.deepcopy(world.primaries)
+    first = validated(state.file)
+    for name in first.systems:  # a change of the order promotes nothing
+        twin.primaries.of(first, name)
     faults = []
     for text in state.faults:
         kind, id, name = re.match(r"(\S+) (\w+)/?(\w*)", text).groups()
-        if id not in twin.machines or kind in ("fail-hook", "promote"):
+        if id not in twin.machines or kind == "fail-hook":
             continue
         if name:
             text = text.replace(f"/{name}", f"/{renamed[name]}", 1)

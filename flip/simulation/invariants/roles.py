@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from flip.config import System
-from flip.membership.roster import Change
+from flip.membership.roster import Change, State
 from flip.programs.runner import HookCall
 from flip.reconciler.role_states import OVERLAP
 from flip.simulation.health import role_passes
@@ -25,7 +25,7 @@ class _History:
 
     :ivar passed: when each role check could last pass.
     :ivar owner: the machine that acquired last, while its role check has certainly passed since.
-    :ivar known: the machines that have been in touch with `owner` since, for long enough.
+    :ivar settled: whether a quorum has had time to learn of `owner`, and no primary has missed it.
     :ivar overlaps: since when each has been in touch with `owner`, and has certainly passed.
     :ivar appointed: the machines that an operator has named since the last acquisition.
     """
@@ -34,14 +34,13 @@ class _History:
     passed: dict[str, float] = field(default_factory=dict)
     owner: str | None = None
     since: float = 0.0
-    known: set[str] = field(default_factory=set)
+    settled: bool = False
     overlaps: dict[str, float] = field(default_factory=dict)
     barred: set[str] = field(default_factory=set)
     appointed: set[str] = field(default_factory=set)
 
     def replace_owner(self, owner: str | None, now: float) -> None:
-        self.owner, self.since = owner, now
-        self.known.clear()
+        self.owner, self.since, self.settled = owner, now, False
         self.overlaps.clear()
 
 
@@ -84,6 +83,15 @@ class FollowsPrimary(Invariant):
                 history.appointed.add(term.owner)
                 history.replace_owner(None, self.world.now)
 
+    def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:
+        """Allow a primary that sees the owner fail to begin a term, ahead of its first hook."""
+        for history in self._histories.values() if not after.present else ():
+            passed = history.passed.get(machine.id, -math.inf)
+            if member == history.owner and self.world.now - passed < self._notice_time(
+                history, machine
+            ):
+                history.since, history.settled = self.world.now, False
+
     def stepped(self, now: float) -> None:
         """Sample the roles periodically."""
         if now >= self._next:
@@ -124,12 +132,14 @@ class FollowsPrimary(Invariant):
             history.replace_owner(None, now)
         if history.owner is None:
             return
+        owner = self.world[history.owner]
+        if self.truth.lossy or not (owner.running and owner.beliefs.ready and owner.disk.writable):
+            history.since = now
+        history.settled |= now - history.since > self.truth.settling
         together = [id for id in results if self._in_touch(id, history.owner)]
         history.overlaps = {id: history.overlaps.get(id, now) for id in together if id in passing}
         for id in together:
             settled = self._notice_time(history, self.world[id]) + self.truth.settling
-            if min(now - history.since, self.truth.together(id, history.owner)) > settled:
-                history.known.add(id)
             if now - history.overlaps.get(id, now) > OVERLAP * 1.1 + settled:  # clocks drift
                 history.barred.add(id)
 
@@ -152,7 +162,7 @@ class FollowsPrimary(Invariant):
         if history is None or machine.node is None or machine not in self._servers(history):
             return
         self._follow(history)
-        releases = call.event == "down" and id == history.owner and history.known
+        releases = call.event == "down" and id == history.owner and history.settled
         if releases and machine.beliefs.defers_to_primary(call.system):
             raise self.violated(f"{id} yields {call.datum}, although it is the latest primary")
         if call.event != "alive" or (call.system, call.datum) in machine.served:
@@ -173,5 +183,5 @@ class FollowsPrimary(Invariant):
             raise self.violated(f"{id} acquires {datum}, although it is not primary")
         if id in history.barred:
             raise self.violated(f"{id} acquires {datum}, although it is barred")
-        if owner is not None and id in history.known and machine.state(owner).present:
+        if owner is not None and owner != id and history.settled and machine.state(owner).present:
             raise self.violated(f"{id} takes {datum} from {owner}, which is still primary")
