@@ -90,7 +90,7 @@ class MoveCommand:
             answer["doubts"] = [*answer.get("doubts", ()), APPOINTS.format(what.system, target)]
             if not dry:
                 roles.appoint(what.system, target)
-        return answer | what._asdict() | {"pinned": move.pinned}
+        return {**answer, **what._asdict(), "pinned": move.pinned}
 
     def _candidates(self, what: Selection, target: str) -> frozenset[str]:
         """Return the nodes among which the data points are placed, if `target` can serve."""

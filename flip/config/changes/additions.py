@@ -99,8 +99,8 @@ def _latest_additions(parts: PartialDocument) -> Iterator[Addition]:
         if "provider" in system:
             beside = (one for one in ("alive", "down", "verify") if one in system)
             yield from (Addition((*path, one), "this setting beside a provider") for one in beside)
-            for id in (None, *(id for id, one in parts.servers.items() if name in listed(one))):
-                yield from _unknown_parameters(per_server.merged(parts, name, id), LATER_ADDRESSES)
+            for on in (None, *(id for id, one in parts.servers.items() if name in listed(one))):
+                yield from _unknown_parameters(per_server.merged(parts, name, on), LATER_ADDRESSES)
             yield from _own_parameters(path, system, LATER_ADDRESSES)
 
 
