@@ -67,6 +67,7 @@ class AlarmCode(enum.StrEnum):
     CONFIG_UNCOMMITTED = "config-uncommitted", WARNING, "Run 'flip reload', or undo the edit"
     REVISION_UNUSABLE = "revision-unusable", WARNING, "Fix the cause on this host"
     PROGRAM_MISSING = "program-missing", WARNING, "Install the program, or change the setting"
+    UNIT_UNUSABLE = "unit-unusable", WARNING, "Install the unit, and run 'flip allow' as root"
     NODE_OUTDATED = "node-outdated", WARNING, "Upgrade flip on that node, or remove the setting"
     NODE_REMOVED = "node-removed", WARNING, "Stop this node; it no longer serves anything"
     NODE_REJECTED = "node-rejected", WARNING, "Run 'flip invite' on a peer, then 'flip join' here"
@@ -76,6 +77,7 @@ class AlarmCode(enum.StrEnum):
     # Data points
     UNSERVED = "unserved", CRITICAL, "See FAILED and WAITING in 'flip status' on each node"
     SPLIT_BRAIN = "split-brain", CRITICAL, "Restore the network, or remove the extra copy"
+    UNIT_STRAY = "unit-stray", CRITICAL, "Stop the unit on this host"
     REPLICA_MISSING = "replica-missing", CRITICAL, "See FAILED in 'flip status' on that node"
     SEVERAL_PRIMARIES = "several-primaries", CRITICAL, "Demote all but the owner"
     PRIMARY_BARRED = "primary-barred", CRITICAL, "Demote it, or accept its data with 'flip move'"

@@ -111,6 +111,7 @@ class ReconfigurableNode(Node):
             consensus_state=None if store is None else (store, reload),
             ticket=ticket,
             is_local=env.host.has_address,
+            surveyor=partial(env.in_thread, env.host.units),
         )
 
     @property

@@ -38,6 +38,7 @@ from flip.monitoring.local_moves import LocalMoves
 from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.moves import MoveTracker
 from flip.monitoring.parts import NodeParts
+from flip.monitoring.unit_watch import Surveyor, UnitWatch
 from flip.process.lifecycle import Component, OrderedService
 from flip.process.memories import Parts
 from flip.programs.hooks import Hook
@@ -75,6 +76,7 @@ class Node(OrderedService):
         Without it, the node takes no part in consensus.
     :param ticket: from the previous run, if it ended in a graceful restart.
     :param is_local: returns whether this host has an IP address.
+    :param surveyor: examines the host's systemd units.
     :ivar restart: prepares a graceful restart; available once the node has started.
     :ivar shutdown: takes the node out of the cluster; available once the node has started.
     :ivar next_ticket: set after the node has stopped for a restart.
@@ -100,6 +102,7 @@ class Node(OrderedService):
         consensus_state: tuple[AcceptorStore, Configurable] | None = None,
         ticket: RestartTicket | None = None,
         is_local: Callable[[str], bool] = lambda ip: False,
+        surveyor: Surveyor | None = None,
     ) -> None:
         super().__init__()
         self.setName("flip")
@@ -117,7 +120,7 @@ class Node(OrderedService):
         self._consensus_state = consensus_state
         self._guard = guard
         self._prober = prober
-        self._kernel, self._is_local = kernel, is_local
+        self._kernel, self._is_local, self._surveyor = kernel, is_local, surveyor
         self._ticket, self._muted = ticket, ticket.muted if ticket else None
         self.next_ticket: RestartTicket | None = None
         self._previous = config
@@ -166,6 +169,8 @@ class Node(OrderedService):
         maintenance = repeating(self.reactor, self._maintain, "periodic maintenance")
         local_moves = LocalMoves(config.id, self.reactor, self.journal, reconciler, parts.moves)
         reporter = ImpairmentReporter(parts)
+        units = UnitWatch(self._config, self.reactor, reconciler, self._surveyor, self._is_local)
+        parts.units = units
         ticket = self._ticket or RestartTicket(deadline=0.0)
         adopted = parts.adopted and not ticket.unsure
         complete = adopted and not ticket.state_hooks_pending
@@ -233,6 +238,13 @@ class Node(OrderedService):
                     self.config, self._prober, self._previous.me.systems
                 ),
                 remembers={"health checks": parts.health}.copy,
+            ),
+            Component(
+                "units",
+                start=units.start,
+                stop=units.stop,
+                switch=units.switch,
+                remembers={"units": units}.copy,
             ),
             *(
                 [Component("consensus", start=consensus.start, stop=consensus.stop)]

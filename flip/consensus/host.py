@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
-from flip.config import Config, Problem
+from flip.config import Config, Problem, System
 from flip.config.identity import DISCARD, is_local
 from flip.config.loading import from_document, read_document
 from flip.config.parsing.document import Document
@@ -15,6 +15,9 @@ from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets, subnets_of
 from flip.programs.hooks import Hook, find_hooks, find_notified, search_hooks
+from flip.units.findings import Survey
+
+SYSTEMD_TIMEOUT = 5.0  # seconds for a query; a review must end within 10
 
 
 class Programs(NamedTuple):
@@ -76,6 +79,12 @@ class HostAccess(Protocol):
 
     def watchdog_problems(self, config: Config) -> Mapping[str, str]:
         """Return why the watchdog device, which is not opened, cannot protect fenced systems."""
+
+    def units(self, systems: Sequence[System], permissions: bool) -> Survey:
+        """Survey the units of some systems, and optionally this process's permissions for them."""
+
+    def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
+        """Return warnings about units, each with its system; see `flip.units.hazards`."""
 
 
 class LocalHost:
@@ -168,6 +177,18 @@ class LocalHost:
             return obstacles(puts, listed(), ours)
         except AddressError:
             return {}
+
+    def units(self, systems: Sequence[System], permissions: bool) -> Survey:
+        from flip.units.survey import survey
+        from flip.units.systemd import Systemd
+
+        return survey(Systemd(SYSTEMD_TIMEOUT), systems, permissions=permissions)
+
+    def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
+        from flip.units.hazards import hazards
+        from flip.units.systemd import Systemd
+
+        return hazards(Systemd(SYSTEMD_TIMEOUT), systems)
 
 
 def _socket(ip: str, kind: int) -> socket.socket:

@@ -21,6 +21,8 @@ def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
     yield from _eligibility(node)
     yield from _membership(node)
     yield from _releases(node)
+    if node.units is not None:
+        yield from node.units.alarms()
     yield from address_status.alarms(node)
     yield from lease_status.alarms(node)
     if node.journal.error:

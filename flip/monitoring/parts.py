@@ -20,6 +20,7 @@ from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
 from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.moves import MoveTracker
+from flip.monitoring.unit_watch import UnitWatch
 from flip.programs.queue import ProgramControl
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.shutdown import Shutdown
@@ -44,6 +45,7 @@ class NodeParts:
     :ivar adopted: whether this run adopted the resources of the previous one (R9).
     :ivar shutdown: knows what a stopping node waits for.
     :ivar notifiers: the notify scripts and, in a daemon, the notify programs.
+    :ivar units: finds faulty and stray units.
     :ivar hooked_addresses: in a daemon, what applies R10 to the VIPs of `ip_up`.
     """
 
@@ -69,6 +71,7 @@ class NodeParts:
     shutdown: Shutdown | None = None
     notifiers: list[ProgramControl] = field(default_factory=list)
     hooked_addresses: list[HookedAddresses] = field(default_factory=list)
+    units: UnitWatch | None = None
 
 
 class RunningNode(Protocol):

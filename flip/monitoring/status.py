@@ -288,6 +288,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
             for point in reconciler.system.special.values()
             if point.members != (point.id,)
         },
+        "units": list(reconciler.system.units),
         "wanted": [datum for datum in points if datum in reconciler.wanted],
         "held": [datum for datum in points if datum in held],
         "failed": reconciler.failures(),

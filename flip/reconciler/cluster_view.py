@@ -61,12 +61,12 @@ class Cohosts:
         self._ids: dict[str, list[str]] = {}  # by system, on first use
 
     def of(self, name: str) -> list[str]:
-        """Return the cohosts that serve a system; none unless its resources are addresses."""
+        """Return the cohosts that serve a system; none unless it has addresses or units."""
         config = self._config.current
         if name not in self._ids:
             system = config.systems.get(name)
-            addresses = system is not None and (system.provider or system.down == ADDRESS_HOOK)
-            peers = [id for id in config.servers_of(name) if id != config.id] if addresses else []
+            shared = system and (system.provider or system.units or system.down == ADDRESS_HOOK)
+            peers = [id for id in config.servers_of(name) if id != config.id] if shared else []
             self._ids[name] = [id for id in peers if self._is_local(config.servers[id].ip)]
         return self._ids[name]
 

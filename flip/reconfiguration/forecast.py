@@ -19,6 +19,7 @@ from flip.consensus.active_config import ActiveConfig
 from flip.consensus.host import HostAccess
 from flip.errors import CheckFailed
 from flip.monitoring.parts import NodeParts
+from flip.monitoring.unit_watch import excludes
 from flip.reconciler.acquisitions import acquisition, carries_over, outdated
 from flip.reconciler.eligibility import Exclusion
 from flip.reconciler.system import SystemReconciler
@@ -28,8 +29,11 @@ from flip.reconfiguration.inspection import (
     InterfaceFault,
     detected_systems,
     interface_faults,
+    new_unit_hazards,
     untried_checks,
+    with_units,
 )
+from flip.units.findings import Survey
 from flip.wire.claims import Phase
 from flip.wire.eligibility import SETTING_PENALTY, EligibilityState, ExclusionCause, setting_penalty
 from flip.wire.forecast import Forecast, Impediment, Outlook
@@ -47,6 +51,7 @@ class Findings(NamedTuple):
     :ivar outdated: see `Forecast`, as for `subnets`.
     :ivar unreleasable: the systems whose `down` program is gone, and would have no replacement.
     :ivar address_error: see `HostAccess`, as for `watchdog_problems`.
+    :ivar hazards: the new warnings about units, each with its system.
     """
 
     faults_before: Sequence[InterfaceFault]
@@ -56,6 +61,8 @@ class Findings(NamedTuple):
     address_error: str | None
     subnets: tuple[str, ...]
     unreleasable: frozenset[str]
+    units: Survey
+    hazards: Sequence[tuple[str, str]]
     watchdog_problems: Mapping[str, str] = MappingProxyType({})
 
 
@@ -106,6 +113,8 @@ def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
         host.address_error() if any(one.provider for one in systems) else None,
         () if subnets is None else tuple(subnets.around(after.me.ip)),
         _unreleasable(host, before, after),
+        host.units(with_units(after), True) if with_units(after) else Survey(),
+        new_unit_hazards(host, before, after),
         watchdog_problems=host.watchdog_problems(after) if after.fenced_leases else {},
     )
 
@@ -220,6 +229,7 @@ class _Forecaster:
                 (*self._interface_obstacles(name), *self._hook_obstacles(system)),
                 self._run_times(system),
                 undrained.get(name, ()),
+                tuple(text for of, text in self._found.hazards if of == name),
             )
         for name, system in self._config.systems.items():
             if name not in outlooks and (times := self._run_times(system)):
@@ -258,6 +268,8 @@ class _Forecaster:
             yield ExclusionCause.PROGRAM, str(problem)
         if system.fence is not None and (problem := self._watchdog_problem(system)):
             yield ExclusionCause.NO_WATCHDOG, f"{ExclusionCause.NO_WATCHDOG.message}: {problem}"
+        if excludes(self._found.units, system, self._reconciler):
+            yield ExclusionCause.UNITS, self._found.units.faults_of(system)[0].message
         if system.provider is not None and self._found.address_error:
             yield ExclusionCause.KERNEL, self._found.address_error
         for one, text in self._reconciler.eligibility.exclusions.items():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from ipaddress import ip_address
 from typing import Any, NamedTuple
 
@@ -17,6 +18,7 @@ from flip.consensus.host import HostAccess
 from flip.errors import HookFailed
 from flip.kernel.interface import AddAddress
 from flip.reconciler.acquisitions import as_json
+from flip.units.findings import Survey
 
 ADDRESS_HOOK = "ip_up"
 UNDETECTED = "/"  # stands for an interface that is not known; no real one has this name
@@ -75,6 +77,36 @@ def unusable_routes(host: HostAccess, before: Config, after: Config) -> list[str
     # An existing problem has its alarm, and must not block unrelated changes.
     known = {one.message for one in issues(before)}
     return [str(one.problem) for one in issues(after) if one.message not in known]
+
+
+def with_units(config: Config) -> list[System]:
+    """Return this node's systems that have units."""
+    return [config.systems[name] for name in config.me.systems if config.systems[name].units]
+
+
+def unusable_units(host: HostAccess, before: Config, after: Config) -> list[str]:
+    """Return why this host cannot run the units that a change gives to its node."""
+    # An existing problem has its alarm, and must not block unrelated changes.
+    known = {unit for system in with_units(before) for unit in system.units}
+    added = [
+        replace(system, units=units)
+        for system in with_units(after)
+        if (units := tuple(unit for unit in system.units if unit not in known))
+    ]
+    survey = host.units(added, True) if added else Survey()
+    return [
+        str(ValidationIssue(("cluster", "system", system.name, "units"), str(fault)).problem)
+        for system in added
+        for fault in survey.faults_of(system)
+    ]
+
+
+def new_unit_hazards(host: HostAccess, before: Config, after: Config) -> list[tuple[str, str]]:
+    """Return the warnings about units that a change brings to this host, each with its system."""
+    old, new = with_units(before), with_units(after)
+    found = host.unit_hazards(new) if new and new != old else []
+    known = {text for _, text in host.unit_hazards(old)} if old and found else ()
+    return [(name, text) for name, text in found if text not in known]
 
 
 class InterfaceFault(NamedTuple):

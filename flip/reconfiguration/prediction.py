@@ -181,8 +181,11 @@ def _adopts_unknown_addresses(before: System, after: System) -> bool:
 
 def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
     for name, system in change.final.systems.items():
+        hosts: dict[str, list[str]] = {}  # by hazard
         for id in change.staying(change.settled, name):
             outlook, answer = forecasts[id].outlooks[name], change.answers.get(id)
+            for text in outlook.warnings:
+                hosts.setdefault(text, []).append(id)
             state = eligibility_state(change.records.get(id), name)
             known = answer is not None and any(one.system == name for one in answer.unservable)
             if outlook.state >= EligibilityState.FAILING > state and not known:
@@ -192,6 +195,7 @@ def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
                     f"{id} is drained for {few(outlook.undrained, LISTED)}, but could serve those"
                     f" resources again as part of {name}; drain {name} there to prevent that"
                 )
+        yield from (f"{name}: on {few(ids)}, {text}" for text, ids in hosts.items())
         if older := untested(change, name):
             yield (
                 f"{name}: the flip version on {few(older)} cannot forecast its health under the new"

@@ -45,7 +45,12 @@ from flip.log import Logger, few
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.observers import call_each
 from flip.reconfiguration.forecast import foresee
-from flip.reconfiguration.inspection import connectivity, unreachable_bind, unusable_routes
+from flip.reconfiguration.inspection import (
+    connectivity,
+    unreachable_bind,
+    unusable_routes,
+    unusable_units,
+)
 from flip.timers import Timers
 from flip.wire.eligibility import ExclusionCause
 from flip.wire.forecast import Forecast
@@ -161,7 +166,7 @@ class Reload:
         except ConfigError as error:
             return tuple(map(str, error.problems))
         found: list[str] = []
-        for inspect in (connectivity, unusable_routes):
+        for inspect in (connectivity, unusable_routes, unusable_units):
             found += await self.in_thread(inspect, self.host, self.loaded.config, after)
         return tuple(found)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
@@ -26,6 +26,7 @@ from flip.reconfiguration.inspection import interfaces_of
 from flip.simulation.machine import Machine
 from flip.simulation.placement import DETECTED, SUBNETS
 from flip.simulation.watchdog import DEVICE, WatchdogHandle
+from flip.units.findings import Survey, UnitFault
 
 PATH = "/etc/flip/flip.json"
 STATE = Path("/var/lib/flip")
@@ -105,6 +106,17 @@ class SimulatedHost:
 
     def obstacles(self, puts: Iterable[AddAddress], ours: Container[str]) -> Mapping[Address, str]:
         return {}
+
+    def units(self, systems: Sequence[System], permissions: bool) -> Survey:
+        machine, listed = self._machine, (unit for system in systems for unit in system.units)
+        lacking = filter(machine.lacks.__contains__, listed)
+        return Survey(
+            {one: UnitFault(f"{one} is not installed", "Install it", True) for one in lacking},
+            frozenset(name for name, unit in machine.services.units.items() if unit.runs),
+        )
+
+    def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
+        return []
 
 
 def validated(description: Mapping[str, Any]) -> Config:

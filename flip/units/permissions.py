@@ -108,8 +108,8 @@ def _service_lines(permissions: Permissions, *, sandboxed: bool) -> Iterator[str
         yield f"DeviceAllow={permissions.device} rw"
 
 
-def install(root: Path, wanted: Mapping[Path, str]) -> bool:
-    """Write the files, delete those of earlier runs, and return whether anything has changed.
+def install(root: Path, wanted: Mapping[Path, str]) -> None:
+    """Write the files, and delete those of earlier runs.
 
     :raises OSError: a file cannot be written.
     """
@@ -126,7 +126,6 @@ def install(root: Path, wanted: Mapping[Path, str]) -> bool:
         new = path.with_name(f".{path.name}.new")
         new.write_text(text, encoding="utf-8")
         new.replace(path)
-    return bool(obsolete or changed)
 
 
 def _text(path: Path) -> str:

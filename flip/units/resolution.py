@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import re
+from collections.abc import Collection, Iterable
 
 from flip.hooks.units import STATE
 from flip.unit_names import ORDERING_TARGET, is_template
 from flip.units.permissions import CONTROL, STOP
-from flip.units.systemd import ANY_INSTANCE, instances, show
+from flip.units.systemd import ANY_INSTANCE, Systemd
 
 # A unit that starts after one of these also starts after flip.
 AFTER_FLIP = frozenset(("flip.service", "multi-user.target", ORDERING_TARGET))
 
 
-def resolve(names: Iterable[str]) -> tuple[dict[str, tuple[str, ...]], list[str]]:
+def resolve(systemd: Systemd, names: Iterable[str]) -> tuple[dict[str, tuple[str, ...]], list[str]]:
     """Return the verbs that the hook needs, by the name that polkit sees, and the problems.
 
     A unit that is not installed gets none: its aliases and triggers are unknown, and a permission
@@ -21,7 +22,7 @@ def resolve(names: Iterable[str]) -> tuple[dict[str, tuple[str, ...]], list[str]
     """
     verbs: dict[str, tuple[str, ...]] = {}
     problems = []
-    for name, unit in show(names, "LoadState,Triggers,Accept").items():
+    for name, unit in systemd.show(names, "LoadState,Triggers,Accept").items():
         if unit["LoadState"] == "not-found":
             problems.append(f"{name} is not installed; install it, and run 'flip allow {name}'")
         elif unit["Id"].partition("@")[0] in ("flip", "flip.service", ORDERING_TARGET):
@@ -41,29 +42,26 @@ def _general(name: str, origin: str) -> str:
     return name.replace(f"@{ANY_INSTANCE}.", "@.") if is_template(origin) else name
 
 
-def loaded(names: Iterable[str]) -> list[str]:
+def loaded(systemd: Systemd, names: Iterable[str]) -> list[str]:
     """Return the units that are installed, valid and not masked."""
-    return [name for name, one in show(names, "LoadState").items() if one["LoadState"] == "loaded"]
+    units = systemd.show(names, "LoadState")
+    return [name for name, one in units.items() if one["LoadState"] == "loaded"]
 
 
-def running(names: Iterable[str]) -> list[str]:
+def running(systemd: Systemd, names: Collection[str]) -> list[str]:
     """Return the units that have not stopped, and the templates with such an instance."""
-    return [
-        name
-        for name in sorted(names)
-        if not all(
-            unit.stopped
-            for unit in show(instances(name) if is_template(name) else [name], STATE).values()
-        )
-    ]
+    units = systemd.show(names, STATE, instances=True)
+    found = {name for name, unit in units.items() if not unit.stopped}
+    templates = {re.sub(r"@.*\.", "@.", name) for name in found}
+    return sorted((found | templates).intersection(names))
 
 
-def after_flip(names: Iterable[str]) -> frozenset[str]:
+def after_flip(systemd: Systemd, names: Iterable[str]) -> frozenset[str]:
     """Return the units that are ordered after flip, directly or through others."""
     names, earlier = list(names), dict[str, list[str]]()
     pending = set(names)
     while pending:
-        found = {name: unit.names("After") for name, unit in show(pending, "After").items()}
+        found = {name: one.names("After") for name, one in systemd.show(pending, "After").items()}
         earlier |= found
         pending = {one for units in found.values() for one in units} - earlier.keys() - AFTER_FLIP
     late = set(AFTER_FLIP)

@@ -4,78 +4,78 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from flip.errors import NoExitStatus, SystemdUnavailable
 from flip.hooks.units import Unit, first_line
 from flip.subprocesses import run_command
-from flip.unit_names import instance
+from flip.unit_names import instance, is_template
 
-TIMEOUT = 30.0  # seconds; longer than D-Bus waits for an answer
 ANY_INSTANCE = "flip_probe"  # stands for all instances of a template; systemd shows no template
 MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1")
-DENIED = ("Access denied", "Permission denied", "nteractive authentication")
+DENIED = ("access denied", "permission denied", "interactive authentication")
 
 
-def show(names: Iterable[str], properties: str) -> dict[str, Unit]:
-    """Return the properties of units and templates, by name.
+class Systemd(NamedTuple):
+    """The system's service manager. All methods raise `SystemdUnavailable` if it does not answer.
 
-    :raises SystemdUnavailable: systemd does not answer.
+    :ivar timeout: seconds for each query.
+    :ivar user: the user whose permissions are tested; None for that of this process.
     """
-    names = list(dict.fromkeys(names))
-    if not names:
-        return {}
-    asked = (instance(name, ANY_INSTANCE) for name in names)
-    status, output, error = _run("systemctl", "show", f"--property=Id,{properties}", "--", *asked)
-    sections = output.strip().split("\n\n")
-    if status or len(sections) != len(names):
-        raise SystemdUnavailable(first_line(error))
-    return {name: Unit(name, section) for name, section in zip(names, sections, strict=True)}
 
+    timeout: float = 30.0
+    user: str | None = None
 
-def instances(template: str) -> list[str]:
-    """Return the instances of a template that are active or have failed.
+    def show(
+        self, names: Iterable[str], properties: str, *, instances: bool = False
+    ) -> dict[str, Unit]:
+        """Return the properties of units and templates, by name.
 
-    :raises SystemdUnavailable: systemd does not answer.
-    """
-    pattern = template.replace("@.", "@*.")
-    status, output, error = _run("systemctl", "list-units", "--plain", "--no-legend", "--", pattern)
-    if status:
-        raise SystemdUnavailable(first_line(error))
-    return [line.split()[0] for line in output.splitlines() if line]
+        :param instances: whether to add those instances of the templates that systemd has loaded.
+        """
+        names = list(dict.fromkeys(names))
+        if not names:
+            return {}
+        asked = [instance(name, ANY_INSTANCE) for name in names]
+        if instances:  # systemctl lists the matches of patterns last
+            asked += (name.replace("@.", "@*.") for name in filter(is_template, names))
+        command = ("systemctl", "show", "--all", f"--property=Id,{properties}", "--", *asked)
+        status, output, error = self._run(command)
+        sections = output.strip().split("\n\n")
+        if status or len(sections) < len(names):
+            raise SystemdUnavailable(first_line(error))
+        ids = (Unit("", section)["Id"] for section in sections[len(names) :])
+        named = zip((*names, *ids), sections, strict=True)
+        return {name: Unit(name, section) for name, section in named}
 
+    def may_control(self, name: str) -> bool:
+        """Return whether `user` may control an installed unit.
 
-def may_control(name: str, user: str | None = None) -> bool:
-    """Return whether a user, by default this one, may control an installed unit.
+        This takes a reference to the unit, which ends with the call. polkit decides on it as it
+        does on a start, and nothing else happens.
+        """
+        if self.user == "root" or (self.user is None and os.geteuid() == 0):
+            return True
+        method = (*MANAGER, f"{MANAGER[0]}.Manager", "RefUnit", "s", instance(name, ANY_INSTANCE))
+        command = ("busctl", "--allow-interactive-authorization=no", "call", *method)
+        status, _, error = self._run(command, self.user)
+        if status and not any(phrase in error.lower() for phrase in DENIED):
+            raise SystemdUnavailable(first_line(error))
+        return not status
 
-    This takes a reference to the unit, which ends with the call. polkit decides on it as it does
-    on a start, and nothing else happens.
+    def as_service(self) -> Systemd:
+        """Return a copy for the user of flip.service, if there is one and this process is root."""
+        if os.geteuid() != 0:
+            return self
+        (service,) = self.show(["flip.service"], "User").values()
+        return self._replace(user=service["User"] or None)
 
-    :raises SystemdUnavailable: systemd does not answer.
-    """
-    if user == "root" or (user is None and os.geteuid() == 0):
-        return True
-    call = ("call", *MANAGER, f"{MANAGER[0]}.Manager", "RefUnit", "s", instance(name, ANY_INSTANCE))
-    status, _, error = _run("busctl", "--allow-interactive-authorization=no", *call, user=user)
-    if status and not any(phrase in error for phrase in DENIED):
-        raise SystemdUnavailable(first_line(error))
-    return not status
-
-
-def service_user() -> str | None:
-    """Return the user of flip.service if this process can act as that user, or else None.
-
-    :raises SystemdUnavailable: systemd does not answer.
-    """
-    if os.geteuid() != 0:
-        return None
-    (service,) = show(["flip.service"], "User").values()
-    return service["User"] or None
-
-
-def _run(*command: str, user: str | None = None) -> tuple[int, str, str]:
-    environ = {"PATH": os.environ.get("PATH", os.defpath), "LC_ALL": "C"}
-    try:
-        result = run_command(command, timeout=TIMEOUT, env=environ, user=user)
-    except NoExitStatus as error:
-        raise SystemdUnavailable(error.details) from error
-    return result.returncode, result.stdout, result.stderr
+    def _run(self, command: tuple[str, ...], user: str | None = None) -> tuple[int, str, str]:
+        environ = {name: text for name, text in os.environ.items() if name != "NOTIFY_SOCKET"}
+        try:
+            result = run_command(
+                command, timeout=self.timeout, env=environ | {"LC_ALL": "C"}, user=user
+            )
+        except NoExitStatus as error:
+            raise SystemdUnavailable(error.details) from error
+        return result.returncode, result.stdout, result.stderr

@@ -86,6 +86,7 @@ class ExclusionCause(enum.IntEnum):
     NO_WATCHDOG = 16, _State.EXCLUDED, "unguarded", "no watchdog device can be armed"
     STANDBY = 17, _State.EXCLUDED, "role", "not the primary"
     BARRED = 18, _State.EXCLUDED, "role", "the role check passes, but a different node is primary"
+    UNITS = 19, _State.EXCLUDED, "unfit", "a unit is missing or not permitted"
 
     @property
     def advertised(self) -> EligibilityState:

@@ -29,6 +29,7 @@ class Outlook(msgspec.Struct, array_like=True, frozen=True):
     :ivar run_times: the seconds that the system's hooks have taken there, by event and data point.
     :ivar undrained: the systems that are drained on the host, and pass resources to this one, which
         is not.
+    :ivar warnings: the hazards that the change brings to the host.
     """
 
     state: int = 0
@@ -38,6 +39,7 @@ class Outlook(msgspec.Struct, array_like=True, frozen=True):
     obstacles: tuple[Impediment, ...] = ()
     run_times: dict[str, dict[str, float]] = {}
     undrained: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
 
 
 class Forecast(msgspec.Struct, array_like=True, frozen=True):

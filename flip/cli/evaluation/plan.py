@@ -143,7 +143,7 @@ def _print_placement(
 
 
 def _print_preferences(page: Page, config: Config, system: System) -> None:
-    """Print a system's groups, preferred owners, order and weights."""
+    """Print a system's groups, preferred owners, units, order and weights."""
     rows: list[Row] = []
     for point in system.special.values():
         group = len(point.members) > 1 or point.members != (point.id,)
@@ -152,6 +152,8 @@ def _print_preferences(page: Page, config: Config, system: System) -> None:
             members = listing(point.members) if group else Cell("")
             rows.append([f"  {point.id}:" if group else f"  {point.id}", members, prefers])
     _print_list(page, rows)
+    if system.units:
+        page.paragraph(Cell("  units:"), ", ".join(system.units))
     if system.order:
         page.line("  order: ", ", ".join(config.servers_of(system.name)))
     weights = {id: config.servers[id].weight for id in config.servers_of(system.name)}

@@ -309,8 +309,11 @@ def _roles(status: Status, system: str) -> str:
 
 
 def show_addresses(status: Mapping[str, Any], page: Page) -> None:
-    """Print a summary line per system with addresses, and a line per address problem."""
+    """Print a summary line per system with units or addresses, and a line per address problem."""
     for name, system in status["systems"].items():
+        if units := system.get("units"):
+            where = "on this node" if system["held"] else "when it takes over"
+            page.paragraph(Cell(f"{name}:"), f"runs {', '.join(units)} {where}")
         managed = system["addresses"]
         if not managed:
             continue

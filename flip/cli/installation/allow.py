@@ -23,6 +23,7 @@ from flip.unit_names import LONGEST_NAME, ORDERING_TARGET
 
 if TYPE_CHECKING:
     from flip.units.permissions import Permissions
+    from flip.units.systemd import Systemd
 
 ROOT = Path("/")
 DEFAULT_DEVICE = "/dev/watchdog"
@@ -108,15 +109,18 @@ def allow(
     :raises NotAllowed: some are not in effect; the others are.
     :raises SystemdUnavailable: systemd does not answer.
     """
-    from flip.units import permissions, resolution, systemd
+    from flip.units import permissions, resolution
+    from flip.units.systemd import Systemd
 
-    user = systemd.service_user() or ACCOUNT
+    systemd = Systemd().as_service()
+    user = systemd.user or ACCOUNT
     try:
         before = permissions.read(ROOT)
     except (OSError, ValueError) as error:
         raise NotAllowed(f"{ROOT / permissions.POLKIT_RULE}: {error}. Delete it.") from error
-    verbs, problems = resolution.resolve(units)
-    for name in before.units if keep else resolution.running(before.units.keys() - verbs.keys()):
+    verbs, problems = resolution.resolve(systemd, units)
+    unlisted = before.units.keys() - verbs.keys()
+    for name in before.units if keep else resolution.running(systemd, unlisted):
         verbs[name] = max(verbs.get(name, ()), before.units[name], key=len)
         if not keep:
             say(f"  {name} stays allowed while it runs; repeat 'flip allow' after it has stopped")
@@ -126,14 +130,16 @@ def allow(
             problems.append(f"{shown(device)} is not below /dev; correct watchdog_device")
             device = None
     after = permissions.Permissions(verbs, device or (before.device if keep else None))
-    for line in [*_changes(before, after)] or ["The permissions are unchanged."]:
+    for line in [*_changes(before, after)] or ["No permission changes."]:
         say(line)
-    unordered = resolution.after_flip(verbs)
+    unordered = resolution.after_flip(systemd, verbs)
     for name in sorted(unordered):
         say(f"warning: {name} starts after flip, so a reboot stops it before its VIPs have moved")
     if not dry_run:
-        _install(before, after, user, unordered, say)
-        problems += _ineffective(after, user)
+        _install(before, after, user, unordered)
+        problems += _ineffective(systemd, after)
+        if after.device != before.device and resolution.running(systemd, ["flip.service"]):
+            say("The sandbox changes at the next start; run: systemctl restart flip")
     if problems:
         raise NotAllowed("; ".join(problems) + ".")
 
@@ -152,14 +158,8 @@ def _described(permissions: Permissions) -> Iterator[tuple[str, str]]:
         yield permissions.device, f"open {permissions.device}, which can reset this host"
 
 
-def _install(
-    before: Permissions,
-    after: Permissions,
-    user: str,
-    unordered: frozenset[str],
-    say: Callable[[str], None],
-) -> None:
-    from flip.units import permissions, resolution
+def _install(before: Permissions, after: Permissions, user: str, unordered: frozenset[str]) -> None:
+    from flip.units import permissions
 
     umask = os.umask(0o022)
     try:
@@ -175,22 +175,20 @@ def _install(
     setup.call("systemctl", "daemon-reload")
     if after.units:
         setup.call("systemctl", "start", "--no-block", ORDERING_TARGET)
-    if after.device != before.device and resolution.running(["flip.service"]):
-        say("The sandbox changes at the next start; run: systemctl restart flip")
 
 
-def _ineffective(permissions: Permissions, user: str) -> Collection[str]:
+def _ineffective(systemd: Systemd, permissions: Permissions) -> Collection[str]:
     """Wait until polkit applies the rule, and return the problem if it does not."""
-    from flip.units import resolution, systemd
+    from flip.units import resolution
 
     deadline = time.monotonic() + PATIENCE
     startable = (name for name, verbs in permissions.units.items() if "start" in verbs)
-    for name in resolution.loaded(startable) if systemd.service_user() else ():
-        while not systemd.may_control(name, user):
+    for name in resolution.loaded(systemd, startable):
+        while not systemd.may_control(name):
             if time.monotonic() > deadline:
                 return [
-                    f"the user {user} still may not control {name}; install polkit 0.106 or later"
-                    " (Debian: apt install polkitd), and check its other rules"
+                    f"the user {systemd.user} still may not control {name}; install polkit 0.106 or"
+                    " later (Debian: apt install polkitd), and check its other rules"
                 ]
             time.sleep(0.1)
     return ()

@@ -23,6 +23,7 @@ from flip.errors import (
     BAD_CONFIGURATION,
     AddressError,
     ConfigError,
+    SystemdUnavailable,
     TlsFileInvalid,
     TlsFileUnreadable,
 )
@@ -30,6 +31,7 @@ from flip.process import preflight, realtime
 
 if TYPE_CHECKING:
     from flip.programs.hooks import Hook
+    from flip.units.findings import UnitFault
 
 
 def add(subparsers: Any) -> None:
@@ -56,6 +58,7 @@ def run(args: argparse.Namespace) -> int:
         hooks = find_hooks(config, os.environ.get("PATH", os.defpath))
         _validate_tls(config)
         _validate_tables(config)
+        _validate_units(config)
     except ConfigError as error:
         if args.json:
             _print_json(args.config, config, {}, error.problems)
@@ -106,6 +109,7 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
     yield from _not_permitted(config)
     yield from _ip_up_problems(config)
     yield from _watchdog_problems(config)
+    yield from unit_warnings(config)
     with suppress(ConfigError):  # `run` reports it as an error
         yield from _validate_tls(config)
 
@@ -119,6 +123,47 @@ def _validate_tables(config: Config) -> None:
 
     if problems := tuple(one.problem for one in unknown_tables(config, table_number)):
         raise ConfigError(str(config.path), problems)
+
+
+def _validate_units(config: Config) -> None:
+    """Look up the node's units.
+
+    :raises ConfigError: one is missing, masked or invalid.
+    """
+    found = _unit_faults(config, permissions=False)
+    if problems := tuple(issue.problem for issue, fault in found if fault.absent):
+        raise ConfigError(str(config.path), problems)
+
+
+def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
+    """Yield a warning for each unit that the service may not control, or that is unsafe to use."""
+    from flip.reconfiguration.inspection import with_units
+    from flip.units.hazards import hazards
+    from flip.units.systemd import Systemd
+
+    yield from (
+        issue for issue, fault in _unit_faults(config, permissions=True) if not fault.absent
+    )
+    for name, text in hazards(Systemd(), with_units(config)):
+        yield ValidationIssue(("cluster", "system", name, "units"), f"on {config.id}, {text}")
+
+
+def _unit_faults(
+    config: Config, *, permissions: bool
+) -> Iterator[tuple[ValidationIssue, UnitFault]]:
+    from flip.reconfiguration.inspection import with_units
+    from flip.units.survey import survey
+    from flip.units.systemd import Systemd
+
+    systems, systemd = with_units(config), Systemd()
+    if systems and permissions:
+        with suppress(SystemdUnavailable):  # the survey reports it
+            systemd = systemd.as_service()
+    found = survey(systemd, systems, permissions=permissions)
+    for system in systems:
+        for fault in found.faults_of(system):
+            where = ("cluster", "system", system.name, "units")
+            yield ValidationIssue(where, f"on {config.id}, {fault}"), fault
 
 
 def _validate_tls(config: Config) -> list[ValidationIssue]:
@@ -266,9 +311,12 @@ def _print_json(
             "state_dir": str(config.state_dir),
             "control": str(config.control),
             "hooks": {
-                system: {event: list(hook.argv) for event, hook in pair.items()}
+                system: {
+                    event: [] if hook.units else list(hook.argv) for event, hook in pair.items()
+                }
                 for system, pair in hooks.items()
             },
+            "units": {name: config.systems[name].units for name in config.me.systems},
             "warnings": [_described(warning) for warning in _warnings(config)],
         }
     print(json.dumps(answer, indent=2))

@@ -135,7 +135,7 @@ def _allow(config: Config) -> None:
 
     :raises NotAllowed: some permissions are not in effect.
     """
-    from flip.cli.installation import allow
+    from flip.cli.installation import allow, check
     from flip.hooks.units import BOOTED
 
     systems = [config.systems[name] for name in config.me.systems]
@@ -148,9 +148,11 @@ def _allow(config: Config) -> None:
         say('a third node, which may be an arbiter, and "exclusive": true.')
     is_service = config.path.absolute() == paths.SYSTEM_FILE and os.path.isdir(BOOTED)
     if is_service and private_files.service_group() is not None:
-        say("\nAllowing the service to:")
+        say("\nPermissions of flip.service:")
         fenced = any(system.fence for system in systems)
         allow.allow(units, allow.device_of(str(config.path)) if fenced else None, say, keep=True)
+        for warning in check.unit_warnings(config):
+            say(f"warning: {warning.problem}")
     else:
         say(f"\nOnce flip.service is installed, run as root: flip allow -c {config.path}")
 

@@ -95,7 +95,8 @@ def changes(before: Config, after: Config) -> list[str]:
         found += _name_changes(
             place((*path, "data")), dict.fromkeys(old.data), dict.fromkeys(new.data)
         )
-        found += _settings(path, old, new, {"name", "data", "config", "special"})
+        hooks = {"alive", "down"} if old.units or new.units else set()  # `units` stands for them
+        found += _settings(path, old, new, {"name", "data", "config", "special", *hooks})
         if _options(old) != _options(new):
             found.append(f"{place((*path, 'data'))}: changed")
         if set(old.data) == set(new.data) and old.data != new.data:

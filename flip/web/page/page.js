@@ -90,6 +90,8 @@ function trouble(one) {
 
 function system([name, data]) {
   const made = element("li", `${name}: ${number.format(data.points)} data points`);
+  const units = status.systems[name]?.units ?? [];
+  if (units.length) made.append(", ", element("span", `units: ${few(units)}`, "dim"));
   if (data.unserved.length) made.append(", ", element("span", `unserved: ${few(data.unserved)}`, "bad"));
   if (data.twice.length) made.append(", ", element("span", `split brain: ${few(data.twice)}`, "bad"));
   const device = status.guard?.device;

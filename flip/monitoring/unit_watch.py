@@ -1,0 +1,211 @@
+"""Watches a node's systemd units for faults and strays, whether or not the node owns them."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterator, Sequence
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
+from twisted.python.failure import Failure
+
+from flip.alarms import Alarm, AlarmCode
+from flip.config import ConfigSource, System
+from flip.log import Logger, few
+from flip.process.memories import Memory
+from flip.reconciler.reconciler import Reconciler
+from flip.timers import Timers
+from flip.unit_names import instance
+from flip.units.findings import Survey, UnitFault
+from flip.wire.claims import Phase
+from flip.wire.eligibility import ExclusionCause
+
+PERIOD = 10.0  # seconds between two surveys
+PERMISSION_PERIOD = 60.0  # the same for permissions, which cost a process per unit
+TOLERATED = 2  # consecutive surveys that a busy systemd may leave unanswered
+SUBJECT = " units"  # of the exclusion before the first survey; no health check has this name
+
+Surveyor = Callable[[Sequence[System], bool], Deferred[Survey]]  # see `HostAccess.units`
+
+_log = Logger()
+
+
+class UnitsMemory(Memory, frozen=True):
+    """The findings of the last survey, and the systems from which they exclude the node."""
+
+    faults: dict[str, UnitFault] = {}  # noqa: RUF012
+    strays: dict[str, list[str]] = {}  # noqa: RUF012
+    excluded: tuple[str, ...] = ()
+
+
+def excludes(survey: Survey, system: System, reconciler: Reconciler) -> bool:
+    """Return whether the faults in a survey make a node ineligible for a system.
+
+    An owner stays while its units run, or are paused. It may be unable to stop them, and a release
+    that fails takes the VIPs away without letting any other node serve.
+    """
+    current = reconciler.systems.get(system.name)
+    claims = {} if current is None else current.claims()
+    kept = (datum for datum, phase in claims.items() if phase is not Phase.RELEASING)
+    paused = system.name in reconciler.pauses
+    return bool(survey.faults_of(system)) and not any(
+        paused or survey.runs(system, datum) for datum in kept
+    )
+
+
+class UnitWatch:
+    """Keeps a node out of the systems whose units it cannot run, and reports stray units.
+
+    A *stray* runs on this host although no node on this host claims its data point.
+
+    :param is_local: returns whether this host has an IP address.
+    """
+
+    def __init__(
+        self,
+        config: ConfigSource,
+        clock: IReactorTime,
+        reconciler: Reconciler,
+        surveyor: Surveyor | None,
+        is_local: Callable[[str], bool],
+    ) -> None:
+        self._config = config
+        self._clock = clock
+        self._reconciler = reconciler
+        self._surveyor = surveyor
+        self._is_local = is_local
+        self._timers = Timers(clock)
+        self._systems: list[System] = []
+        self._survey: Survey | None = None
+        self._excluded: frozenset[str] = frozenset()
+        self._suspects: set[str] = set()  # the strays of the last survey, before confirmation
+        self._strays: dict[str, list[str]] = {}  # by system
+        self._permissions_due = 0.0
+        self._unanswered = 0
+        self._busy = False
+
+    def start(self) -> None:
+        """Begin to survey. Until the first result, peers hand nothing over to this node."""
+        self._systems = self._configured()
+        self._exclude(self._excluded.intersection(one.name for one in self._systems))
+        if self._systems and self._survey is None:
+            names, message = (one.name for one in self._systems), "the units are being checked"
+            eligibility = self._reconciler.eligibility
+            eligibility.add(ExclusionCause.UNCHECKED, names, SUBJECT, message=message)
+        if self._systems:
+            self._run()
+
+    def switch(self) -> None:
+        """Survey the units of a new configuration."""
+        if (systems := self._configured()) != self._systems:
+            self._systems, self._permissions_due = systems, 0.0
+            self._run()
+
+    def stop(self) -> None:
+        """Stop surveying, and ignore a pending result."""
+        self._timers.stop()
+
+    def memory(self) -> UnitsMemory:
+        """Return the state for the next run."""
+        faults = {} if self._survey is None else dict(self._survey.faults)
+        return UnitsMemory(faults, self._strays, tuple(sorted(self._excluded)))
+
+    def resume(self, memory: UnitsMemory) -> None:
+        """Keep the previous run's findings until the first survey has ended."""
+        self._survey, self._excluded = Survey(memory.faults), frozenset(memory.excluded)
+        self._strays = memory.strays
+        self._suspects = {unit for units in memory.strays.values() for unit in units}
+
+    def alarms(self) -> Iterator[Alarm]:
+        """Yield the alarms of each system."""
+        for system in self._systems:
+            name, faults = system.name, self._survey.faults_of(system) if self._survey else []
+            if faults:
+                effect = "is not eligible" if name in self._excluded else "could not restart it"
+                message = f"{name}: this node {effect}: {few([one.message for one in faults])}"
+                yield Alarm(AlarmCode.UNIT_UNUSABLE, message, name, name, faults[0].remedy)
+            if strays := self._strays.get(name):
+                message = f"{name}: {few(strays)} runs on this host, which is not its owner"
+                action = f"Run as root: systemctl stop {shlex.join(reversed(strays[:32]))}"
+                yield Alarm(AlarmCode.UNIT_STRAY, message, name, name, action)
+
+    def _configured(self) -> list[System]:
+        config = self._config.current
+        systems = (config.systems[name] for name in config.me.systems)
+        return [one for one in systems if one.units and self._surveyor is not None]
+
+    def _run(self) -> None:
+        if self._busy or self._timers.stopped or self._surveyor is None:
+            return
+        self._timers.cancel(self._run)
+        systems, now = self._systems, self._clock.seconds()
+        permissions = now >= self._permissions_due
+        self._busy = True
+        surveyed = self._surveyor(systems, permissions).addErrback(self._crashed)
+        surveyed.addCallback(self._surveyed, systems, permissions)
+
+    def _crashed(self, failure: Failure) -> Survey:
+        _log.failure("unexpected error while checking the units", failure)
+        return Survey(running=None)
+
+    def _surveyed(self, survey: Survey, systems: list[System], permissions: bool) -> None:
+        self._busy = False
+        if self._timers.stopped:
+            return
+        if systems is not self._systems:
+            self._run()  # the configuration has changed meanwhile
+            return
+        if systems:
+            self._timers.start(PERIOD, self._run)
+        if survey.faults:
+            self._permissions_due = 0.0  # they are unknown for a faulty unit
+        elif permissions:
+            self._permissions_due = self._clock.seconds() + PERMISSION_PERIOD
+        self._unanswered = self._unanswered + 1 if survey.running is None else 0
+        if self._survey is not None and 0 < self._unanswered <= TOLERATED:
+            return
+        if self._survey is None:
+            self._reconciler.eligibility.remove(ExclusionCause.UNCHECKED, subject=SUBJECT)
+        self._survey = survey
+        self._exclude(
+            frozenset(one.name for one in systems if excludes(survey, one, self._reconciler))
+        )
+        self._find_strays(survey)
+
+    def _exclude(self, names: frozenset[str]) -> None:
+        eligibility, before, self._excluded = self._reconciler.eligibility, self._excluded, names
+        for name in sorted(before - names):
+            eligibility.remove(ExclusionCause.UNITS, name)
+        if added := [
+            one for one in sorted(names) if not eligibility.has(ExclusionCause.UNITS, one)
+        ]:
+            eligibility.add(ExclusionCause.UNITS, added)
+
+    def _find_strays(self, survey: Survey) -> None:
+        """Report the units that two surveys in a row have found without a claim.
+
+        One is not enough, because a release may have ended since systemd answered.
+        """
+        found: dict[str, list[str]] = {}
+        # A unit that a change has given to a different data point still has its former claim.
+        if survey.running and not self._reconciler.holds_outdated:
+            for system in self._systems:
+                for datum in system.data:
+                    units = (instance(one, datum) for one in system.units)
+                    running = [one for one in units if one in survey.running]
+                    if running and not self._is_claimed_here(system.name, datum):
+                        found.setdefault(system.name, []).extend(running)
+        self._strays = {
+            name: [one for one in units if one in self._suspects] for name, units in found.items()
+        }
+        self._suspects = {one for units in found.values() for one in units}
+
+    def _is_claimed_here(self, name: str, datum: str) -> bool:
+        """Return whether this node, or a different one on this host, accounts for a data point."""
+        reconciler = self._reconciler.systems.get(name)
+        holding = None if reconciler is None else reconciler.holdings.get(datum)
+        if holding is not None and (holding.phase is not None or holding.running is not None):
+            return True
+        servers = self._config.current.servers
+        peers = self._reconciler.cluster_view.claimants(name, datum)
+        return any(id in servers and self._is_local(servers[id].ip) for id in peers)

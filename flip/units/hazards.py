@@ -1,0 +1,127 @@
+"""Finds units that flip can run, but not safely. It blocks."""
+
+from __future__ import annotations
+
+import math
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+
+from flip.config import System
+from flip.errors import SystemdUnavailable
+from flip.hooks.units import Unit
+from flip.unit_names import instance
+from flip.units.systemd import Systemd
+
+STARTERS = ("WantedBy", "RequiredBy", "UpheldBy", "BoundBy", "TriggeredBy")
+PROPERTIES = ",".join(
+    (
+        *STARTERS,
+        "LoadState,UnitFileState,SourcePath,Type,RemainAfterExit,ExecStart,BindsTo",
+        "TimeoutStopUSec,TimeoutUSec",
+    )
+)
+BOOT = frozenset(("multi-user.target", "graphical.target"))
+SECONDS = {
+    "us": 1e-6, "ms": 1e-3, "s": 1, "min": 60, "h": 3600, "d": 86_400, "w": 604_800,
+    "month": 2_629_800, "y": 31_557_600,
+}  # fmt: skip
+
+
+def hazards(systemd: Systemd, systems: Sequence[System]) -> list[tuple[str, str]]:
+    """Return the system and a warning for each hazard; none if systemd does not answer."""
+    try:
+        names = (name for system in systems for name in system.units)
+        units = systemd.show(names, PROPERTIES, instances=True)
+        return [
+            (system.name, text) for system in systems for text in _hazards(systemd, system, units)
+        ]
+    except SystemdUnavailable:
+        return []  # the survey reports it
+
+
+def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterator[str]:
+    installed = [units[name] for name in system.units if units[name]["LoadState"] == "loaded"]
+    for unit in installed:
+        # An instance that starts at boot is in systemd's memory.
+        loaded = filter(None, (units.get(instance(unit.name, datum)) for datum in system.data))
+        found = [_at_boot(systemd, one) for one in loaded]
+        yield from filter(None, (*found, _unwatchable(system, unit)))
+    if system.exclusive and system.fence is None:
+        yield from _slow_stops(system, installed)
+
+
+def _at_boot(systemd: Systemd, unit: Unit) -> str | None:
+    starter = _boot_starter(systemd, unit)
+    if starter is None:
+        return None
+    if cluster := re.fullmatch(r"postgresql@([^-]+)-(.+)\.service", unit.name):
+        remedy = f"write 'manual' to /etc/postgresql/{cluster[1]}/{cluster[2]}/start.conf"
+        remedy += ", and run: systemctl daemon-reload"
+    elif unit["SourcePath"] == "/etc/fstab" and starter.endswith("-fs.target"):
+        remedy = "add noauto to its options in /etc/fstab, and run: systemctl daemon-reload"
+    else:
+        remedy = f"keep {starter} from starting it"
+    if unit["UnitFileState"] == "enabled":
+        remedy = f"run: systemctl disable {shlex.quote(unit.name)}"
+    return f"{unit.name} starts at boot, even while a different host runs it; {remedy}"
+
+
+def _boot_starter(systemd: Systemd, unit: Unit) -> str | None:
+    """Return the unit that starts this one at boot, whether by a link or by a generator."""
+    pending = {name: name for name in _starters(unit)}  # each with the first unit on its path
+    seen = {unit.name, *pending}
+    while pending:
+        if reached := sorted(BOOT.intersection(pending)):
+            return pending[reached[0]]
+        shown = systemd.show(pending, ",".join(STARTERS))
+        found = {name: pending[one] for one in shown for name in _starters(shown[one])}
+        pending = {name: first for name, first in found.items() if name not in seen}
+        seen.update(pending)
+    return None
+
+
+def _starters(unit: Unit) -> list[str]:
+    return [name for key in STARTERS for name in unit.names(key)]
+
+
+def _unwatchable(system: System, unit: Unit) -> str | None:
+    """Return why a unit's state does not show whether its service runs."""
+    name, oneshot, remains = unit.name, unit["Type"] == "oneshot", unit["RemainAfterExit"] == "yes"
+    if oneshot and not remains:
+        return (
+            f"{name} does not stay active, so every start counts as failed; set"
+            " RemainAfterExit=yes, or list a timer that triggers it"
+        )
+    idle = oneshot and re.match(r"$|\{ path=(/usr)?(/bin/)?true ", unit["ExecStart"])
+    if idle or (name.endswith(".target") and not unit["BindsTo"]):
+        return (
+            f"{name} is only a wrapper, and stays active when the service crashes; list the units"
+            " that do the work instead"
+        )
+    if remains and not oneshot and not (system.verify or system.verify_check):
+        return (
+            f"{name} stays active when its process crashes (RemainAfterExit=yes); unset that, or"
+            ' test the service with "verify"'
+        )
+    return None
+
+
+def _slow_stops(system: System, units: list[Unit]) -> Iterator[str]:
+    spans = {one.name: one["TimeoutStopUSec"] or one["TimeoutUSec"] for one in units}
+    slow = [
+        f"{name} ({span})" for name, span in spans.items() if seconds(span) > system.hook_timeout
+    ]
+    if slow:
+        yield (
+            f"the stop timeout of {', '.join(slow)} is longer than hook_timeout"
+            f" ({system.hook_timeout:g} s), so a different host may start before this one has"
+            ' stopped; set "fence": "watchdog", lower TimeoutStopSec (TimeoutSec for a mount), or'
+            " raise hook_timeout, which slows every failover"
+        )
+
+
+def seconds(span: str) -> float:
+    """Return the length of a time span as systemctl prints it, such as ``1min 30s``."""
+    parts = re.findall(r"([\d.]+)([a-z]+)", span)
+    return math.inf if span == "infinity" else sum(float(n) * SECONDS[unit] for n, unit in parts)

@@ -1,0 +1,64 @@
+"""Finds the units that a host cannot run, and those that are running. It blocks."""
+
+from __future__ import annotations
+
+import getpass
+import shlex
+from collections.abc import Iterator, Sequence
+
+from flip.config import System
+from flip.errors import SystemdUnavailable
+from flip.hooks.units import STATE, Unit
+from flip.unit_names import instance, is_template
+from flip.units.findings import Survey, UnitFault
+from flip.units.systemd import Systemd
+
+
+def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) -> Survey:
+    """Survey the units of some systems, with one query unless `permissions` are wanted too."""
+    names = [name for system in systems for name in system.units]
+    try:
+        units = systemd.show(names, STATE, instances=True)
+        faults = {name: fault for name in names if (fault := _load_fault(units[name]))}
+        for system in systems if permissions else ():
+            faults |= _denials(systemd, system, [one for one in system.units if one not in faults])
+    except SystemdUnavailable as error:
+        remedy = 'Check systemd and D-Bus; without them, replace "units" with hooks'
+        fault = UnitFault(f"systemd cannot be queried: {error.details}", remedy)
+        return Survey(dict.fromkeys(names, fault), None)
+    return Survey(faults, frozenset(name for name, unit in units.items() if not unit.stopped))
+
+
+def _load_fault(unit: Unit) -> UnitFault | None:
+    name, word = unit.name, shlex.quote(unit.name)
+    match unit["LoadState"]:
+        case "loaded":
+            return None
+        case "not-found":
+            remedy = f"Install it, and run as root: systemctl daemon-reload; flip allow {word}"
+            return UnitFault(f"{name} is not installed", remedy, absent=True)
+        case "masked":
+            return UnitFault(
+                f"{name} is masked", f"Run as root: systemctl unmask {word}", absent=True
+            )
+    return UnitFault(f"{name} is invalid", f"See: systemd-analyze verify {word}", absent=True)
+
+
+def _denials(systemd: Systemd, system: System, names: list[str]) -> Iterator[tuple[str, UnitFault]]:
+    def allowed(name: str) -> bool:
+        instances = (instance(name, datum) for datum in system.data)
+        return systemd.may_control(name) or (
+            is_template(name) and all(map(systemd.may_control, instances))
+        )
+
+    denied = [name for name in names if not allowed(name)]
+    for name in denied:
+        message = f"the user {systemd.user or _own_user()} may not control {', '.join(denied)}"
+        yield name, UnitFault(message, f"Run as root: flip allow {shlex.join(denied)}")
+
+
+def _own_user() -> str:
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):  # the user has no name
+        return "of flip"

@@ -1,0 +1,180 @@
+"""Nodes that cannot run a unit, and units that run on the wrong host."""
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_key, is_not
+from twisted.internet.defer import Deferred
+
+from flip.monitoring.status import status
+from flip.monitoring.unit_watch import PERIOD
+from flip.simulation.faults import read
+from flip.simulation.faults.fault import schedule_faults
+from flip.simulation.host import SimulatedHost
+from flip.simulation.services import UnitState
+from flip.units.findings import Survey, UnitFault
+from tests.cluster.case import holdings, larger
+from tests.reconfiguration.case import ReconfigurationCase, with_system
+
+UNIT = "db.service"
+
+
+def description(**settings):
+    file = larger(3, 1)
+    system = {"type": "failover", "data": ["d0"], "units": [UNIT], **settings}
+    return file | {"cluster": {"system": {"ip": system}}}
+
+
+class UnitWatchCase(ReconfigurationCase):
+    def serving(self, **settings):
+        """Start a cluster without invariants, which know nothing of faulty and stray units."""
+        self.begin(self.unchecked(description(**settings)), description(**settings))
+        self.world.run_until(lambda: self.owners() == ["n0"], 60)
+        return self.world
+
+    def owners(self):
+        return [id for id, held in holdings(self.world).items() if held]
+
+    def changes(self):
+        return sum(machine.services[UNIT].changes for machine in self.world.machines.values())
+
+    def delay_surveys(self, id):
+        """Make a node's later runs wait 3 s for each survey."""
+        real, machine = SimulatedHost.units, self.world[id]
+
+        def units(host, *arguments):
+            if host._machine is not machine:
+                return real(host, *arguments)
+            late = Deferred().addCallback(lambda _: real(host, *arguments))
+            machine.clock.after(3, lambda: late.callback(None) or True)
+            return late
+
+        self.patch(SimulatedHost, "units", units)
+
+
+class FaultTests(UnitWatchCase):
+    def test_standby_is_skipped_even_as_the_last_resort_and_recovers(self):
+        world = self.serving(exclusive=True)
+        world["n1"].lacks.add(UNIT)
+        world["n2"].lacks.add(UNIT)
+        world.run(PERIOD + 1)
+        assert_that(self.alarms("n1")["unit-unusable"], contains_string(UNIT))
+        world["n0"].leave()
+        world.run(5)
+        assert_that(self.owners(), empty())
+        world["n2"].lacks.clear()
+        world.run_until(lambda: self.owners() == ["n2"], PERIOD + 2)
+        assert_that(self.alarms("n2"), is_not(has_key("unit-unusable")))
+        assert_that(status(self.node("n2").parts)["systems"]["ip"]["units"], equal_to([UNIT]))
+
+    def test_owner_stays_while_its_units_run_or_are_paused(self):
+        world = self.serving()
+        world["n0"].lacks.add(UNIT)
+        world.run(PERIOD + 1)
+        assert_that(self.alarms("n0"), has_key("unit-unusable"))
+        pauses = self.node("n0").parts.reconciler.pauses
+        pauses.begin()
+        world["n0"].services.crash([world["n0"].services[UNIT]])
+        world.run(PERIOD + 1)
+        assert_that(world["n1"].services[UNIT].changes, equal_to(0))
+
+    def test_nothing_is_handed_to_a_node_that_starts_or_restarts_with_a_fault(self):
+        world = self.serving()
+        world["n0"].leave()
+        world.run(5)
+        world["n0"].lacks.add(UNIT)
+        self.delay_surveys("n0")
+        before = self.changes()
+        self.restart("n0")
+        schedule_faults(world, [read(f"upgrade n0@{world.now:.3f}")])
+        world.run(PERIOD)
+        assert_that((self.owners(), self.changes()), equal_to((["n1"], before)))
+
+    def test_restart_of_the_owner_does_not_wait_for_a_survey(self):
+        world = self.serving()
+        self.delay_surveys("n0")
+        before = self.changes()
+        schedule_faults(world, [read(f"upgrade n0@{world.now:.3f}")])
+        world.run(PERIOD)
+        assert_that((self.owners(), self.changes()), equal_to((["n0"], before)))
+
+    def test_busy_systemd_is_tolerated_twice_and_permissions_are_tested_each_minute(self):
+        asked, answers = [], []
+
+        def units(host, systems, permissions):
+            if host._machine.id != "n1":
+                return Survey()
+            asked.append(permissions)
+            return answers[0] if answers else Survey()
+
+        self.patch(SimulatedHost, "units", units)
+        world = self.serving()
+        world.run_until(lambda: len(asked) == 7, 7 * PERIOD)
+        assert_that(asked, equal_to([True, *[False] * 5, True]))
+        answers.append(Survey({UNIT: UnitFault("no answer", "")}, None))
+        world.run_until(lambda: len(asked) == 9, 3 * PERIOD)
+        assert_that(self.alarms("n1"), empty())
+        world.run(PERIOD + 1)
+        assert_that(asked[-1], equal_to(True))
+        assert_that(self.alarms("n1"), has_key("unit-unusable"))
+
+
+class ReviewTests(UnitWatchCase):
+    def test_new_unit_that_a_standby_lacks_is_refused_but_an_old_fault_blocks_nothing(self):
+        world = self.running(description())
+        world["n2"].lacks.add("new.service")
+        file = with_system(self.file, units=[UNIT, "new.service"])
+        refusal = self.refused(self.apply, file)
+        assert_that(refusal, contains_string("n2: cluster.system.ip.units: new.service is not"))
+        assert_that(
+            self.apply(file, dry=True)["changes"], equal_to(["cluster.system.ip.units: changed"])
+        )
+        world = self.serving()
+        world["n1"].lacks.add(UNIT)
+        world.run(PERIOD + 1)
+        answer = self.apply(with_system(self.file, order=["n1"]))
+        assert_that((answer["moves"], self.owners()), equal_to(([], ["n0"])))
+
+    def test_new_hazards_are_reported_with_their_hosts(self):
+        def hazards(host, systems):
+            slow = [("ip", "it is slow")] * (systems[0].exclusive and host._machine.id != "n1")
+            return [("ip", "it is old"), *slow]
+
+        self.patch(SimulatedHost, "unit_hazards", hazards)
+        self.running(description())
+        warnings = self.apply(with_system(self.file, exclusive=True), dry=True)["doubts"]
+        assert_that(warnings, has_item("ip: on n0, n2, it is slow"))
+        assert_that(warnings, is_not(has_item(contains_string("it is old"))))
+
+
+class StrayTests(UnitWatchCase):
+    def stray(self, id):
+        services = self.world[id].services
+        services.set(services[UNIT], UnitState.ACTIVE)
+        return services[UNIT]
+
+    def test_stray_is_an_alarm_and_is_stopped_at_the_next_start(self):
+        for exclusive in (False, True):
+            world = self.serving(exclusive=exclusive)
+            unit = self.stray("n1")
+            world.run(PERIOD)
+            assert_that(self.alarms("n1"), empty())  # one survey may predate a release
+            world.run(PERIOD)
+            assert_that(self.alarms("n1")["unit-stray"], contains_string(UNIT))
+            assert_that((unit.runs, self.alarms("n0")), equal_to((True, {})))
+            self.restart("n1")
+            assert_that((unit.runs, self.alarms("n1")), equal_to((False, {})))
+
+    def test_slow_handover_raises_no_alarm(self):
+        world = self.serving()
+        world["n0"].services.slow["stop", UNIT] = world["n1"].services.slow["start", UNIT] = 25
+        self.node("n0").parts.reconciler.failback.drain()
+        for _ in range(12):
+            world.run(5)
+            assert_that({*self.alarms("n0"), *self.alarms("n1")}, is_not(has_item("unit-stray")))
+        assert_that(self.owners(), equal_to(["n1"]))
+
+    def test_unit_of_a_node_on_the_same_host_is_no_stray(self):
+        self.patch(SimulatedHost, "has_address", lambda host, ip: True)
+        world = self.serving()
+        unit = self.stray("n1")
+        self.restart("n1")
+        world.run(2 * PERIOD)
+        assert_that((unit.runs, self.alarms("n1")), equal_to((True, {})))

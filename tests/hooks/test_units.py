@@ -1,0 +1,132 @@
+"""The hook behind `units`, with a fake systemctl."""
+
+import io
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from hamcrest import assert_that, contains_string, empty, equal_to
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.hooks import units
+from flip.unit_names import ORDERING_TARGET, RESTART, escape
+from tests.required import require
+from tests.units.fake import FakeSystemd
+
+STACK = ["a.mount", "b.service", "c.service"]
+STARTS, STOPS = [f"start {one}" for one in STACK], [f"stop {one}" for one in reversed(STACK)]
+
+
+class HookTests(SynchronousTestCase):
+    def setUp(self):
+        self.systemd = FakeSystemd(self)
+        self.systemd.install(*STACK)
+        self.patch(sys, "stderr", io.StringIO())
+
+    def hook(self, event, *arguments):
+        """Return the exit status and the jobs."""
+        return units.main(event, "emea/3", [*arguments] or STACK), self.systemd.jobs()
+
+    def activate(self):
+        self.systemd.install(*STACK, ActiveState="active")
+
+    def test_units_start_in_order_and_stop_in_reverse(self):
+        results = [self.hook(event) for event in ("alive", "alive", "check", "down", "check")]
+        assert_that(results, equal_to([(0, STARTS), (0, []), (0, []), (0, STOPS), (1, [])]))
+
+    def test_restart_stops_everything_first(self):
+        self.activate()
+        assert_that(self.hook("alive", RESTART, *STACK), equal_to((0, STOPS + STARTS)))
+
+    def test_start_ends_at_the_first_failure(self):
+        self.systemd.on("start", "b.service", Fails=1)
+        assert_that(self.hook("alive"), equal_to((1, STARTS[:2])))
+        assert_that(sys.stderr.getvalue(), equal_to("cannot start b.service: Access denied\n"))
+
+    def test_failed_unit_is_started_again_with_those_after_it(self):
+        self.activate()
+        self.systemd.set("b.service", ActiveState="failed")
+        expected = ["stop c.service", "reset-failed b.service", *STARTS[1:]]
+        assert_that(self.hook("alive"), equal_to((0, expected)))
+
+    def test_mount_stays_under_a_service_that_does_not_stop(self):
+        for outcome in ({"Fails": 1}, {"ActiveState": "failed", "TasksCurrent": 2}):
+            self.activate()
+            self.systemd.on("stop", "b.service", **outcome)
+            assert_that(self.hook("down"), equal_to((1, STOPS[:2])))
+        assert_that(sys.stderr.getvalue(), contains_string("its processes still run"))
+
+    def test_leftover_processes_are_found_without_task_accounting(self):
+        group = Path(self.mktemp(), "b").absolute()
+        group.mkdir(parents=True)
+        self.patch(units, "CGROUPS", (str(group.parent),))
+        self.systemd.set("b.service", ControlGroup="/b", TasksCurrent=units.UNKNOWN_COUNT)
+        for populated in (1, 0):
+            (group / "cgroup.events").write_text(f"populated {populated}\n")
+            assert_that(self.hook("down")[0], equal_to(populated))
+
+    def test_stopped_and_missing_units_need_no_permission(self):
+        assert_that(self.hook("down", *STACK, "missing.service"), equal_to((0, [])))
+
+    def test_timer_is_followed_by_its_job(self):
+        self.systemd.install("t.timer", ActiveState="active", Triggers=r'"a\\x2db.service"')
+        self.systemd.install(r"a\x2db.service", ActiveState="activating")
+        expected = ["stop t.timer", r"stop a\x2db.service"]
+        assert_that(self.hook("down", "t.timer"), equal_to((0, expected)))
+
+    def test_stop_waits_for_the_job(self):
+        self.activate()
+        self.systemd.on("stop", "c.service", ActiveState="deactivating")
+        self.patch(units.time, "sleep", lambda _: self.systemd.install("c.service"))
+        assert_that(self.hook("down"), equal_to((0, STOPS)))
+
+    def test_stop_covers_the_parts_of_a_unit(self):
+        self.systemd.install("all.target", ActiveState="active", ConsistsOf="b.service")
+        self.systemd.set("b.service", ActiveState="active")
+        assert_that(self.hook("down", "all.target")[0], equal_to(1))
+        self.systemd.set("b.service", ActiveState="deactivating")
+        self.patch(units.time, "sleep", lambda _: self.systemd.install("b.service"))
+        assert_that(self.hook("down", "all.target")[0], equal_to(0))
+
+    def test_stop_overtakes_a_shutdown_but_not_a_unit_that_is_stopping(self):
+        self.systemd.install(ORDERING_TARGET, ActiveState="active", Job=7)
+        self.systemd.set("a.mount", ActiveState="active", Job=8, Before="c.service")
+        self.systemd.set("c.service", ActiveState="deactivating")
+        self.systemd.on("stop", "a.mount")
+        self.systemd.on("overtake", "a.mount", ActiveState="inactive", Job="")
+        seen = []
+
+        def sleep(seconds):
+            seen.append(self.systemd.jobs())
+            assert len(seen) < 3, "the job is never started"
+            self.systemd.install("c.service")
+
+        self.patch(units.time, "sleep", sleep)
+        assert_that(self.hook("down", "a.mount"), equal_to((0, [])))
+        assert_that(seen, equal_to([["stop a.mount"]] * 2))
+
+    def test_unknown_state_fails_a_release_only_where_systemd_runs(self):
+        self.systemd.break_down()
+        for booted, status in ((os.curdir, 1), (self.mktemp(), 0)):
+            self.patch(units, "BOOTED", booted)
+            assert_that(self.hook("down")[0], equal_to(status))
+
+    def test_program_instantiates_a_template(self):
+        self.systemd.install("w@emea-3.service")
+        environ = {**os.environ, "FLIP_EVENT": "alive", "FLIP_POINT": "emea/3"}
+        program = Path(units.__file__).with_name("_units")
+        done = subprocess.run(
+            [sys.executable, "-IS", program, "w@.service"], env=environ, capture_output=True
+        )
+        assert_that(done.stderr, empty())
+        assert_that(self.systemd.jobs(), equal_to(["start w@emea-3.service"]))
+
+
+class EscapeTests(SynchronousTestCase):
+    def test_agrees_with_systemd_escape(self):
+        require("systemd-escape")
+        characters = [*map(chr, range(1, 128)), "é", "€", "😀"]
+        texts = [*characters, *(f"a{one}b" for one in characters), "..", "/a//b/", "fe80::1/64"]
+        escaped = subprocess.check_output(["systemd-escape", "--", *texts], text=True)
+        assert_that([*map(escape, texts)], equal_to(escaped.split()))

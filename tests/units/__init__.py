@@ -1,0 +1,1 @@
+"""Tests of `flip.units`, and the fake systemd that they share."""

@@ -1,0 +1,139 @@
+"""What a host finds out about its units, and what `flip check` makes of it."""
+
+import json
+
+from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, is_not
+
+from flip.config import load
+from flip.units.hazards import hazards, seconds
+from flip.units.survey import survey
+from flip.units.systemd import Systemd
+from tests.cli.case import CommandCase
+from tests.units.fake import FakeSystemd
+
+TRUE = "{ path=/bin/true ; argv[]=/bin/true ; ignore_errors=no }"
+
+
+class UnitsCase(CommandCase):
+    UID = 1000
+
+    def setUp(self):
+        super().setUp()
+        self.systemd = FakeSystemd(self, self.UID)
+
+    def configure(self, *units, data=("x",), **settings):
+        """Write a file in which this host is web1, and return its systems."""
+        servers = {
+            f"web{n}": {"ip": ip, "systems": ["db"]}
+            for n, ip in enumerate(("127.0.0.1", "198.51.100.2", "198.51.100.3"), 1)
+        }
+        system = {"type": "shard", "data": [*data], "units": [*units], **settings}
+        self.description = {"id": "web1", "key": "0123456789abcdefghij", "servers": servers}
+        self.description |= {"state_dir": "state", "control": "/nonexistent/web1.sock"}
+        self.description["cluster"] = {"system": {"db": system}}
+        return [*load(self.write()).systems.values()]
+
+
+class SurveyTests(UnitsCase):
+    def faults(self, *units, **settings):
+        found = survey(Systemd(), self.configure(*units, **settings), permissions=True)
+        return {name: fault.message for name, fault in found.faults.items()}
+
+    def test_missing_masked_and_denied_units_are_faults(self):
+        self.systemd.install("good.service", "denied.service")
+        self.systemd.install("masked.service", LoadState="masked")
+        self.systemd.install("bad.service", LoadState="bad-setting")
+        self.systemd.deny("denied.service")
+        names = [f"{one}.service" for one in ("good", "denied", "masked", "bad", "missing")]
+        faults = self.faults(*names)
+        assert_that(sorted(faults), equal_to(sorted(names[1:])))
+        assert_that(faults["denied.service"], contains_string("may not control denied.service"))
+        assert_that(self.systemd.jobs(), empty())
+
+    def test_template_needs_a_permission_for_itself_or_for_each_instance(self):
+        self.systemd.install("w@.service")
+        self.systemd.deny("w@.service")
+        assert_that(self.faults("w@.service", data="ab"), empty())
+        self.systemd.deny("w@b.service")
+        assert_that(self.faults("w@.service", data="ab"), is_not(empty()))
+
+    def test_one_query_finds_everything_that_runs(self):
+        self.systemd.install("w@.service", "w@a.service", "v@.mount")
+        self.systemd.install("w@b.service", "v@c.mount", ActiveState="active")
+        systems = self.configure("v@.mount", "w@.service", data="abc")
+        found = survey(Systemd(), systems, permissions=False)
+        assert_that(found, equal_to(({}, {"w@b.service", "v@c.mount"})))
+        assert_that(self.systemd.queries, equal_to([("systemctl", None)]))
+
+    def test_silent_systemd_is_a_fault_of_every_unit(self):
+        self.systemd.break_down()
+        assert_that(self.faults("a.service")["a.service"], contains_string("connect to bus"))
+
+
+class HazardTests(UnitsCase):
+    def expect(self, unit, *phrases, **settings):
+        found = [text for _, text in hazards(Systemd(), self.configure(unit, **settings))]
+        assert_that(found, contains_exactly(*map(contains_string, phrases)))
+
+    def test_start_at_boot_is_found_through_links_and_generators(self):
+        install, boot = self.systemd.install, "multi-user.target"
+        install("a.service", "w@x.service", WantedBy=boot, UnitFileState="enabled")
+        install("w@.service")
+        self.expect("a.service", "systemctl disable a.service")
+        self.expect("w@.service", "systemctl disable w@x.service")
+        install("srv.mount", RequiredBy="local-fs.target", SourcePath="/etc/fstab")
+        install("local-fs.target", WantedBy=boot)
+        self.expect("srv.mount", "add noauto")
+        install("postgresql@15-main.service", WantedBy="postgresql.service")
+        install("postgresql.service", WantedBy=boot)
+        self.expect("postgresql@15-main.service", "/etc/postgresql/15/main/start.conf")
+        install("postgresql.service", WantedBy="postgresql@15-main.service")  # disabled; a cycle
+        self.expect("postgresql@15-main.service")
+
+    def test_unit_whose_state_says_nothing_is_found(self):
+        install = self.systemd.install
+        install("a.service", Type="oneshot", RemainAfterExit="yes", ExecStart=TRUE)
+        self.expect("a.service", "only a wrapper")
+        self.systemd.set("a.service", ExecStart="{ path=/usr/sbin/nft ; }")
+        self.expect("a.service")
+        self.systemd.set("a.service", Type="forking")
+        self.expect("a.service", "stays active when its process crashes")
+        self.systemd.set("a.service", Type="oneshot", RemainAfterExit="no")
+        self.expect("a.service", "does not stay active")
+
+    def test_slow_stop_matters_only_in_an_exclusive_system_without_a_fence(self):
+        self.systemd.install("a.service", TimeoutStopUSec="1min 30s")
+        self.systemd.install("a.mount", TimeoutUSec="infinity")
+        self.expect("a.service", "a.service (1min 30s) is longer", exclusive=True)
+        self.expect("a.mount", '"fence": "watchdog"', exclusive=True)
+        self.expect("a.service", exclusive=True, hook_timeout=90_000)
+        self.expect("a.service", exclusive=True, fence="watchdog")
+        self.expect("a.service")
+        assert_that([*map(seconds, ("", "500ms", "1h 2min 1.5s"))], equal_to([0, 0.5, 3721.5]))
+
+
+class CheckTests(UnitsCase):
+    UID = 0
+
+    def test_missing_unit_is_an_error(self):
+        self.configure("a.service")
+        assert_that(self.flip("check", "-c", str(self.path)), equal_to(2))
+        assert_that(self.err.getvalue(), contains_string("on web1, a.service is not installed"))
+
+    def test_root_is_warned_of_hazards_and_of_what_the_service_may_not_do(self):
+        self.systemd.install("flip.service", User="flip")
+        self.systemd.install("a.service", Type="oneshot")
+        self.systemd.deny("a.service")
+        self.configure("a.service")
+        assert_that(self.flip("check", "--json", "-c", str(self.path)), equal_to(0))
+        text = self.out.getvalue()
+        assert_that(json.loads(text)["units"], equal_to({"db": ["a.service"]}))
+        assert_that(text, contains_string("the user flip may not control a.service"))
+        assert_that(text, contains_string("does not stay active"))
+        assert_that(text, is_not(contains_string("hooks/_units")))
+        assert_that(self.systemd.queries.count(("busctl", "flip")), equal_to(1))
+
+    def test_plan_lists_the_units(self):
+        self.configure("a.mount", "b.service")
+        self.flip("plan", "-c", str(self.path))
+        assert_that(self.out.getvalue(), contains_string("units: a.mount, b.service"))
