@@ -60,6 +60,8 @@ def linked_slots(system: System) -> Iterator[ResourceSlot]:
         )
         for member in members:
             yield ResourceSlot(linked_resource(member, config), system.name, datum)
+        for unit in system.units:
+            yield ResourceSlot(unit_resource(unit, datum), system.name, datum)
 
 
 def changed_slots(

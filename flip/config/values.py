@@ -329,6 +329,11 @@ class System:
         return self.provider is None or bool(self.alive)
 
     @property
+    def has_timed_hooks(self) -> bool:
+        """True if `alive` and `down` are programs that `hook_timeout` limits."""
+        return self.runs_programs and not self.units
+
+    @property
     def guarded(self) -> bool:
         """True if the system needs the guard process."""
         return self.exclusive and (self.runs_programs or self.fence is not None)

@@ -247,12 +247,22 @@ class Attempts:
         self._hook_queue = hook_queue
         self._quarantine = quarantine
         self._journal = journal
+        self._starting: dict[str, Deferred[HookResult | HookFailed]] = {}  # see `abandon`
         self._stopped = False  # hooks that end later have no consequences
 
     def stop(self) -> None:
         """Stop acting on hook failures; running hooks are allowed to finish."""
         self._stopped = True
         self.hook_log.idle()
+
+    def abandon(self, datum: str) -> None:
+        """Stop waiting for the units of a data point that must be released.
+
+        They may take minutes to start, and the VIPs must not come up then. systemd orders the stop
+        after the start. In an exclusive system, the lease serves this purpose.
+        """
+        if (starting := self._starting.pop(datum, None)) is not None:
+            starting.cancel()
 
     @property
     def provided(self) -> bool:
@@ -286,7 +296,11 @@ class Attempts:
         untouched = holding.started, holding.begun
         call = self._begin(datum, holding)
         paused = self._resource_table.paused
-        error = await self._run(call, holding)
+        try:
+            error = await self._run(call, holding)
+        except CancelledError:
+            holding.running = None
+            return AttemptResult.UNDECIDED
         # The operator may have interrupted a repair that was running when the pause began.
         excused = self._resource_table.paused > paused and holding.phase is Phase.HELD
         return self._after_alive(call, holding, error, untouched, excused)
@@ -346,12 +360,13 @@ class Attempts:
         error = await self._run(call, holding)
         end = self._after_down(holding, error)
         never_live = end is AttemptResult.FAILED and holding.phase is not None and holding.fresh
-        # A built-in hook fails only if the resource is present.
+        # A built-in hook fails only if the resource is present, and a service may have started
+        # although its VIPs never came up.
         if (
             never_live
             and error is not None
             and self._suggests_absent(error)
-            and not is_own(call.hook.program)
+            and not (is_own(call.hook) or call.hook.service)
         ):
             return await self._resolve_never_live(datum, holding)
         return end
@@ -374,6 +389,11 @@ class Attempts:
             ended = await release(self._runner, call, self._resource_table.replacements)
         elif (needed := _needed(call, holding)) is None:
             ended = HookResult(0.0)
+        elif needed.hook.units and not self._resource_table.system.exclusive:
+            self._starting[call.datum] = starting = attempt(self._runner, needed)
+            ended = await starting
+            if self._starting.pop(call.datum, None) is None:
+                raise CancelledError()
         else:
             ended = await attempt(self._runner, needed)
         return self._note(call, holding, ended, self._clock.seconds() - began)

@@ -2,7 +2,8 @@
 
 A change can move a resource into or out of a group, or to a different system. The recorded data
 point is released with its recorded members. Until then, no data point that has one of those
-resources may be acquired, because that `down` would remove it again.
+resources may be acquired, because that `down` would remove it again. Nor is a service cleaned
+up under its new name, because only that `down` knows what must stop first.
 """
 
 from __future__ import annotations
@@ -68,6 +69,7 @@ class Overlap:
                     if self._would_undo(held, name, slot.datum):
                         former = held.system, held.datum
                         self._waiting.setdefault((name, slot.datum), []).append(former)
+                        reconciler.overlapped.add(slot.datum)
 
     def _has_departed(self, held: Held) -> bool:
         """Return whether a record no longer stands for a configured data point and its members."""
@@ -92,6 +94,8 @@ class Overlap:
         """Recompute the overlaps after the reconcilers have applied a new configuration."""
         self._hooks = hooks
         self._waiting.clear()
+        for reconciler in self._systems.values():
+            reconciler.overlapped.clear()
         outdated = (
             holding.outdated
             for reconciler in self._systems.values()
@@ -126,6 +130,7 @@ class Overlap:
         for system, datum in list(self._waiting):
             if self.obstacle(system, datum) is None:
                 del self._waiting[system, datum]
+                self._systems[system].overlapped.discard(datum)
                 self._systems[system].mark((datum,))
 
     def _is_left(self, former: Point) -> bool:

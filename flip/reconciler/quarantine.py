@@ -69,7 +69,8 @@ from flip.wire.eligibility import EligibilityState, ExclusionCause
 
 LOSSES = 3  # disappearances of a data point, each within `CALM` of the last, before quarantine
 BRIEF = 1.5  # seconds within which disappearances count as one, as in a network restart
-HOLDING_HOOKS = "alive", "down", "verify", VERIFY_SERVICE  # the causes of a quarantine
+VERIFYING = "verify", VERIFY_SERVICE
+HOLDING_HOOKS = "alive", "down", *VERIFYING  # the causes of a quarantine
 
 DryRunner = Callable[[str], Deferred[None]]  # a dry run of acquiring a data point
 
@@ -208,7 +209,7 @@ class Quarantine:
         stage = self.state.stage
         acquiring = isinstance(stage, Quarantined) and stage.cause is ExclusionCause.ALIVE_FAILED
         old, new = (
-            {event: hook for event, hook in one.items() if not (acquiring and event == "verify")}
+            {event: hook for event, hook in one.items() if not (acquiring and event in VERIFYING)}
             for one in (self._hooks, hooks)
         )
         return (
@@ -416,8 +417,9 @@ def _checksum(
     used = [hook.program for event, hook in hooks.items() if event in HOLDING_HOOKS]
     programs = ((path, _stamp(path)) for hook in used for path in hook.argv)
     arguments = (hook.arguments for hook in used if hook.arguments is not None)
+    checks = [system.verify_check] if system.verify_check and VERIFY_SERVICE in hooks else []
     version = 0
-    for one in (system.hook_timeout, system.config, *configs, *programs, *arguments):
+    for one in (system.hook_timeout, system.config, *configs, *programs, *arguments, *checks):
         version = crc32(repr(one).encode(errors="backslashreplace"), version)
     return version
 

@@ -59,6 +59,7 @@ class SystemReconciler:
     :ivar ending: whether this node is releasing everything.
     :ivar has_quorum: whether this node has quorum.
     :ivar dropped: the data points whose claims were dropped since claims were last published.
+    :ivar overlapped: the data points that wait for this node's release of a former one (`Overlap`).
     """
 
     def __init__(
@@ -80,6 +81,7 @@ class SystemReconciler:
         self.quarantine = quarantine
         self.acting = self.ending = self.has_quorum = self._releases = self._excluded = False
         self.dropped: list[str] = []
+        self.overlapped: set[str] = set()
         self._resource_table = resource_table
         self._clock = clock
         self._cluster_view = cluster_view
@@ -352,6 +354,8 @@ class SystemReconciler:
                 holding.overtaken = True  # the data point is marked again when the hook finishes
                 if holding.running == "alive" and self._permit.lapsed(datum):
                     self._permit.kill(datum)
+                elif now.ending or now.excluded:
+                    self._attempts.abandon(datum)
 
     def _interrupt(self, datum: str, holding: Holding, now: Situations) -> None:
         """Cancel a running verification if the data point needs a different action."""
@@ -360,6 +364,8 @@ class SystemReconciler:
             self._verifier.end(datum)  # this marks the data point again
 
     def _consider(self, datum: str, holding: Holding, now: Situations) -> None:
+        if datum in self.overlapped and self.system.units and not holding.recorded:
+            return
         step, runnable = now.step(datum, holding), now.equipped or holding.outdated is not None
         table = self._resource_table
         if step is Step.RELEASE and now.left_to_cohost(datum, holding, table):

@@ -124,7 +124,7 @@ def _unreleasable(host: HostAccess, before: Config, after: Config) -> frozenset[
     converted = [
         name
         for name in before.me.systems
-        if before.systems[name].exclusive and before.systems[name].provider is None
+        if before.systems[name].exclusive and before.systems[name].runs_programs
         if name in after.systems and after.systems[name].provider is not None
     ]
     hooks = host.search(before)[0].hooks if converted else {}
@@ -181,7 +181,9 @@ def _recurring_failures(reconciler: SystemReconciler, after: System) -> list[str
 
     def recurs(datum: str) -> bool:
         if datum not in before.points or datum not in after.points:
-            return after.provider is None  # a program may be broken for every data point
+            return after.runs_programs  # a program may be broken for every data point
+        if after.units or (after.provider is not None and after.runs_programs):
+            return True  # a service runs once, whatever the members
         if after.provider is not None:
             return carries_over(acquisition(before, datum), acquisition(after, datum))
         return {*known.get(datum, before.points[datum].members)} <= {*after.points[datum].members}
@@ -324,7 +326,7 @@ class _Forecaster:
 
     def _run_times(self, system: System) -> dict[str, dict[str, float]]:
         """Return the known run times of a changed system's hooks, under whichever name they ran."""
-        if system.provider is not None or system == self._parts.config.systems.get(system.name):
+        if not system.has_timed_hooks or system == self._parts.config.systems.get(system.name):
             return {}
         found = {}
         for event in ("alive", "down"):

@@ -218,7 +218,7 @@ def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
                 f"{name}: the provider adopts what is active, and the down hook will not run;"
                 " check that the interface and prefix length are those that the hook uses"
             )
-        if former is None or slow or former.provider or system.provider:
+        if former is None or slow or not (former.has_timed_hooks and system.has_timed_hooks):
             continue
         if system.exclusive and not former.exclusive and system.hook_timeout < former.hook_timeout:
             old, new = (f"{one.hook_timeout * 1000:g}" for one in (former, system))
