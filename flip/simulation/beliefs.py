@@ -113,6 +113,13 @@ class Beliefs:
         reconciler = self._parts.reconciler.systems.get(system)
         return reconciler is not None and not reconciler.placement.waiting
 
+    def must_not_serve(self, system: str) -> bool:
+        """Return whether the node releases a whole system, even without a next owner."""
+        reconciler = self._parts.reconciler.systems.get(system)
+        if reconciler is None or reconciler.ending or reconciler.placement.candidates.releases:
+            return True
+        return self._parts.reconciler.eligibility.state(system) is EligibilityState.EXCLUDED
+
     def eligibility_states(self, system: str) -> set[EligibilityState]:
         """Return the states that the present servers of a system advertise."""
         return set(self._parts.reconciler.cluster_view.eligibility_states(system).values())

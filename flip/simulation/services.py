@@ -110,7 +110,7 @@ class Services:
     def adopt(self, point: Point, stack: Sequence[str]) -> None:
         """Count the units that already run for a data point whose `alive` begins."""
         for unit in map(self.__getitem__, stack):
-            if unit.runs:
+            if unit.runs and (unit.point, unit.stack) != (point, tuple(stack)):
                 before, unit.point, unit.stack = unit.point, point, tuple(stack)
                 self._changed(unit, before, None)
 

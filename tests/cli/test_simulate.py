@@ -31,6 +31,9 @@ ADDRESS_FAULTS = (
     "fail-check", "hang-check", "flap-check", "link", "unplug", "vanish", "overrun", "conflict",
     "no-witness",
 )  # fmt: skip
+UNIT_FAULTS = (
+    "crash-unit", "hang-unit", "start-unit", "fail-start", "fail-stop", "slow-start", "slow-stop",
+)  # fmt: skip
 FILE = str(Path(__file__).parent.parent.parent / "etc" / "flip.json")
 
 
@@ -211,14 +214,30 @@ class OneRunTests(SimulateCase):
 
     def test_every_fault_option_accepts_its_help_example(self) -> None:
         self.description = self.addresses()
-        addresses = self.write()
+        ip = self.description["cluster"]["system"]["ip"]
+        addresses = dict(ip)
+        service = ip | {"units": ["nginx.service"], "data": ip["data"][:1], "verify": "probe"}
+        role = ip | {"type": "failover", "check": ip["check"] | {"role": True}}
+        systems = dict.fromkeys(ADDRESS_FAULTS, addresses) | dict.fromkeys(UNIT_FAULTS, service)
+        systems |= {"promote": role, "demote": role}
         for kind, cls in KINDS.items():
             if "guard" not in kind and kind != "apply" and cls.offered:
                 self.out.truncate(0)
-                config = addresses if kind in ADDRESS_FAULTS else FILE
+                self.description["cluster"]["system"]["ip"] = systems.get(kind)
+                config = self.write() if kind in systems else FILE
                 options = f"--{kind}", cls.example, "--duration", "130"
                 code = self.simulate(*options, config=config)
                 assert_that((kind, code in (0, simulate.OWNERLESS)), equal_to((kind, True)))
+
+    def test_timeline_shows_units(self) -> None:
+        self.description = self.addresses()
+        self.description["cluster"]["system"]["ip"] |= {"units": ["db@.service"]}
+        options = "--crash-unit", "flip@10", "--slow-start", "flip:20s@5-12", "--duration", "40"
+        self.simulate(*options, config=self.write())
+        found = iter(self.out.getvalue().splitlines())
+        unit = "db@192.168.0.1.service"
+        for words in (f"flip has a failed unit: {unit}", f"flip has started {unit}", "flip holds"):
+            assert_that(any(words in line for line in found), equal_to(True), words)
 
     def test_timeline_shows_leases_links_and_health_checks(self) -> None:
         self.description = self.addresses()

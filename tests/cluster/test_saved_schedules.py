@@ -9,6 +9,8 @@ from hamcrest import assert_that, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.schedules import Schedule, play
+from flip.simulation.schedules.generator import SERVICES, generate
+from tests.samples import sampled
 
 FILES = sorted((Path(__file__).parent.parent / "schedules").glob("*.json"))
 
@@ -19,3 +21,10 @@ class SavedScheduleTests(SynchronousTestCase):
         for schedule in schedules:
             play(schedule)
         assert_that(len(schedules), greater_than(20))
+
+
+class ServiceScheduleTests(SynchronousTestCase):
+    @sampled(range(24), range(6))
+    def test_random_schedules_with_services_keep_the_invariants(self, numbers):
+        for number in numbers:
+            play(generate(SERVICES + number))

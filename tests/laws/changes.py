@@ -77,6 +77,10 @@ class Draft:
     def use_provider(self, provider):
         if self.system.get("provider") == provider:
             return
+        if "units" in self.system or ("alive" in self.system and self.rng.random() < 0.3):
+            self.system.pop("provider", None)  # the service stays
+            self.system |= {"provider": provider} if provider else {}
+            return
         for name in ("alive", "down", "hook_timeout", "hook_concurrency", "verify", "provider"):
             self.system.pop(name, None)
         self.system |= {"provider": provider} if provider else {"alive": "start", "down": "stop"}
@@ -173,6 +177,29 @@ def provider(draft, system):
     return system.get("provider", ABSENT)
 
 
+def units(draft, system):
+    """Replace the hooks by units, or change the units."""
+    for name in ("alive", "down"):
+        system.pop(name, None)
+    return states.units(draft.rng, draft.name, system["data"])
+
+
+def hook(name):
+    """Return a generator of `alive` or `down`, which replaces units or joins the provider."""
+
+    def generate(draft, system):
+        system.pop("units", None)
+        system |= {"alive": "start", "down": "stop"} | system
+        return programs(name)(draft, system)
+
+    return generate
+
+
+def verify(draft, system):
+    checks = [{"tcp": "127.0.0.1:5432"}, {"run": "verify", "interval": 3000, "fall": 1}]
+    return draft.rng.choice([programs("verify")(draft, system), draft.rng.choice(checks)])
+
+
 def exclusive(draft, system):
     for name in ("on_isolation", "lease", "voters", "fence"):
         system.pop(name, None)
@@ -260,8 +287,9 @@ GENERATORS = {
         "system_config": lambda draft, server: {draft.name: parameters(draft, server)},
     },
     "cluster": {
-        "alive": programs("start"),
-        "down": programs("stop"),
+        "alive": hook("start"),
+        "down": hook("stop"),
+        "units": units,
         "provider": provider,
         "type": one_of("shard", "sharded", "failover", "replicate"),
         "config": parameters,
@@ -277,7 +305,7 @@ GENERATORS = {
         "check": lambda draft, system: states.checks(draft.rng),
         "all_unfit": one_of("stay", "divide", "release"),
         "failback": one_of(*states.FAILBACKS),
-        "verify": programs("verify"),
+        "verify": verify,
         "on_acquire": programs("acquired"),
         "on_release": programs("released"),
         "notify": programs("tell"),
@@ -349,7 +377,7 @@ GENERATORS = {
 FREQUENT = {
     TOP: ("servers", "cluster", "cluster", "cluster"),
     "servers": ("systems",),
-    "cluster": ("data", "type", "exclusive", "failback", "check", "config", "provider"),
+    "cluster": ("data", "type", "exclusive", "failback", "check", "config", "provider", "units"),
 }
 WEIGHTS = [1 + 4 * FREQUENT.get(title, ()).count(setting.name) for title, setting in SETTINGS]
 

@@ -3,7 +3,8 @@
 from collections import defaultdict
 
 from flip.simulation.observer import WorldObserver
-from flip.simulation.placement import addresses_in
+from flip.simulation.placement import addresses_in, has_service, units_of
+from flip.unit_names import RESTART, instance
 
 
 class Resources(WorldObserver):
@@ -20,7 +21,7 @@ class Resources(WorldObserver):
 
     def hook_started(self, machine, call):
         system = machine.config.systems.get(call.system)
-        for member in call.members:
+        for member in _members(machine, call):
             hosts = self.hosts[member]
             if call.event == "down" and machine.id in hosts:
                 self.released.add((machine.id, member))
@@ -31,7 +32,7 @@ class Resources(WorldObserver):
 
     def hook_ended(self, machine, call, good):
         if call.event == "down" and good:
-            for member in call.members:
+            for member in _members(machine, call):
                 self.hosts[member].discard(machine.id)
 
     def process_changed(self, machine):
@@ -42,6 +43,13 @@ class Resources(WorldObserver):
     def forget(self):
         self.released.clear()
         self.doubled.clear()
+
+
+def _members(machine, call):
+    """Return the resources of a call; a service beside VIPs is one of its own."""
+    if call.hook.units:
+        return [instance(unit, call.datum) for unit in call.hook.units if unit != RESTART]
+    return [f"service of {call.datum}"] if machine.is_service(call) else call.members
 
 
 def running(world):
@@ -61,6 +69,8 @@ def terms(machine):
             if system.provider is not None:
                 label, mac = given.get("label", "flip"), given.get("virtual_mac", False)
                 given = addresses[name, datum], label, mac
+            service = units_of(system, datum) if system.units else [f"service of {datum}"]
             entry = name, datum, point.members, system.exclusive, given
-            found |= dict.fromkeys(point.members, entry)
+            entry += system.units, has_service(system)
+            found |= dict.fromkeys((*point.members, *service), entry)
     return found

@@ -37,6 +37,10 @@ def generate(seed):
     rng = random.Random(f"state {seed}")
     file = cluster(rng)
     faults = history(rng, file)
+    rng = random.Random(f"services {seed}")
+    for name, one in file["cluster"]["system"].items():
+        if rng.random() < 0.3 and not any(fault.startswith("fail-hook") for fault in faults):
+            add_service(rng, name, one)
     return State(seed, file, (*faults, *follow_primary(random.Random(f"role {seed}"), file)))
 
 
@@ -49,6 +53,24 @@ def follow_primary(rng, file):
             ids = [id for id, one in file["servers"].items() if name in one["systems"]]
             if rng.random() < 0.5:
                 yield f"promote {rng.choice(ids)}/{name}@{BEGIN + 1}"
+
+
+def units(rng, name, data):
+    """Return one or two units that only this system has."""
+    at = "" if len(data) == 1 and rng.random() < 0.7 else "@"
+    return rng.sample([f"{name}{at}.mount", f"{name}{at}.service"], rng.randint(1, 2))
+
+
+def add_service(rng, name, system):
+    """Give a system units, or hooks beside its provider, and perhaps `verify` as a check."""
+    if "provider" in system and rng.random() < 0.4:
+        system |= {"alive": "start", "down": "stop"}
+    else:
+        for setting in ("alive", "down"):
+            system.pop(setting, None)
+        system["units"] = units(rng, name, system["data"])
+    if rng.random() < 0.4:
+        system["verify"] = {"tcp": "127.0.0.1:5432"}
 
 
 def server(number, systems):

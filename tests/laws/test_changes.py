@@ -30,7 +30,16 @@ QUARANTINED = ExclusionCause.ALIVE_FAILED
 # The history names these, or a simulated host cannot start with a different value.
 FIXED = ("servers", "cluster", "systems", "system", "check", "name", "ip", "bind")
 # Quarantine ends early if one of these changes, because the next attempt may then succeed.
-ATTEMPT = ("alive", "provider", "config", "data", "hook_timeout", "exclusive", "alive_attempts")
+ATTEMPT = (
+    "alive",
+    "units",
+    "provider",
+    "config",
+    "data",
+    "hook_timeout",
+    "exclusive",
+    "alive_attempts",
+)
 
 
 def generate(rng, seed):

@@ -74,7 +74,11 @@ class Truth(WorldObserver):
             (*point, one.id)
             for one in machines
             for point in one.served
-            if one.placement.addresses_of(point) or (*point, one.id) in self._acquired
+            if (
+                point in one.addressed
+                if one.placement.addresses_of(point)
+                else (*point, one.id) in self._acquired
+            )
         }
 
     def reachable(self, config):
@@ -149,7 +153,7 @@ def prepare_hosts(rng, world, before, after):
 def may_be_slow(before, after):
     """Return whether slow hooks let the cluster start, and all of them run before the change."""
     old, new = (
-        {(one.alive, one.down) for one in config.systems.values() if one.provider is None}
+        {(one.alive, one.down) for one in config.systems.values() if one.runs_programs}
         for config in (before, after)
     )
     return new <= old and not any(one.exclusive for one in before.systems.values())

@@ -105,7 +105,10 @@ class History(WorldObserver):
     def hook_started(self, machine, call):
         system = machine.config.systems.get(call.system)
         # The address provider runs `alive` to resume the renewal of an adopted address.
-        if system is None or system.provider is None:
+        # Verifications follow a period that begins anew.
+        if system is None or not (
+            call.hook.provided or (call.event == "check" and system.provider)
+        ):
             self._note(call.system, f"hooks of {call.datum} on {machine.id}", call.event)
 
     def hook_ended(self, machine, call, good):

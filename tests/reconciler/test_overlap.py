@@ -31,6 +31,7 @@ def blocked(listed, members="p", *, orphan=False, recorded=HOOK, configured=HOOK
         name: SimpleNamespace(
             system=system(name=name, data=data),
             points={*data},
+            overlapped=set(),
             configured=lambda datum: ((datum,), "{}"),
             holdings={"p": Holding(outdated=held)} if name == "s" and not orphan else {},
         )

@@ -28,6 +28,7 @@ class ServiceOrder(Invariant):
     - After a unit has crashed, hung or been stopped by hand, and until all work again, anything may
       be missing below a start, and `alive` may stop units under the VIPs.
     - A unit that an operator has started does not count as a later one.
+    - A node that has lost its state database cannot know the order of a former data point.
     - In an exclusive system, the guard does not wait for the kernel to expire the VIPs of a daemon
       that is dead or frozen, or whose lease has run out.
     """
@@ -59,6 +60,8 @@ class ServiceOrder(Invariant):
             by_hand = unit.state is UnitState.DEACTIVATING
             if unit.hung or by_hand or (unit.state is UnitState.FAILED and not unit.leftover):
                 self._damaged.add((machine.id, point))
+            return
+        if (call.system, call.datum) != point and not _remembers(machine):
             return
         at, services = unit.stack.index(unit.name), machine.services
         damaged = (machine.id, point) in self._damaged
@@ -98,6 +101,12 @@ class ServiceOrder(Invariant):
         """Return whether a VIP was acquired before its system had a service, and awaits release."""
         without = machine.node is not None and machine.beliefs.is_outdated(point)
         return without and not machine.services.of(point)
+
+
+def _remembers(machine: Machine) -> bool:
+    return not machine.disks_lost or (
+        machine.node is not None and machine.beliefs.journal_was_complete
+    )
 
 
 class ExclusiveParts(Invariant):
@@ -144,7 +153,8 @@ class PatientStart(Invariant):
     """A slow start is no failure: flip does not give up on a unit that is still starting.
 
     Exempt is a hook that ends with its daemon or guard, or within a lease of any fault or change,
-    or while packets are lost or a machine is slow, all of which may cost the lease.
+    or while packets are lost or a machine is slow, all of which may cost the lease. So is a
+    node that must release the whole system.
     """
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
@@ -157,6 +167,8 @@ class PatientStart(Invariant):
     def _verify(self, machine: Machine, call: HookCall, unit: SimulatedUnit) -> bool:
         system = self.truth.configs.system(machine, call.system)
         if system is None or not machine.running or machine.leaving or self.truth.lossy:
+            return False
+        if machine.beliefs.must_not_serve(call.system):
             return False
         if any(one.slowness > WORK for one in self.world.machines.values()):
             return False

@@ -83,6 +83,7 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
 def _with_service(seed: int, servers: int | None) -> Schedule:
     """Return a schedule with a service; a quarter have restarts, and a quarter have changes."""
     rng = random.Random(seed)
+    servers = servers or rng.choice((3, 3, None))  # larger clusters cost more, and add little here
     config = cluster(rng, exclusive=bool(seed % 2), servers=servers, addresses=rng.random() < 0.6)
     add_service(rng, config)
     duration = round(rng.uniform(SHORTEST, LONGEST) + 2, 1)
@@ -91,8 +92,11 @@ def _with_service(seed: int, servers: int | None) -> Schedule:
     if seed % 2 and rng.random() < SIEGES:
         faults += draw.siege()
     faults += service_faults(rng, config, duration, map(_begin, faults))
-    if rng.random() < 0.25:
-        faults.append(draw.upgrade())
+    faults += [
+        kind()
+        for kind, share in ((draw.upgrade, 0.25), (draw.pause, 0.3), (draw.move, 0.1))
+        if rng.random() < share
+    ]
     schedule = Schedule(config, seed, duration, tuple(faults))
     schedule = with_roles(random.Random(f"{seed} roles"), schedule)
     if rng.random() < 0.25:
@@ -363,6 +367,13 @@ class _Draw:
 
     def drain(self) -> str:
         return f"drain {self._holder()}/s@{self._span()}"
+
+    def pause(self) -> str:
+        span = self._span() if self._rng.random() < 0.5 else f"{self._at()}-{self._duration}"
+        return f"pause {self._one_or_all()}@{span}"
+
+    def move(self) -> str:
+        return f"move {self._rng.choice(('s', *self._data))}/{self._holder()}@{self._at()}"
 
     def no_witness(self) -> str:
         return f"no-witness {self._several()}@{self._span()}"

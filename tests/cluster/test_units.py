@@ -1,0 +1,269 @@
+"""Services in simulated clusters: units, and hooks beside the provider."""
+
+import copy
+from itertools import product
+
+from hamcrest import assert_that, equal_to, is_in
+
+from flip.simulation.faults import read
+from flip.simulation.invariants import Invariants
+from flip.simulation.method import Method
+from flip.simulation.observer import WorldObserver
+from flip.simulation.services import UnitState
+from flip.simulation.world import World
+from flip.wire.claims import Phase
+from flip.wire.eligibility import EligibilityState
+from tests.cluster.case import ClusterTestCase, larger
+from tests.samples import sampled
+
+VIP, MOUNT, DB = "192.0.2.20", "srv.mount", "db.service"
+POINT = "ip", VIP
+PROVIDER = {"provider": "address", "config": {"interface": "eth0"}}
+UNITS = {"units": [MOUNT, DB], **PROVIDER}
+HOOKS = {"alive": "start", "down": "stop", **PROVIDER}
+EXCLUSIVE = {"exclusive": True, "hook_timeout": 1000}
+UP = [f"+{MOUNT}", f"+{DB}", "+VIP"]
+DOWN = ["-VIP", f"-{DB}", f"-{MOUNT}"]
+
+
+def described(**settings):
+    description = larger(3, 0)
+    description["cluster"]["system"]["ip"] = {"type": "failover", "data": [VIP], **settings}
+    return description
+
+
+def on(id, steps):
+    return [f"{id} {step}" for step in steps]
+
+
+class Steps(WorldObserver):
+    """Records each unit that has started or stopped, and each VIP that has come or gone."""
+
+    def __init__(self, world):
+        self.seen = []
+        world.observe(self)
+
+    def unit_changed(self, machine, unit, point, call):
+        sign = {UnitState.ACTIVE: "+", UnitState.INACTIVE: "-"}.get(unit.state)
+        if sign and not unit.hung:
+            self.seen.append(f"{machine.id} {sign}{unit.name}")
+
+    def addressed_changed(self, machine, point, has):
+        self.seen.append(f"{machine.id} {'+' if has else '-'}VIP")
+
+
+class ServiceCase(ClusterTestCase):
+    def start(self, *faults, **settings):
+        """Start a cluster in which n0 acquires the data point."""
+        self.world = self.cluster(described(**settings))
+        self.steps = Steps(self.world)
+        self.fault(*faults)
+        self.world.start()
+        self.world.run(12 if settings.get("exclusive") else 3)
+
+    def running(self, **settings):
+        self.start(**settings)
+        self.steps.seen.clear()
+
+    def fault(self, *texts):
+        for text in texts:
+            self.world.fault(text)
+            read(f"{text}@0").impose(self.world)
+
+    def lift(self, text):
+        self.world.fault(text, False)
+        read(f"{text}@0").lift(self.world, ())
+
+    def expect_steps(self, seconds, *steps):
+        self.world.run(seconds)
+        seen, self.steps.seen = self.steps.seen, []
+        assert_that(seen, equal_to([*steps]), "\n".join(self.world.history))
+
+    def expect_claim(self, id, phase):
+        assert_that(self.world[id].beliefs.claim(POINT), equal_to(phase))
+
+
+class OrderTests(ServiceCase):
+    def test_units_start_in_order_before_the_vip_and_stop_in_reverse(self):
+        for settings in ({}, EXCLUSIVE):
+            self.start(**UNITS, **settings)
+            self.expect_steps(0, *on("n0", UP))
+            self.fault("drain n0")
+            self.expect_steps(2, *on("n0", DOWN), *on("n1", UP))
+
+    def test_hooks_beside_the_provider_have_the_same_order(self):
+        self.running(**HOOKS)
+        self.fault("drain n0")
+        self.expect_steps(2, "n0 -VIP", f"n0 -{VIP}", f"n1 +{VIP}", "n1 +VIP")
+
+    def test_release_ends_at_a_unit_that_does_not_stop_and_keeps_the_claim(self):
+        self.running(**UNITS)
+        self.fault(f"fail-stop n0/{DB}", "drain n0")
+        self.expect_steps(12, "n0 -VIP")
+        self.expect_claim("n0", Phase.RELEASING)
+        self.lift(f"fail-stop n0/{DB}")
+        self.expect_steps(8, *on("n0", DOWN[1:]), *on("n1", UP))
+
+    def test_service_is_not_stopped_under_a_vip_that_remains(self):
+        self.running(**UNITS)
+        self.fault("fail-hook n0/down", "drain n0")
+        self.expect_steps(3)
+
+    def test_claim_is_kept_for_a_service_whose_vip_never_came_up(self):
+        self.world = world = self.cluster(described(**HOOKS))
+        world["n0"].stack.refuses = lambda change: True
+        world.start()
+        world.run_until(lambda: world["n0"].services[VIP].works, 3)
+        self.fault("fail-hook n0/down")
+        world.run(20)
+        self.expect_claim("n0", Phase.RELEASING)
+
+    def test_units_need_no_provider_and_a_template_runs_for_each_data_point(self):
+        self.start(type="shard", data=["a", "b/c"], units=["job@.timer"])
+        assert_that(sorted(self.steps.seen), equal_to(["n0 +job@a.timer", "n1 +job@b-c.timer"]))
+
+    def test_removed_vip_is_restored_without_touching_the_units(self):
+        self.running(**UNITS)
+        self.fault("vanish n0")
+        self.expect_steps(3, "n0 -VIP", "n0 +VIP")
+
+
+class TimingTests(ServiceCase):
+    def test_start_may_take_far_longer_than_hook_timeout(self):
+        for settings in ({"hook_timeout": 1000}, EXCLUSIVE):
+            self.start(f"slow-start n0/{DB}:25s", **UNITS, **settings)
+            self.expect_steps(25, *on("n0", UP))
+
+    def test_planned_handover_waits_for_a_slow_stop(self):
+        self.running(**UNITS, **EXCLUSIVE)
+        self.fault(f"slow-stop n0/{DB}:20s", "drain n0")
+        self.expect_steps(19, "n0 -VIP")
+        self.expect_steps(3, *on("n0", DOWN[1:]), *on("n1", UP))
+
+    def test_isolated_node_abandons_a_slow_start(self):
+        self.start(f"slow-start n0/{DB}:20s", **UNITS, on_isolation="release")
+        self.steps.seen.clear()
+        self.fault("cut n0")
+        self.world.run(20)
+        steps = [step for step in self.steps.seen if step.startswith("n0")]
+        assert_that(steps, equal_to(on("n0", DOWN[1:])))
+        assert_that(self.world["n0"].beliefs.has_failures("ip"), equal_to(False))
+
+    def test_start_goes_on_while_the_daemon_restarts(self):
+        self.start(f"slow-start n0/{DB}:6s", **UNITS)
+        self.fault("restart n0")
+        self.expect_steps(6, *on("n0", UP))
+
+    def test_guard_stops_the_units_of_a_dead_or_frozen_daemon(self):
+        for fault in ("kill n0", "freeze n0"):
+            self.running(**UNITS, **EXCLUSIVE)
+            self.fault(fault)
+            self.world.run(10)
+            assert_that(self.steps.seen[3:], equal_to(on("n1", UP)))
+
+
+class WatchingTests(ServiceCase):
+    def test_failed_unit_is_restarted_and_then_fails_over(self):
+        self.running(**UNITS)
+        for _ in range(2):
+            self.fault(f"crash-unit n0/{DB}")
+            self.expect_steps(4, f"n0 +{DB}")
+        self.fault(f"crash-unit n0/{DB}")
+        self.world.run(4)
+        assert_that(self.steps.seen[-3:], equal_to(on("n1", UP)))
+        assert_that(self.world["n0"].eligibility_state("ip"), equal_to(EligibilityState.FAILING))
+
+    def test_unit_that_cannot_be_restarted_fails_over(self):
+        self.running(**UNITS, **EXCLUSIVE)
+        self.fault(f"fail-start n0/{DB}", f"crash-unit n0/{DB}")
+        self.expect_steps(10, "n0 -VIP", f"n0 -{MOUNT}", *on("n1", UP))
+
+    def test_later_units_are_stopped_before_an_earlier_one_is_restarted(self):
+        self.running(**UNITS)
+        self.fault(f"crash-unit n0/{MOUNT}")
+        self.expect_steps(3, f"n0 -{DB}", *on("n0", UP[:2]))
+
+    def test_verify_check_restarts_a_hung_service_after_fall_failures(self):
+        self.running(**UNITS, verify={"tcp": "127.0.0.1:5432", "interval": 1000, "fall": 3})
+        self.fault(f"hang-unit n0/{DB}")
+        self.expect_steps(1.9)
+        self.expect_steps(2, *on("n0", DOWN[1:]), *on("n0", UP[:2]))
+
+    def test_verify_check_runs_alive_again_for_hooks(self):
+        self.running(**HOOKS, verify={"http": "http://127.0.0.1/", "fall": 1})
+        self.fault("hang-unit n0")
+        self.expect_steps(5, f"n0 +{VIP}")
+
+    def test_stray_unit_is_stopped_at_startup_only(self):
+        self.start(f"start-unit n1/{DB}", **UNITS)
+        assert_that(f"n1 -{DB}", is_in(self.steps.seen))
+        self.steps.seen.clear()
+        self.fault(f"start-unit n1/{DB}")
+        self.expect_steps(5, f"n1 +{DB}")
+
+    def test_graceful_restart_leaves_the_service_alone(self):
+        self.running(**UNITS)
+        node = self.world["n0"].node
+        self.fault("upgrade n0")
+        self.expect_steps(5)
+        assert self.world["n0"].node not in (None, node)
+
+
+def renamed(description):
+    systems = description["cluster"]["system"]
+    systems["new"] = systems.pop("ip")
+    for server in description["servers"].values():
+        server["systems"] = ["new"]
+
+
+def edited(**settings):
+    return lambda description: next(iter(description["cluster"]["system"].values())).update(
+        settings
+    )
+
+
+SHORTER, READDRESSED = edited(units=[MOUNT]), edited(data=["192.0.2.21"])
+EDITS = (
+    (renamed, SHORTER),
+    (READDRESSED, SHORTER),
+    (renamed,),
+    (READDRESSED,),
+    (SHORTER,),
+    (edited(units=[DB, MOUNT, "pool.service"]),),
+)
+CHANGES = list(product((Method.APPLY, Method.RESTART), EDITS, ({}, EXCLUSIVE), ("n0", "n1")))
+
+
+class ChangeTests(ServiceCase):
+    """The invariants judge the order and the exclusivity of the units."""
+
+    @sampled(CHANGES[::3] + CHANGES[1:8], [CHANGES[n] for n in (0, 2, 5, 7, 17)])
+    def test_slow_release_precedes_the_acquisition_under_the_new_settings(self, changes):
+        for change in changes:
+            self.change(*change)
+
+    def change(self, method, edits, settings, owner):
+        before = described(**UNITS, **settings)
+        after = copy.deepcopy(before)
+        for edit in (*edits, edited(order=[owner])):
+            edit(after)
+        self.world = world = World(before, 1, {"after": after})
+        self.addCleanup(world.close)
+        Invariants(world)
+        world.agree(before)
+        world.start()
+        world.run_until(lambda: POINT in world["n0"].addressed, 15)
+        self.fault(f"slow-stop n0/{DB}:0.9s")
+        world.change(method, "after")
+        ((name, system),) = after["cluster"]["system"].items()
+        point = name, system["data"][0]
+        world.run(1.5)
+        world.run_until(lambda: not world.changing and world[owner].whole(point), 60)
+        world.run(2)
+        running = {
+            (id, unit.name)
+            for id, machine in world.machines.items()
+            for unit in machine.services.units.values()
+            if unit.runs
+        }
+        assert_that(running, equal_to({(owner, unit) for unit in system["units"]}))
