@@ -13,7 +13,17 @@ from flip.wire.eligibility import ExclusionCause, exclusion_cause
 
 NOTICE = 0.5  # seconds for a running process to disarm a device that protects nothing
 SWITCH = 1.0  # seconds after a change in which an `alive` of the earlier configuration may start
-PLANNED = ("drain", "leave", "upgrade", "apply", "move", "pause", "slow-hook", "no-watchdog")
+PLANNED: tuple[str, ...] = (
+    "drain",
+    "leave",
+    "upgrade",
+    "apply",
+    "move",
+    "pause",
+    "slow-hook",
+    "no-watchdog",
+)
+PLANNED += ("slow-start", "slow-stop", "fail-start", "crash-unit", "hang-unit", "start-unit")
 
 
 class Fenced(Invariant):

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from flip.config.sections.points import id_of
-from flip.simulation.faults.notation import Span
+from flip.simulation.faults import Fault, Span
 from flip.simulation.schedules.changing import changing
 from flip.simulation.schedules.claim_races import claim_race
 from flip.simulation.schedules.clusters import (
@@ -30,7 +30,7 @@ from flip.simulation.schedules.lease_faults import (
 )
 from flip.simulation.schedules.roles import with_roles
 from flip.simulation.schedules.schedule import Schedule
-from flip.simulation.schedules.services import add_service, service_faults
+from flip.simulation.schedules.services import add_service, fence_faults, service_faults
 
 SHORTEST, LONGEST = 3.0, 7.0  # seconds during which faults occur
 FEWEST, MOST = 2, 9  # number of faults
@@ -81,27 +81,39 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
 
 
 def _with_service(seed: int, servers: int | None) -> Schedule:
-    """Return a schedule with a service; a quarter have restarts, and a quarter have changes."""
-    rng = random.Random(seed)
-    servers = servers or rng.choice((3, 3, None))  # larger clusters cost more, and add little here
-    config = cluster(rng, exclusive=bool(seed % 2), servers=servers, addresses=rng.random() < 0.6)
+    """Return a schedule with a service, and perhaps a fence, a role check or changes."""
+    rng, exclusive = random.Random(seed), bool(seed % 2)
+    servers = servers or rng.choice((3, 3, 3, None))  # larger clusters cost more, and add little
+    config = cluster(rng, exclusive=exclusive, servers=servers, addresses=rng.random() < 0.6)
     add_service(rng, config)
-    duration = round(rng.uniform(SHORTEST, LONGEST) + 2, 1)
+    duration = round(rng.uniform(SHORTEST, LONGEST) + 1, 1)
     draw = _Draw(rng, config, duration, _kinds(config))
-    faults = [draw.fault() for _ in range(rng.randint(1, 5))]
-    if seed % 2 and rng.random() < SIEGES:
+    faults = [draw.fault() for _ in range(rng.randint(1, 4))]
+    if exclusive and rng.random() < SIEGES:
         faults += draw.siege()
+    if "fence" in config["cluster"]["system"]["s"]:
+        faults += fence_faults(rng, config, duration)
     faults += service_faults(rng, config, duration, map(_begin, faults))
-    faults += [
-        kind()
-        for kind, share in ((draw.upgrade, 0.25), (draw.pause, 0.3), (draw.move, 0.1))
-        if rng.random() < share
-    ]
+    commands = {draw.upgrade: 0.25, draw.pause: 0.3, draw.move: 0.1}
+    faults += [command() for command, share in commands.items() if rng.random() < share]
     schedule = Schedule(config, seed, duration, tuple(faults))
-    schedule = with_roles(random.Random(f"{seed} roles"), schedule)
+    if rng.random() < 0.6:
+        schedule = with_roles(rng, schedule)
     if rng.random() < 0.25:
         schedule = changing(rng, schedule, consensus=True, services=True)
+    if exclusive and rng.random() < 0.8:  # let the first leases be granted
+        schedule = _delayed(schedule, config["cluster"]["system"]["s"]["lease"] / 1000)
     return replace(schedule, faults=tuple(sorted(schedule.faults, key=_begin)))
+
+
+def _delayed(schedule: Schedule, seconds: float) -> Schedule:
+    def later(fault: Fault) -> str:
+        begin, end = fault.span.begin, fault.span.end
+        span = Span(round(begin + seconds, 3), end and round(end + seconds, 3))
+        return str(replace(fault, span=span))
+
+    duration = round(schedule.duration + seconds, 3)
+    return replace(schedule, duration=duration, faults=tuple(map(later, schedule.parsed)))
 
 
 def _with_penalties(rng: random.Random, schedule: Schedule) -> Schedule:

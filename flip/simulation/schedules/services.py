@@ -10,13 +10,15 @@ from typing import Any
 from flip.config.sections.points import id_of
 from flip.simulation.placement import units_of
 from flip.simulation.scaling import configured
+from flip.simulation.schedules.clusters import STATE_HOOKS
 
 PLAIN = ("data.mount", "db.service", "pool.service")
 TEMPLATES = ("data@.mount", "db@.service", "pool@.service")
 HOOKS = 0.3  # share of the systems with VIPs whose service has hooks instead of units
 VERIFIED = 0.5  # share of the services with `verify`
+FENCED = 0.4  # share of the exclusive systems with a fence
 RENAMED = "r"  # the system's name after a renaming
-SLOW = (0.7, 2.0, 4.0)  # seconds that a slow job takes; more than any `hook_timeout`
+SLOW = (0.7, 2.0, 6.0)  # seconds for a slow job: over any `hook_timeout`, and up to over a lease
 
 Settings = dict[str, Any]
 
@@ -40,6 +42,12 @@ def add_service(rng: random.Random, config: Settings) -> None:
         _verify(rng, system)
     if "provider" in system and "lease" in system:
         system["lease"] = max(system["lease"], config["ping_timeout"] + 2000)
+    if system.get("exclusive") and rng.random() < FENCED:
+        config["ping_timeout"] = 500
+        system |= {"fence": "watchdog", "lease": 4500}
+    if rng.random() < 0.7:
+        for setting in STATE_HOOKS:
+            del system[setting]
 
 
 def _units(rng: random.Random, system: Settings) -> None:
@@ -89,6 +97,26 @@ def service_faults(
     return faults
 
 
+def fence_faults(rng: random.Random, config: Mapping[str, Any], duration: float) -> list[str]:
+    """Return faults of one node that only the watchdog device covers, or that must not reset it."""
+    system = configured(config).systems["s"]
+    holders = [id for id, server in config["servers"].items() if "systems" in server]
+    id, at = rng.choice((holders[0], *holders)), round(rng.uniform(0.5, duration / 2), 3)
+    lasting, soon = f"{at}-{duration}", f"{at}-{round(rng.uniform(at + 0.1, duration), 3)}"
+    stuck = f"fail-stop {id}@{lasting}" if system.units else f"hang-hook {id}/down@{lasting}"
+    slow = f"slow-stop {id}:{SLOW[-1]:g}s@{soon}" if system.units else stuck
+    return rng.choice(
+        (
+            [f"kill {id}@{soon}", f"kill-guard {id}@{at}"],
+            [f"freeze {id}@{soon}", f"freeze-guard {id}@{soon}"],
+            [f"slow-guard {id}@{soon}"],
+            [rng.choice((slow, stuck)), f"{rng.choice(('cut', 'kill'))} {id}@{lasting}"],
+            [slow, f"{rng.choice(('drain', 'leave'))} {id}@{lasting}"],
+            [f"no-watchdog {id}@{soon}"],
+        )
+    )
+
+
 def main_system(description: Settings) -> Settings:
     """Return the settings of the system that every schedule has."""
     systems: dict[str, Settings] = description["cluster"]["system"]
@@ -133,9 +161,16 @@ def _reverify(rng: random.Random, description: Settings) -> None:
         _verify(rng, system)
 
 
+def _refence(rng: random.Random, description: Settings) -> None:
+    system = main_system(description)
+    if system.pop("fence", None) is None:
+        system |= {"fence": "watchdog", "lease": 3 * (description.get("ping_timeout", 0) + 1000)}
+
+
 SERVICE_CHANGES: dict[str, Callable[[random.Random, Settings], None]] = {
     "rename": _rename,
     "readdress": _readdress,
     "units": _reunit,
     "verify": _reverify,
+    "fence": _refence,
 }
