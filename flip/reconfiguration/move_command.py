@@ -207,6 +207,9 @@ def progress(node: NodeParts, what: Selection, target: str, revision: int) -> tu
         return FAILED, "A later change of the configuration has replaced it."
     if (why := obstacle(node, name, target, begun=True)) is not None:
         return FAILED, why
+    role = node.reconciler.roles.states.get(name)
+    if role is not None and role.term.owner not in ("", target):
+        return FAILED, f"{role.term.owner} has become the primary meanwhile."
     points = {(name, datum) for datum in what.data}
     for id in config.servers_of(name):
         if id == target or not node.membership.roster.present(id):

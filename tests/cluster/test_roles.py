@@ -2,11 +2,12 @@
 
 import copy
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_item
+from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_item, not_
 
 from flip.monitoring.status import status
 from flip.reconciler import role_states
 from flip.reconciler.role_states import OVERLAP
+from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.invariants.roles import FollowsPrimary
 from flip.simulation.world import Violation
@@ -135,6 +136,23 @@ class StalePrimaryTests(RoleCase):
             self.expect_owners("n1")
             assert_that(self.hooks_since(began) & {("n1", "down", "d0")}, empty())
 
+    def test_owner_with_a_witness_yields_to_a_later_primary_that_holds_nothing(self):
+        description = describe(all_unfit="release") | {"witness": {"ping": ["10.0.0.254"]}}
+        del description["servers"]["n2"]
+        self.launch(description)
+        self.do("cut n0/n1", "promote n1", seconds=2 * QUIET)
+        self.do("fail-check n1/ip/live")
+        self.world.heal()
+        self.world.run(QUIET)
+        self.expect_owners()
+
+    def test_owner_does_not_hand_over_to_a_peer_that_has_yet_to_defer(self):
+        self.begin()
+        self.do("demote n0", "promote n1")
+        self.world["n0"].running_node.parts.reconciler.roles.stop()
+        self.do("promote n0", seconds=3)
+        self.expect_owners("n1")
+
     def test_bar_outlasts_the_owners_check_and_restarts_of_both_nodes(self):
         self.bar()
         self.do("demote n1")
@@ -185,6 +203,15 @@ class StalePrimaryTests(RoleCase):
         self.do("demote n0")
         assert_that(self.on("n2", "move ip n0"), equal_to(1))
         assert_that(self.err.getvalue(), contains_string("Promote its service first"))
+
+    def test_move_fails_if_a_different_node_is_chosen_meanwhile(self):
+        self.begin()
+        self.do("promote n1")
+        self.world["n0"].hook_time = Uniform(0.8, 0.8)
+        roles = self.world["n2"].running_node.parts.reconciler.roles
+        self.world.schedule(0.5, lambda: roles.appoint("ip", "n0"))
+        assert_that(self.on("n2", "move ip n1"), not_(0))
+        assert_that(self.err.getvalue(), contains_string("n0 has become the primary"))
 
     def test_move_refuses_a_second_primary_that_is_unhealthy(self):
         self.begin()
