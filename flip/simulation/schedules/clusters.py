@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import copy
 import random
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 SIZES = [(3, 1, 2), (3, 1, 2), (3, 1, 2), (3, 0, 2), (3, 0, 2), (4, 0, 3), (5, 0, 4)]
+SMALL = [*[(3, 1, 2)] * 12, *[(3, 0, 2)] * 7, (4, 0, 2)]  # servers, arbiters and data points
 ADDRESSES = 0.35  # share of non-exclusive clusters that use the address provider, not hooks
 EXCLUSIVE_ADDRESSES = 0.25  # the same share of exclusive clusters, which then have long leases
 CHECKS = 0.3  # share of non-exclusive clusters with a health check
@@ -32,6 +33,7 @@ def cluster(
     exclusive: bool,
     servers: int | None = None,
     addresses: bool | None = None,
+    sizes: Sequence[tuple[int, int, int]] = SIZES,
 ) -> Settings:
     """Return a random cluster configuration, often with non-default settings.
 
@@ -40,7 +42,7 @@ def cluster(
     :param servers: a fixed number of servers to use instead.
     :param addresses: whether the system uses the address provider; by default, at random.
     """
-    count, arbiters, data = rng.choice(SIZES) if servers is None else (servers, 0, servers)
+    count, arbiters, data = rng.choice(sizes) if servers is None else (servers, 0, servers)
     pair = servers is None and not exclusive and rng.random() < PAIRS
     if pair:
         count, arbiters = 2, 0

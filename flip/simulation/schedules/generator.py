@@ -14,6 +14,7 @@ from flip.simulation.schedules.claim_races import claim_race
 from flip.simulation.schedules.clusters import (
     INTERFACE,
     PROBED,
+    SMALL,
     UPLINK,
     add_checks,
     cluster,
@@ -83,10 +84,10 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
 def _with_service(seed: int, servers: int | None) -> Schedule:
     """Return a schedule with a service, and perhaps a fence, a role check or changes."""
     rng, exclusive = random.Random(seed), bool(seed % 2)
-    servers = servers or rng.choice((3, 3, 3, None))  # larger clusters cost more, and add little
-    config = cluster(rng, exclusive=exclusive, servers=servers, addresses=rng.random() < 0.6)
+    addresses = rng.random() < 0.6
+    config = cluster(rng, exclusive=exclusive, servers=servers, addresses=addresses, sizes=SMALL)
     add_service(rng, config)
-    duration = round(rng.uniform(SHORTEST, LONGEST) + 1, 1)
+    duration = round(rng.uniform(SHORTEST, LONGEST), 1)
     draw = _Draw(rng, config, duration, _kinds(config))
     faults = [draw.fault() for _ in range(rng.randint(1, 4))]
     if exclusive and rng.random() < SIEGES:
@@ -97,9 +98,9 @@ def _with_service(seed: int, servers: int | None) -> Schedule:
     commands = {draw.upgrade: 0.25, draw.pause: 0.3, draw.move: 0.1}
     faults += [command() for command, share in commands.items() if rng.random() < share]
     schedule = Schedule(config, seed, duration, tuple(faults))
-    if rng.random() < 0.6:
+    if rng.random() < 0.5:
         schedule = with_roles(rng, schedule)
-    if rng.random() < 0.25:
+    if rng.random() < 0.2:
         schedule = changing(rng, schedule, consensus=True, services=True)
     if exclusive and rng.random() < 0.8:  # let the first leases be granted
         schedule = _delayed(schedule, config["cluster"]["system"]["s"]["lease"] / 1000)

@@ -27,7 +27,7 @@ def add_service(rng: random.Random, config: Settings) -> None:
     """Give the system units, or hooks beside its provider."""
     system = config["cluster"]["system"]["s"]
     system["hook_timeout"] = min(system.get("hook_timeout", 600), 600)
-    if rng.random() < 0.6:
+    if rng.random() < 0.75:
         del system["data"][1:]
     if "provider" in system and rng.random() < HOOKS:
         system |= {"alive": "start", "down": "stop"}
@@ -37,7 +37,7 @@ def add_service(rng: random.Random, config: Settings) -> None:
         if "provider" not in system:
             system["data"] = [one for one in system["data"] if not isinstance(one, list)]
         _units(rng, system)
-    system["check_interval"] = rng.choice((500, 1000, 2000))
+    system["check_interval"] = rng.choice((1000, 2000))
     if rng.random() < VERIFIED:
         _verify(rng, system)
     if "provider" in system and "lease" in system:
