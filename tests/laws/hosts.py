@@ -71,6 +71,6 @@ def terms(machine):
                 given = addresses[name, datum], label, mac
             service = units_of(system, datum) if system.units else [f"service of {datum}"]
             entry = name, datum, point.members, system.exclusive, given
-            entry += system.units, has_service(system)
+            entry += system.units, has_service(system), system.fence
             found |= dict.fromkeys((*point.members, *service), entry)
     return found

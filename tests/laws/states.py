@@ -10,6 +10,7 @@ from flip.simulation.world import World
 BEGIN = 4  # seconds after the start at which the history begins
 STABLE = 16  # seconds after the start at which the cluster is at rest in its state
 WITNESS = "10.0.0.254"
+FENCED = 0.08  # the share of fenced systems among those that could be exclusive
 FAILBACKS = ("auto", "manual", {"after": 16_000}, {"after": 600_000})
 
 
@@ -107,8 +108,9 @@ def system(rng, number, *, leases):
         found |= {"provider": "address", "config": {"interface": "eth0"}}
     else:
         found |= {"alive": "start", "down": "stop", "alive_attempts": 1}
-    if single and leases and rng.random() < 0.25:
+    if single and leases and (draw := rng.random()) < 0.25:
         found["exclusive"] = True
+        found |= {"fence": "watchdog"} if draw < FENCED else {}
     else:
         found["on_isolation"] = rng.choice(["hold", "release"])
     if rng.random() < 0.6:

@@ -89,10 +89,14 @@ def inside(caller: str) -> int:
     node = start()
     print(next(steps), flush=True)
 
-    restart = subprocess.Popen([BIN / "flip", "restart", "-c", file, "--id", "one"])
-    wait(lambda: not served.exists())
+    def restarts() -> bool:
+        """Return whether the node has released; it refuses if its startup check is too slow."""
+        before = served.stat().st_mtime
+        subprocess.run([BIN / "flip", "restart", "-c", file, "--id", "one"], check=False)
+        return not served.exists() or served.stat().st_mtime != before
+
+    wait(restarts)
     wait(served.exists)
-    restart.wait(LIMIT)
     assert attribute("state") == "active"
     print(next(steps), flush=True)
 
