@@ -114,7 +114,8 @@ class VoterHoldDown:
         if left > 0:
             text = self._describe(left)
             _log.warn("{text}", text=text)
-            self._journal.note_event("silent", text)
+            if not self._resumed:  # the previous run has recorded it
+                self._journal.note_event("silent", text)
             self._timers.start(left, self._end)
         elif self._resumed:
             self._end()  # it ended between the two runs
