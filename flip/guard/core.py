@@ -202,6 +202,8 @@ class GuardCore:
             if state is not None:
                 state.at = state.release_cause = state.release_duration = None
                 state.failures = 0
+                if state.running is not None:
+                    state.running.disarmed = True
                 # The daemon has run any `down` that is still queued here itself. The system may no
                 # longer be exclusive, in which case nothing serializes its hooks with the guard's.
                 for order in state.take_orders("down"):
@@ -381,7 +383,9 @@ class GuardCore:
         for order in running.orders:
             self._report(Ended(order.number, reason, now - running.began))
         if call.event == "down":
-            if reason is None:
+            if running.disarmed and state.at is not None:
+                self._expect(state.at)  # it belongs to the next claim, whose `alive` is queued
+            elif reason is None:
                 self._released(point, state, now - running.began)
             else:
                 self._down_failed(point, state, reason, now)

@@ -207,11 +207,11 @@ class DeviceKeeper:
         """Drop the leases of data points that are not active."""
         for point in points:
             self.ends.pop(point, None)
-            self._active.discard(point)
+            self._deactivate(point)
 
     def released(self, point: Point) -> None:
         """Note that `down` has succeeded, and disarm the device if nothing else is active."""
-        self._active.discard(point)
+        self._deactivate(point)
         if self._open and not self._active:
             self._disarm()
 
@@ -274,6 +274,11 @@ class DeviceKeeper:
             self._close()
         self._active.clear()
         self._recorded, self._informed, self._current = None, True, False
+
+    def _deactivate(self, point: Point) -> None:
+        if point in self._active:
+            self._active.remove(point)
+            self._next_attempt = -math.inf  # the rule may now allow opening the device
 
     def _end(self) -> float:
         return min((self.ends[point] for point in self._active), default=math.inf)

@@ -58,11 +58,13 @@ class RunningCall:
     :ivar escalation: the signals sent to that program so far.
     :ivar limit: the time by which that program will have been killed.
     :ivar late: whether any program of the call timed out.
+    :ivar disarmed: whether its data point was disarmed meanwhile, so that any deadline is newer.
     """
 
     __slots__ = (
         "began",
         "call",
+        "disarmed",
         "escalation",
         "group_call",
         "late",
@@ -78,7 +80,7 @@ class RunningCall:
         self.began = began
         self.orders = orders
         self.group_call = GroupCall(call, LEAST)
-        self.late = False
+        self.late = self.disarmed = False
 
     def proceed(self, now: float) -> HookCall | None:
         """Advance to the next program and return it, or None if the call is complete."""

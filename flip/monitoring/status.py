@@ -177,7 +177,7 @@ def _guard(node: NodeParts) -> GuardStatus | None:
 
 
 def _device(node: NodeParts) -> DeviceStatus | None:
-    fencing = node.guard and node.guard.fencing
+    fencing = None if node.guard is None else node.guard.fencing
     if fencing is None or not (fencing.path or fencing.armed):
         return None
     problems = fencing.problems()

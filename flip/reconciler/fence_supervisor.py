@@ -28,7 +28,7 @@ class FenceSupervisor:
         if self._guard is None and guard is not None and guard.fencing is not None:
             self._guard = guard
             guard.fencing.on_change(self._update)
-            self._watch(guard, frozenset(filter(self._is_claimed, guard.fencing.leftovers)))
+            self._watch(frozenset(filter(self._is_claimed, guard.fencing.leftovers)))
         self._update()
 
     def stop(self) -> None:
@@ -52,10 +52,12 @@ class FenceSupervisor:
     def _is_claimed(self, point: Point) -> bool:
         return point[1] in self._reconciler.claims().get(point[0], ())
 
-    def _watch(self, guard: Guard, claimed: frozenset[Point]) -> None:
+    def _watch(self, claimed: frozenset[Point]) -> None:
         """Tell the guard of the leftovers that end without it, such as those of removed systems."""
+        guard = self._guard
+        assert guard is not None
         left = claimed.intersection(guard.fencing.leftovers if guard.fencing else ())
         if ended := [point for point in sorted(left) if not self._is_claimed(point)]:
             guard.disarm(ended)
         if left:
-            self._timers.start(POLL, self._watch, guard, left)
+            self._timers.start(POLL, self._watch, left)

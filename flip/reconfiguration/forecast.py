@@ -268,8 +268,8 @@ class _Forecaster:
                 yield ExclusionCause.CHECK, f"the {check.title} fails" + (why and f": {why}")
         for problem in self._missing.get(name, ()):
             yield ExclusionCause.PROGRAM, str(problem)
-        if system.fence is not None and (problem := self._watchdog_problem(system)):
-            yield ExclusionCause.NO_WATCHDOG, f"{ExclusionCause.NO_WATCHDOG.message}: {problem}"
+        if system.fence is not None and (why := self._watchdog_problem(system)):
+            yield ExclusionCause.NO_WATCHDOG, f"{ExclusionCause.NO_WATCHDOG.message}: {why}"
         if excludes(self._found.units, system, self._reconciler):
             yield ExclusionCause.UNITS, self._found.units.faults_of(system)[0].message
         if system.provider is not None and self._found.address_error:
@@ -279,8 +279,8 @@ class _Forecaster:
                 yield one.cause, text
 
     def _watchdog_problem(self, system: System) -> str | None:
-        fencing = self._parts.guard and self._parts.guard.fencing
-        known = fencing and fencing.foresee(self._config.watchdog_device, system.lease)
+        fencing = None if self._parts.guard is None else self._parts.guard.fencing
+        known = fencing.foresee(self._config.watchdog_device, system.lease) if fencing else None
         return self._found.watchdog_problems.get(system.name) or known
 
     def _lasts(self, cause: ExclusionCause, former: str, system: System) -> bool:

@@ -69,7 +69,7 @@ class WatchdogHandle:
     :param at_end: the callbacks for the end of the process, which closes the device.
     """
 
-    def __init__(self, device: Watchdog, at_end: list[Callable[[], None]] | None = None) -> None:
+    def __init__(self, device: Watchdog, at_end: list[Callable[[], object]] | None = None) -> None:
         self._device = device
         if at_end is not None:
             at_end.append(partial(self.close, disarm=False))

@@ -64,6 +64,14 @@ class OrderTests(GuardCoreTestCase):
             self.guard.reports, equal_to([Started(number, 1001), Ended(number, None, 0.25)])
         )
 
+    def test_down_that_the_daemon_has_run_itself_keeps_the_next_deadline(self) -> None:
+        self.guard.order("down")
+        self.guard.core.receive(Disarm((A,)))
+        self.guard.arm(A)
+        self.guard.order("alive")
+        self.guard.end()
+        assert_that(self.guard.take_started(), equal_to(["down a", "alive a"]))
+
     def test_failure_names_the_hook_reason_and_last_output(self) -> None:
         number = self.guard.order("down")
         self.guard.end(failure="exit status 1", last_line="no such device")
