@@ -99,7 +99,8 @@ LAYERS: dict[str, set[str]] = {
     | HOST
     | OWNERSHIP
     | CONSENSUS
-    | {"flip.assembly", "flip.control", "flip.monitoring", "flip.node", "flip.reconfiguration"},
+    | {"flip.assembly", "flip.control", "flip.monitoring", "flip.node", "flip.reconfiguration"}
+    | {"flip.hooks"},
 }
 ABOVE_ALL = {"flip.adapters", "flip.cli", "flip.cutover", "flip.demo"}  # may import anything
 

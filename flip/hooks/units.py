@@ -11,8 +11,6 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Generator
-from typing import TypeVar
 
 from flip.hooks.failure import FAILED, HookError
 from flip.unit_names import ORDERING_TARGET, RESTART, instance
@@ -24,9 +22,14 @@ CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")
 BOOTED = "/run/systemd/system"  # exists if systemd manages this host
 UNKNOWN_COUNT = str(2**64 - 1)
 
-T = TypeVar("T")
-# Yields the arguments of each systemctl command, and receives its exit status and its output.
-Steps = Generator[tuple[str, ...], tuple[int, str], T]
+TYPE_CHECKING = False  # importing `typing` would slow down every check
+if TYPE_CHECKING:
+    from collections.abc import Generator
+    from typing import TypeVar
+
+    T = TypeVar("T")
+    # Yields the arguments of each systemctl command, and receives its exit status and its output.
+    Steps = Generator[tuple[str, ...], tuple[int, str], T]
 
 
 class Unit:

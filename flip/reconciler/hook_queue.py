@@ -344,4 +344,4 @@ def stuck_after(system: System) -> float | None:
 
     The timeout counts twice, because a group's failed `alive` is rolled back under the same limit.
     """
-    return 2 * system.time_limit + STUCK if system.runs_programs else None
+    return 2 * system.hook_timeout + STUCK if system.has_timed_hooks else None

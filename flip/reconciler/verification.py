@@ -17,6 +17,7 @@ from flip.programs.call import VERIFY_SERVICE, HookResult
 from flip.programs.runner import Provider, Runner
 from flip.reconciler.attempts import AttemptResult, attempt
 from flip.reconciler.hook_queue import (
+    STUCK,
     HookPriority,
     HookQueue,
     PassScheduler,
@@ -24,7 +25,7 @@ from flip.reconciler.hook_queue import (
     stuck_after,
 )
 from flip.reconciler.quarantine import Quarantine
-from flip.reconciler.resource_table import Holding, ResourceTable, ServiceRepair
+from flip.reconciler.resource_table import SYSTEMD_TIMEOUT, Holding, ResourceTable, ServiceRepair
 from flip.wire.claims import Phase
 
 CHECK = "check"  # the hook event, and the value of `Holding.running` during a verification
@@ -66,7 +67,7 @@ class Verification:
             clock,
             scheduler,
             concurrency=self._at_once,
-            stuck_after=lambda: stuck_after(resource_table.system),
+            stuck_after=self._stuck_after,
         )
         self._loop = repeating(
             clock, self._begin_round, f"looking after {resource_table.system.name}"
@@ -98,6 +99,13 @@ class Verification:
     @property
     def _in_bulk(self) -> bool:
         return self._resource_table.system.provider is not None and not self._verifies_service
+
+    def _stuck_after(self) -> float | None:
+        system = self._resource_table.system
+        if self._verifies_service:
+            check = 0.0 if system.verify_check is None else system.verify_check.timeout
+            return 2 * max(SYSTEMD_TIMEOUT, system.hook_timeout, check) + STUCK
+        return stuck_after(system)
 
     def _at_once(self) -> int:
         return PROVIDED if self._in_bulk else CONCURRENCY
