@@ -29,6 +29,7 @@ HISTORY = {
 # A held resource is still owed the `on_release` call of an earlier configuration.
 OWED = {("parts", "state_hooks", "_duties"), ("parts", "state_hooks", "_listing")}
 RANDOM = ("consensus", "_loop", "interval")
+FENCING = ("guard", "fencing")  # keeps the last device timeout for the releases that need it
 
 
 @cache
@@ -100,6 +101,7 @@ def stale(started: Mapping, before: Mapping, after: Mapping, fresh: Mapping):
                 and "object" not in (value, expected)
                 and HISTORY.isdisjoint(path)
                 and path[-3:] != RANDOM
+                and not (path[:2] == FENCING and expected == 0)
                 and not (expected == MISSING and path[:3] in OWED)
             ):
                 name = ".".join(map(str, path))

@@ -108,6 +108,10 @@ class Truth(WorldObserver):
             running = (one.config for one in self.world.machines.values() if one.running)
             if any(system.fenced for config in running for system in config.systems.values()):
                 self.latest = self.world.now
+            if any(
+                one.running and not one.beliefs.can_grant for one in self.world.machines.values()
+            ):
+                self.latest = self.world.now  # a long lease outlasts the start in its hold-down
 
 
 def with_failback(file, milliseconds):
