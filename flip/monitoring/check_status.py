@@ -16,7 +16,7 @@ def checks_of(system: SystemStatus) -> list[NamedCheck]:
     if "checks" in system:
         return system["checks"]
     check = system["check"]
-    return [] if check is None else [{"name": "", "kind": "", "penalty": 0, **check}]
+    return [] if check is None else [{"name": "", "kind": "", "penalty": 0, "role": False, **check}]
 
 
 def title(check: NamedCheck) -> str:

@@ -104,8 +104,8 @@ class ExclusionCause(enum.IntEnum):
 
         UNDETECTED must not hide that VIPs are dead, nor a role that a node could not take over.
         """
-        state = _State.DRAINED if self in ROLE_CAUSES else self.state
-        return state, self is not ExclusionCause.UNDETECTED, self.value
+        rank = _State.DRAINED if self in ROLE_CAUSES else self.state
+        return rank, self is not ExclusionCause.UNDETECTED, self.value
 
 
 ROLE_CAUSES = frozenset({ExclusionCause.STANDBY, ExclusionCause.BARRED})

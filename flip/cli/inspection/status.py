@@ -304,7 +304,7 @@ def _roles(status: Status, system: str) -> str:
     return ", ".join(
         f"{id} {'was' if member['state'] in ('down', 'left') else 'is'} {role}"
         for id, member in status["members"].items()
-        if (role := member["systems"].get(system, {}).get("role"))
+        if system in member["systems"] and (role := member["systems"][system].get("role"))
     )
 
 

@@ -34,7 +34,8 @@ def add_role(rng: random.Random, system: dict[str, Any]) -> None:
     timing = {"interval": rng.choice([300, 1000]), "timeout": 300}
     timing |= {"rise": rng.randint(1, 2), "fall": rng.randint(1, 3)}
     role = {"name": "primary", "http": "http://127.0.0.1:8008/primary", "role": True}
-    checks = [role, LIVENESS][: rng.randint(1, 2)]
+    checks: list[dict[str, Any]] = [role, LIVENESS]
+    del checks[rng.randint(1, 2) :]
     system |= {"type": "failover", "check": [one | timing for one in checks]}
     system["data"] = [one["id"] if isinstance(one, dict) else one for one in system["data"]]
 
