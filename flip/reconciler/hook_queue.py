@@ -340,7 +340,7 @@ def concurrency(system: System) -> int:
 
 
 def stuck_after(system: System) -> float | None:
-    """Return the seconds after which a hook is considered stuck; None for a built-in provider.
+    """Return the seconds after which a hook is considered stuck; None if it has no timeout.
 
     The timeout counts twice, because a group's failed `alive` is rolled back under the same limit.
     """

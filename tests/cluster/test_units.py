@@ -3,8 +3,9 @@
 import copy
 from itertools import product
 
-from hamcrest import assert_that, equal_to, is_in
+from hamcrest import assert_that, contains_string, equal_to, is_in
 
+from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.invariants import Invariants
 from flip.simulation.method import Method
@@ -14,6 +15,7 @@ from flip.simulation.world import World
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from tests.cluster.case import ClusterTestCase, larger
+from tests.laws.changes import apply
 from tests.samples import sampled
 
 VIP, MOUNT, DB = "192.0.2.20", "srv.mount", "db.service"
@@ -232,6 +234,56 @@ EDITS = (
     (edited(units=[DB, MOUNT, "pool.service"]),),
 )
 CHANGES = list(product((Method.APPLY, Method.RESTART), EDITS, ({}, EXCLUSIVE), ("n0", "n1")))
+
+
+class ReviewTests(ServiceCase):
+    def agreed(self, description, *faults):
+        self.world = self.cluster(description)
+        self.world.agree(description)
+        self.fault(*faults)
+        self.world.start()
+        self.world.run(8)
+
+    def failing(self):
+        states = {id: one.eligibility_state("ip") for id, one in self.world.machines.items()}
+        return [id for id, state in states.items() if state is EligibilityState.FAILING]
+
+    def preview(self, description, part):
+        return " ".join(apply(self.world, "n2", description, dry=True)[part])
+
+    def test_hook_timeout_limits_hooks_beside_the_provider_but_not_units(self):
+        for service, doubted in ((HOOKS, True), (UNITS, False)):
+            self.world = world = self.cluster(described(**service))
+            world.agree(described(**service))
+            for machine in world.machines.values():
+                machine.hook_time = Uniform(1, 1)
+            world.start()
+            world.run(5)
+            doubts = self.preview(described(**service, hook_timeout=200), "doubts")
+            assert_that("would be killed" in doubts, equal_to(doubted), doubts)
+
+    def test_unit_that_no_node_could_serve_under_its_new_name_is_an_outage(self):
+        self.agreed(described(units=[DB], data=["old"]))
+        for machine in self.world.machines.values():
+            machine.check_faults.fails.add("ip")
+        unfit = {"check": {"tcp": "127.0.0.1:80"}, "all_unfit": "release"}
+        refusals = self.preview(described(units=[DB], data=["new"], **unfit), "refusals")
+        assert_that(refusals, contains_string("no node could serve new"))
+
+    def test_new_verify_check_ends_only_the_quarantine_that_it_may_have_caused(self):
+        before, after = (
+            described(**UNITS, verify={"tcp": f"127.0.0.1:{port}", "fall": 1, "interval": 2000})
+            for port in (1, 5432)
+        )
+        self.agreed(before)
+        for _ in range(3):
+            self.fault("hang-unit n0", "fail-start n1")
+            self.world.run(2)
+        self.world.run(4)
+        assert_that(self.failing(), equal_to(["n0", "n1"]))
+        apply(self.world, "n2", after)
+        self.world.run(1)
+        assert_that(self.failing(), equal_to(["n1"]))
 
 
 class ChangeTests(ServiceCase):

@@ -181,6 +181,7 @@ def units(draft, system):
     """Replace the hooks by units, or change the units."""
     for name in ("alive", "down"):
         system.pop(name, None)
+    system.setdefault("hook_timeout", 1000)  # as in `states.add_service`
     return states.units(draft.rng, draft.name, system["data"])
 
 

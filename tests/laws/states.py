@@ -70,6 +70,7 @@ def add_service(rng, name, system):
         for setting in ("alive", "down"):
             system.pop(setting, None)
         system["units"] = units(rng, name, system["data"])
+        system["hook_timeout"] = 1000  # with the default, the first lease comes after `STABLE`
     if rng.random() < 0.4:
         system["verify"] = {"tcp": "127.0.0.1:5432"}
 

@@ -27,6 +27,7 @@ DISASTERS = 0.08  # share of consensus schedules in which at least half are conf
 DRAINS = 0.5  # share of the schedules with a second system in which a whole node is drained
 TRIES = 20  # attempts to find a change that the cluster accepts
 AFTER = 1.5  # minimum seconds from the last change to the end of the faults
+QUICK_STOP = 0.075  # seconds; three such stops fit the shortest `hook_timeout`
 SPARE = "eth1"  # the second interface of every machine
 OTHER = "t"  # the system that is added and removed
 
@@ -63,8 +64,11 @@ def changing(
             files[name] = description
             faults = (*faults, f"{_method(rng, what) if consensus else 'rollout'} {name}@{at}")
     duration = max(schedule.duration, round(moments[-1] + AFTER, 2))
+    holders = [id for id, server in schedule.config["servers"].items() if "systems" in server]
+    if services and "units" in main_system(dict(schedule.config)):  # so that releases overlap
+        stop = QUICK_STOP if rng.random() < 0.5 and not ordinary else 1.5
+        faults = (*faults, f"slow-stop {','.join(holders)}:{stop}s@0.4-{duration}")
     if any(name.endswith("-system") for name in files) and rng.random() < DRAINS:
-        holders = [id for id, server in schedule.config["servers"].items() if "systems" in server]
         faults = (*faults, f"drain {rng.choice(holders)}@0.4-{duration}")
     fitting = tuple(_tolerable(faults, (schedule.config, *files.values())))
     return replace(schedule, faults=fitting, files=files, duration=duration)
@@ -121,7 +125,7 @@ def _needs_quick_stops(system: Settings) -> bool:
 def _is_slow(fault: str) -> bool:
     """Return whether a stop may outlast the shortest `hook_timeout` that a change sets."""
     slow = read(fault)
-    return isinstance(slow, SlowStop) and slow.seconds > 0.075
+    return isinstance(slow, SlowStop) and slow.seconds > QUICK_STOP
 
 
 def _change(
