@@ -239,6 +239,12 @@ class ChangeTests(RoleCase):
         self.world.run(QUIET)
         assert_that(self.hooks_since(began), empty())
 
+    def test_preview_probes_a_check_that_becomes_the_role_check(self):
+        self.launch(describe(check=[ROLE | {"role": False}], order=["n1"]))
+        self.world.primaries.of(self.world.base, "ip").clear()
+        refusal = apply(self.world, "n0", describe(check=[ROLE]))
+        assert_that(str(refusal), contains_string("no node could serve d0"))
+
     def test_new_role_check_is_not_assumed_to_pass(self):
         slow = {"fall": 5}
         for before in ([LIVE], [ROLE | slow | {"role": False, "tcp": "127.0.0.1:82"}]):

@@ -128,6 +128,8 @@ def twin_of(state, world, file):
         kind, id, name = re.match(r"(\S+) (\w+)/?(\w*)", text).groups()
         if id not in twin.machines or kind == "fail-hook":
             continue
+        if kind == "promote" and not first.systems[name].role_check:
+            continue  # it had no effect
         if name:
             text = text.replace(f"/{name}", f"/{renamed[name]}", 1)
             if renamed[name] not in twin[id].config.me.systems:
