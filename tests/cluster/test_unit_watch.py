@@ -1,8 +1,12 @@
 """Nodes that cannot run a unit, and units that run on the wrong host."""
 
+from io import StringIO
+
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_key, is_not
 from twisted.internet.defer import Deferred
 
+from flip.cli.inspection.status import show_addresses
+from flip.cli.page import Page
 from flip.monitoring.status import status
 from flip.monitoring.unit_watch import PERIOD
 from flip.simulation.faults import read
@@ -61,8 +65,10 @@ class FaultTests(UnitWatchCase):
         assert_that(self.owners(), empty())
         world["n2"].lacks.clear()
         world.run_until(lambda: self.owners() == ["n2"], PERIOD + 2)
+        world.run(1)
         assert_that(self.alarms("n2"), is_not(has_key("unit-unusable")))
-        assert_that(status(self.node("n2").parts)["systems"]["ip"]["units"], equal_to([UNIT]))
+        show_addresses(status(self.node("n2").parts), Page(text := StringIO()))
+        assert_that(text.getvalue(), equal_to(f"ip: runs {UNIT} on this node\n"))
 
     def test_owner_stays_while_its_units_run_or_are_paused(self):
         world = self.serving()
@@ -92,7 +98,9 @@ class FaultTests(UnitWatchCase):
         self.delay_surveys("n0")
         before = self.changes()
         schedule_faults(world, [read(f"upgrade n0@{world.now:.3f}")])
-        world.run(PERIOD)
+        for _ in range(10):
+            world.run(1)
+            assert_that(self.node("n1").parts.reconciler.systems["ip"].wanted, empty())
         assert_that((self.owners(), self.changes()), equal_to((["n0"], before)))
 
     def test_busy_systemd_is_tolerated_twice_and_permissions_are_tested_each_minute(self):
@@ -170,6 +178,14 @@ class StrayTests(UnitWatchCase):
             world.run(5)
             assert_that({*self.alarms("n0"), *self.alarms("n1")}, is_not(has_item("unit-stray")))
         assert_that(self.owners(), equal_to(["n1"]))
+
+    def test_slow_release_under_a_former_name_raises_no_alarm(self):
+        world = self.serving()
+        world["n0"].services.slow["stop", UNIT] = 30
+        self.apply(with_system(self.file, data=["d1"], order=["n1"]))
+        world.run(25)
+        assert_that(world["n0"].services[UNIT].runs, equal_to(True))
+        assert_that(self.alarms("n0"), is_not(has_key("unit-stray")))
 
     def test_unit_of_a_node_on_the_same_host_is_no_stray(self):
         self.patch(SimulatedHost, "has_address", lambda host, ip: True)
