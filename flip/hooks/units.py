@@ -156,7 +156,8 @@ def stop(names: list[str]) -> Steps[None]:
                 continue  # a node without the permission can thus drop its claim
             status, output = yield "stop", "--", name
             if (left := (yield from _remains(name))) is not None:
-                raise HookError(f"cannot stop {name}: {first_line(output) if status else left}")
+                why = first_line(output) if status else f"{left}; see journalctl -u '{left.name}'"
+                raise HookError(f"cannot stop {name}: {why}")
 
 
 def _remains(name: str) -> Steps[Unit | None]:
