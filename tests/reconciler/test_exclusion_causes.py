@@ -49,6 +49,7 @@ EXPECTED = {
     "NO_WATCHDOG": (16, "EXCLUDED", "unguarded", "no watchdog device can be armed"),
     "STANDBY": (17, "EXCLUDED", "role", "not the primary"),
     "BARRED": (18, "EXCLUDED", "role", "the role check passes, but a different node is primary"),
+    "UNITS": (19, "EXCLUDED", "unfit", "a unit is missing or not permitted"),
 }
 
 
