@@ -195,7 +195,7 @@ class Verification:
         if cut_short or self._tolerates(holding, repair):
             return None
         holding.repair = repair
-        self._report_missing(datum, failure.details)
+        self._report_missing(datum, failure.details, repair)
         return False
 
     def _tolerates(self, holding: Holding, repair: ServiceRepair) -> bool:
@@ -205,10 +205,12 @@ class Verification:
         holding.misses = (holding.misses + 1) % check.fall if check and counted else 0
         return holding.misses > 0
 
-    def _report_missing(self, datum: str, reason: str) -> None:
+    def _report_missing(self, datum: str, reason: str, repair: ServiceRepair) -> None:
         self._gone += 1
         name = self._resource_table.system.name
         text = f"{name}: {datum} is missing on this node; running the alive hook again ({reason})"
+        if self._resource_table.system.units and repair is not ServiceRepair.NONE:
+            text = f"{name}: the service of {datum} has failed; restarting its units ({reason})"
         if self._gone <= LISTED:
             _log.warn("{text}", text=text)
             self._journal.note_event("drift", text, EventDetails(name, (datum,)))
