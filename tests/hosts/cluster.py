@@ -33,9 +33,9 @@ def report(text):
 class ClusterCase(SynchronousTestCase):
     """A test with its own network and hosts."""
 
-    def boot(self, count):
+    def boot(self, count, packages=()):
         """Boot fresh hosts, which find the package in /mnt."""
-        self.network = Network(self)
+        self.network = Network(self, packages)
         shutil.copy(built_package(), self.network.shared / "flip-ha.deb")
         self.hosts = self.network.boot(count)
         self.addCleanup(self.save_journals)

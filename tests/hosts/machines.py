@@ -13,6 +13,7 @@ BASE = Path(os.environ.get("HOSTS_BASE") or ROOT / "build" / "hosts-base").resol
 BASE_PACKAGES = "systemd-sysv,dbus,libpam-systemd,polkitd,iproute2,procps,python3"
 GATEWAY = "192.0.2.254"  # also the address of the client
 COMMAND_LIMIT = 300  # seconds
+ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8"}
 
 # Runs in a private mount namespace. nspawn gets an empty /run and the unified cgroup hierarchy,
 # so that it works whether or not this machine runs systemd.
@@ -24,6 +25,21 @@ mount --bind "$HIERARCHY" /sys/fs/cgroup
 exec systemd-nspawn --boot --directory="$DISK/root" --machine="$NAME" --bind="$SHARED:/mnt" \
     --network-namespace-path=/proc/$$/ns/net --capability=CAP_NET_ADMIN \
     --keep-unit --register=no --link-journal=no --resolv-conf=off --console=read-only
+"""
+
+# Runs in private namespaces. The packages are downloaded with this machine's network settings, and
+# their services first start when a host boots.
+ADD_PACKAGES = """
+cd "$0"
+mount -t proc none proc
+for file in etc/hosts etc/resolv.conf; do touch $file; mount --bind -o ro /$file $file; done
+printf '#!/bin/sh\\nexit 101\\n' > usr/sbin/policy-rc.d
+chmod +x usr/sbin/policy-rc.d
+export DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8 TMPDIR=/tmp
+chroot . apt-get -qq update
+chroot . apt-get -qq install --no-install-recommends "$@"
+chroot . apt-get clean
+rm usr/sbin/policy-rc.d
 """
 
 
@@ -45,11 +61,25 @@ def build_base():
     partial.rename(BASE)
 
 
+def build_tree(packages):
+    """Return a copy of the base with more packages, which is created on first use."""
+    build_base()
+    tree = BASE.with_name("-".join([BASE.name, *packages]))
+    if not tree.exists():
+        partial = tree.with_suffix(".partial")
+        shutil.rmtree(partial, ignore_errors=True)
+        output("cp", "-a", BASE, partial)
+        isolated = ["unshare", "--mount", "--pid", "--fork"]
+        output(*isolated, "sh", "-ec", ADD_PACKAGES, partial, *packages)
+        partial.rename(tree)
+    return tree
+
+
 class Network:
     """The bridge and the client. `shared` is a directory that every host mounts at /mnt."""
 
-    def __init__(self, case):
-        build_base()
+    def __init__(self, case, packages=()):
+        self.tree = build_tree(packages)
         self.case = case
         self.directory = Path(mkdtemp(prefix="flip-hosts-"))
         self.name = self.directory.name
@@ -102,10 +132,12 @@ class Host:
         self.cgroup = self.hierarchy / self.namespace
         self.disk = network.directory / self.name
         self.nspawn = None
+        self.environment = {}  # more variables for commands
         for name in ("files/etc/systemd/network", "files/etc/systemd/system", "work", "root"):
             (self.disk / name).mkdir(parents=True)
         etc = self.disk / "files" / "etc"
         (etc / "hostname").write_text(f"{self.name}\n")
+        (etc / "hosts").write_text(f"127.0.0.1 localhost\n{self.address} {self.name}\n")
         (etc / "machine-id").write_text(f"{number:032x}\n")
         (etc / "systemd/network/eth0.network").write_text(
             f"[Match]\nName=eth0\n[Network]\nAddress={self.address}/24\nGateway={GATEWAY}\n"
@@ -130,7 +162,7 @@ class Host:
         self.cgroup.mkdir()
         environment = {
             "PATH": os.environ["PATH"],
-            "BASE": BASE,
+            "BASE": self.network.tree,
             "CGROUP": self.cgroup,
             "DISK": self.disk,
             "HIERARCHY": self.hierarchy,
@@ -154,7 +186,7 @@ class Host:
 
         def booted():
             assert self.nspawn.poll() is None, (self.disk / "console").read_text()
-            if self._init() is None:
+            if self.init() is None:
                 return False
             state = self.attempt("systemctl is-system-running --wait").stdout.strip()
             return state in ("running", "degraded") and self.address in self.addresses()
@@ -166,6 +198,11 @@ class Host:
         self.attempt(f"systemctl {verb}")
         self.nspawn.wait(COMMAND_LIMIT)
         self.cut_power()
+
+    def halt(self):
+        """Stop the host as `cut_power` does, which must follow. Any thread may call this."""
+        self.network.ip(f"link set {self.name} down")
+        (self.cgroup / "cgroup.kill").write_text("1")
 
     def cut_power(self):
         """Unplug the host, so that it sends no last packets, and kill all its processes."""
@@ -184,13 +221,15 @@ class Host:
 
     def start(self, script):
         """Start a shell command as root, and return its process."""
-        enter = ["nsenter", "--all", f"--target={self._init()}"]
+        variables = (f"{name}={value}" for name, value in self.environment.items())
+        enter = ["nsenter", "--all", f"--target={self.init()}", "env", *variables]
         return subprocess.Popen(
             [*enter, "sh", "-ec", script],
-            env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8"},
+            env=ENVIRONMENT,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
+            start_new_session=True,  # a signal to the command's process group must not reach trial
             text=True,
         )
 
@@ -222,7 +261,8 @@ class Host:
         line = output("ip", "-n", self.namespace, "-4", "-brief", "address", "show", "eth0")
         return [word.partition("/")[0] for word in line.split()[2:]]
 
-    def _init(self):
+    def init(self):
+        """Return the process ID of systemd on this machine, or None."""
         processes = self.cgroup / "payload" / "init.scope" / "cgroup.procs"
         return (
             min(map(int, processes.read_text().split()), default=None)

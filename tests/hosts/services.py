@@ -1,0 +1,299 @@
+"""The recipes of docs/guides/services.md under failures and maintenance, as a client sees them.
+
+Setting up the hosts takes longer than most disturbances, so each test applies several in turn.
+"""
+
+import json
+import time
+from itertools import groupby
+
+from hamcrest import (
+    assert_that,
+    contains_string,
+    equal_to,
+    greater_than,
+    has_entries,
+    is_not,
+    less_than,
+)
+
+from tests.hosts import packages
+from tests.hosts.cluster import report
+from tests.hosts.database import (
+    POSTGRESQL,
+    VIP,
+    DatabaseCase,
+    guide,
+    is_mounted,
+    runs_postgresql,
+)
+from tests.hosts.traffic import Removals
+from tests.waiting import wait_until
+
+POWER_OFF = 15.0  # seconds of outage, in addition to the start of the service
+SLOW = 20  # seconds; longer than the lease and than `hook_timeout`
+SLOW_START = f"ExecStartPre=sleep {SLOW}"
+SLOW_STOP = f"ExecStop=\nExecStop=sleep {SLOW}\nKillMode=mixed\nKillSignal=SIGINT"
+UNSTOPPABLE = "ExecStop=\nKillSignal=SIGCONT\nSendSIGKILL=no\nTimeoutStopSec=1"
+KILL = "systemctl kill --kill-whom=main --signal=KILL"
+TIMER = "[Timer]\nOnCalendar=*:*:*\nAccuracySec=1ms\n"
+JOB = """\
+[Service]
+Type=oneshot
+TimeoutStopSec=5
+ExecStart=sh -c 'echo %H start >> /mnt/job.log; sleep 3'
+ExecStopPost=sh -c 'echo %H stop >> /mnt/job.log'
+"""
+
+
+class ServiceCase(DatabaseCase):
+    """The disturbances."""
+
+    def standby(self):
+        """Return a host other than the owner."""
+        owner = self.owner()
+        return next(host for host in self.hosts if host is not owner)
+
+    def wait_for_alarm(self, host, code):
+        """Wait until a host has raised an alarm."""
+        wait_until(
+            lambda: f'"{code}"' in host.attempt("flip status --json").stdout, code, interval=0.5
+        )
+
+    def readmit(self, host):
+        """Make a host eligible again without a failback, as the guide describes."""
+        host.run(f"flip move service {self.owner()}; flip undrain")
+
+    def drain(self, name="drain"):
+        with self.disturbance(name) as owner:
+            owner.run("flip drain")
+            self.wait_for_move(owner)
+            self.readmit(owner)
+
+    def move(self, name="flip move", target=None):
+        with self.disturbance(name) as owner:
+            target = target or self.standby()
+            owner.run(f"flip move service {target}")
+            assert_that(self.holders(VIP), equal_to([target]))
+
+    def reboot(self):
+        with self.disturbance("reboot") as owner:
+            owner.shut_down("reboot")
+            successor = self.wait_for_move(owner)
+            self.revive(owner)
+        assert_that(self.owner(), equal_to(successor))
+        self.readmit(owner)
+
+    def power_off(self):
+        with self.disturbance("power-off") as owner:
+            self.cut_power(owner)
+            self.wait_for_move(owner)
+            self.rows.wait_for_row()
+            start = self.start_time(self.owner())
+            self.revive(owner)
+        report(f"of which {start:.1f} s were the start of the service")
+        return self.outage - start
+
+    def kill_flip(self):
+        with self.disturbance("kill -9 of flip") as owner:
+            postmaster = self.postmaster(owner)
+            owner.run(f"{KILL} flip")
+            wait_until(lambda: self.postmaster(owner) != postmaster, "PostgreSQL has stopped")
+
+    def crash(self, host):
+        """Kill PostgreSQL, and wait until it has been restarted, or has left the host."""
+        postmaster = self.postmaster(host)
+        host.run(f"{KILL} {POSTGRESQL}")
+        wait_until(
+            lambda: self.postmaster(host) not in (postmaster, "0") or not is_mounted(host),
+            "flip has reacted",
+            interval=0.2,
+        )
+        self.rows.wait_for_row()
+
+    def crash_once(self):
+        with self.disturbance("crash of PostgreSQL") as owner:
+            self.crash(owner)
+        assert_that(self.owner(), equal_to(owner))
+        assert_that(owner.run("flip events"), contains_string("restarting its units"))
+
+    def crash_repeatedly(self):
+        with self.disturbance("three crashes of PostgreSQL") as owner:
+            for _ in range(3):
+                self.crash(owner)
+                time.sleep(2)  # crashes in quick succession count as one
+            self.wait_for_move(owner)
+            self.wait_for_alarm(owner, "quarantined")
+            owner.run("flip retry")
+
+    def fail_to_stop(self, name, remains, remedy):
+        """Drain an owner on which something `remains` until the test runs the `remedy`."""
+        with self.disturbance(f"{name}, for at least {SLOW} s") as owner:
+            began = time.monotonic()
+            owner.run("flip drain")
+            self.wait_for_alarm(owner, "release-failed")
+            time.sleep(max(0, began + SLOW - time.monotonic()))  # nothing may happen
+            state = self.holders(VIP), self.observer.active, is_mounted(owner), remains(owner)
+            assert_that(state, equal_to(([], [owner], True, True)))
+            assert_that(self.everywhere("flip health > /dev/null || echo $?"), equal_to(["2"] * 3))
+            remedy(owner)
+            owner.run("flip retry")
+            self.wait_for_move(owner)
+            self.readmit(owner)
+
+    def fail_to_stop_postgresql(self):
+        def remedy(host):
+            host.run(
+                "runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_ctl stop -D /srv/db/main"
+            )
+            self.override([host], "")
+
+        self.override([self.owner()], UNSTOPPABLE)
+        self.fail_to_stop("PostgreSQL does not stop", runs_postgresql, remedy)
+
+    def fail_to_unmount(self):
+        self.owner().run("systemd-run --unit=busy sh -c 'cd /srv/db; exec sleep infinity'")
+        self.fail_to_stop("busy mount", is_mounted, lambda host: host.run("systemctl stop busy"))
+
+    def isolate(self):
+        with self.disturbance("partition") as owner, self.partition(owner):
+            self.wait_for_move(owner)
+            self.rows.wait_for_row()
+
+    def isolate_during_slow_stop(self):
+        self.override([self.owner()], SLOW_STOP)
+        with self.disturbance("partition, with a slow stop", resets=1) as owner:
+            with self.partition(owner):
+                self.wait_for_move(owner)
+                self.rows.wait_for_row()
+            self.revive(owner)
+        self.override([owner], "")
+
+    def stall_flip_and_guard(self):
+        with self.disturbance("SIGSTOP of flip and its guard", resets=1) as owner:
+            owner.run("systemctl kill --signal=STOP flip")
+            self.wait_for_move(owner)
+            self.rows.wait_for_row()
+            self.revive(owner)
+
+    def start_slowly(self):
+        target = self.standby()
+        self.override([target], SLOW_START)
+        self.move(f"flip move, with a start of {SLOW} s", target)
+        assert_that(self.outage, greater_than(SLOW))
+        self.override([target], "")
+
+    def stop_slowly(self):
+        owner = self.owner()
+        self.override([owner], SLOW_STOP)
+        self.move(f"flip move, with a stop of {SLOW} s")
+        assert_that(self.outage, greater_than(SLOW))
+        self.override([owner], "")
+
+    def restart_by_hand(self):
+        with self.disturbance("flip pause, and PostgreSQL stopped for 8 s") as owner:
+            owner.run(f"flip pause; systemctl stop {POSTGRESQL}")
+            time.sleep(8)  # four verifications; nothing may happen
+            assert_that((runs_postgresql(owner), self.holders(VIP)), equal_to((False, [owner])))
+            owner.run(f"systemctl start {POSTGRESQL}; flip resume")
+        assert_that(self.owner(), equal_to(owner))
+
+    def restart_flip(self, name, command):
+        """Run a command on a standby, where it disturbs nothing, and then on the owner."""
+        with self.disturbance(f"{name} on a standby") as owner:
+            postmaster, removals = self.postmaster(owner), Removals(self.network, [owner])
+            self.standby().run(command)
+        assert_that((self.postmaster(owner), removals.stop()), equal_to((postmaster, [])))
+        with self.disturbance(f"{name} on the owner"):
+            owner.run(command)
+            self.wait_for_move(owner)
+        self.readmit(owner)
+
+    def run_timer(self):
+        log = self.network.shared / "job.log"
+        log.touch()
+        first = self.hosts[0]
+        allow, system = guide("singleton job")
+        for host in self.hosts:
+            host.write("/etc/systemd/system/backup.timer", TIMER)
+            host.write("/etc/systemd/system/backup.service", JOB)
+        self.everywhere(f"systemctl daemon-reload; {allow}")
+        configuration = json.loads(first.run("flip config 2> /dev/null"))
+        configuration["cluster"]["system"].update(json.loads(f"{{{system}}}"))
+        for server in configuration["servers"].values():
+            server["systems"].append("backup")
+        first.write("/root/changed.json", json.dumps(configuration))
+
+        def wait_for_run(hosts):
+            known = len(log.read_text())
+            starts = {f"{host} start": host for host in hosts}
+            found = []
+
+            def started():
+                found[:] = starts.keys() & log.read_text()[known:].splitlines()
+                return found
+
+            wait_until(started, f"the job starts on one of {hosts}")
+            return starts[found[0]]
+
+        with self.disturbance("a timer is added, stopped and drained"):
+            first.run("flip apply --yes /root/changed.json")
+            owner = wait_for_run(self.hosts)
+            owner.run("systemctl stop backup.timer backup.service")
+            wait_for_run([owner])
+            owner.run("flip drain backup")
+            wait_for_run(set(self.hosts) - {owner})
+        events = [line.split() for line in log.read_text().splitlines()]
+        turns = [list(turn) for _, turn in groupby(events, lambda event: event[0])]
+        assert_that([turn[-1][1] for turn in turns[:-1]], equal_to(["stop"]))
+
+
+class FencedTests(ServiceCase):
+    """The recipe as it is written."""
+
+    def setUp(self):
+        self.set_up_database()
+
+    def test_planned_handovers(self):
+        (_, _, system) = guide("Create the cluster")
+        written = json.loads(self.hosts[0].run("flip config 2> /dev/null"))["cluster"]["system"]
+        assert_that(written["service"], has_entries(json.loads(f"{{{system}}}")["service"]))
+        standby = self.standby()
+        assert_that(standby.attempt(f"systemctl start {POSTGRESQL}").returncode, is_not(0))
+        assert_that(standby.unit("ProtectSystem"), equal_to("strict"))
+        self.move()
+        self.drain()
+        self.reboot()
+        self.start_slowly()
+        self.stop_slowly()
+
+    def test_failures_of_the_host_and_the_network(self):
+        assert_that(self.power_off(), less_than(POWER_OFF))
+        self.kill_flip()
+        self.isolate()
+        self.isolate_during_slow_stop()
+        self.stall_flip_and_guard()
+
+    def test_failures_of_the_service(self):
+        self.crash_once()
+        self.fail_to_stop_postgresql()
+        self.fail_to_unmount()
+        self.crash_repeatedly()
+
+    def test_maintenance_and_a_singleton_timer(self):
+        packages.repack(self.network.shared / "later.deb")
+        self.restart_flip("flip restart", "flip restart")
+        self.restart_flip("upgrade of flip", "dpkg --install /mnt/later.deb")
+        self.restart_by_hand()
+        self.run_timer()
+
+
+class UnfencedTests(ServiceCase):
+    """The recipe without a watchdog device."""
+
+    def test_failures(self):
+        self.set_up_database(fenced=False)
+        assert_that(self.hosts[0].run("flip check"), contains_string(POSTGRESQL))
+        self.power_off()
+        self.kill_flip()
+        self.isolate()
