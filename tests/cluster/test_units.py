@@ -175,6 +175,14 @@ class WatchingTests(ServiceCase):
         assert_that(self.steps.seen[-3:], equal_to(on("n1", UP)))
         assert_that(self.world["n0"].eligibility_state("ip"), equal_to(EligibilityState.FAILING))
 
+    def test_event_blames_the_unit_and_not_the_vip(self):
+        self.running(**UNITS)
+        self.fault(f"crash-unit n0/{DB}")
+        self.world.run(4)
+        (drift,) = (one for one in self.world["n0"].node.journal.events(100) if one.kind == "drift")
+        assert_that(drift.text, contains_string(f"the service of {VIP} has failed"))
+        assert_that(drift.text, contains_string(DB))
+
     def test_unit_that_cannot_be_restarted_fails_over(self):
         self.running(**UNITS, **EXCLUSIVE)
         self.fault(f"fail-start n0/{DB}", f"crash-unit n0/{DB}")
