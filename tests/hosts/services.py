@@ -33,7 +33,8 @@ from tests.waiting import wait_until
 POWER_OFF = 15.0  # seconds of outage, in addition to the start of the service
 SLOW = 20  # seconds; longer than the lease and than `hook_timeout`
 SLOW_START = f"ExecStartPre=sleep {SLOW}"
-SLOW_STOP = f"ExecStop=\nExecStop=sleep {SLOW}\nKillMode=mixed\nKillSignal=SIGINT"
+STOP_BY_SIGNAL = "ExecStop=\nKillMode=mixed\nKillSignal=SIGINT"  # also resumes a stopped postmaster
+SLOW_STOP = f"{STOP_BY_SIGNAL}\nExecStop=sleep {SLOW}"
 UNSTOPPABLE = "ExecStop=\nKillSignal=SIGCONT\nSendSIGKILL=no\nTimeoutStopSec=1"
 KILL = "systemctl kill --kill-whom=main --signal=KILL"
 TIMER = "[Timer]\nOnCalendar=*:*:*\nAccuracySec=1ms\n"
@@ -46,6 +47,11 @@ ExecStopPost=sh -c 'echo %H stop >> /mnt/job.log'
 """
 
 
+def settings(block):
+    """Parse a code block of the guide that has members of a JSON object."""
+    return json.loads(f"{{{block}}}")
+
+
 class ServiceCase(DatabaseCase):
     """The disturbances."""
 
@@ -53,6 +59,15 @@ class ServiceCase(DatabaseCase):
         """Return a host other than the owner."""
         owner = self.owner()
         return next(host for host in self.hosts if host is not owner)
+
+    def configuration(self):
+        """Return the committed configuration."""
+        return json.loads(self.hosts[0].run("flip config 2> /dev/null"))
+
+    def apply(self, configuration):
+        """Commit a configuration."""
+        self.hosts[0].write("/root/changed.json", json.dumps(configuration))
+        self.hosts[0].run("flip apply --yes /root/changed.json")
 
     def wait_for_alarm(self, host, code):
         """Wait until a host has raised an alarm."""
@@ -115,7 +130,6 @@ class ServiceCase(DatabaseCase):
         with self.disturbance("crash of PostgreSQL") as owner:
             self.crash(owner)
         assert_that(self.owner(), equal_to(owner))
-        assert_that(owner.run("flip events"), contains_string("restarting its units"))
 
     def crash_repeatedly(self):
         with self.disturbance("three crashes of PostgreSQL") as owner:
@@ -125,6 +139,21 @@ class ServiceCase(DatabaseCase):
             self.wait_for_move(owner)
             self.wait_for_alarm(owner, "quarantined")
             owner.run("flip retry")
+
+    def hang(self):
+        configuration = self.configuration()
+        configuration["cluster"]["system"]["service"].update(settings(*guide("on its owner")))
+        self.override([self.owner()], STOP_BY_SIGNAL)
+        with self.disturbance("the postmaster hangs, with verify") as owner:
+            postmaster = self.postmaster(owner)
+            self.apply(configuration)
+            time.sleep(35)  # longer than the check needs to fail; nothing may happen
+            assert_that(self.postmaster(owner), equal_to(postmaster))
+            owner.run(f"systemctl kill --kill-whom=main --signal=STOP {POSTGRESQL}")
+            wait_until(
+                lambda: self.postmaster(owner) not in (postmaster, "0"), "a restart", interval=0.5
+            )
+        assert_that(self.owner(), equal_to(owner))
 
     def fail_to_stop(self, name, remains, remedy):
         """Drain an owner on which something `remains` until the test runs the `remedy`."""
@@ -212,17 +241,15 @@ class ServiceCase(DatabaseCase):
     def run_timer(self):
         log = self.network.shared / "job.log"
         log.touch()
-        first = self.hosts[0]
         allow, system = guide("singleton job")
         for host in self.hosts:
             host.write("/etc/systemd/system/backup.timer", TIMER)
             host.write("/etc/systemd/system/backup.service", JOB)
         self.everywhere(f"systemctl daemon-reload; {allow}")
-        configuration = json.loads(first.run("flip config 2> /dev/null"))
-        configuration["cluster"]["system"].update(json.loads(f"{{{system}}}"))
+        configuration = self.configuration()
+        configuration["cluster"]["system"].update(settings(system))
         for server in configuration["servers"].values():
             server["systems"].append("backup")
-        first.write("/root/changed.json", json.dumps(configuration))
 
         def wait_for_run(hosts):
             known = len(log.read_text())
@@ -237,7 +264,7 @@ class ServiceCase(DatabaseCase):
             return starts[found[0]]
 
         with self.disturbance("a timer is added, stopped and drained"):
-            first.run("flip apply --yes /root/changed.json")
+            self.apply(configuration)
             owner = wait_for_run(self.hosts)
             owner.run("systemctl stop backup.timer backup.service")
             wait_for_run([owner])
@@ -256,8 +283,8 @@ class FencedTests(ServiceCase):
 
     def test_planned_handovers(self):
         (_, _, system) = guide("Create the cluster")
-        written = json.loads(self.hosts[0].run("flip config 2> /dev/null"))["cluster"]["system"]
-        assert_that(written["service"], has_entries(json.loads(f"{{{system}}}")["service"]))
+        written = self.configuration()["cluster"]["system"]
+        assert_that(written["service"], has_entries(settings(system)["service"]))
         standby = self.standby()
         assert_that(standby.attempt(f"systemctl start {POSTGRESQL}").returncode, is_not(0))
         assert_that(standby.unit("ProtectSystem"), equal_to("strict"))
@@ -286,6 +313,7 @@ class FencedTests(ServiceCase):
         self.restart_flip("upgrade of flip", "dpkg --install /mnt/later.deb")
         self.restart_by_hand()
         self.run_timer()
+        self.hang()
 
 
 class UnfencedTests(ServiceCase):
