@@ -360,8 +360,8 @@ class Attempts:
         error = await self._run(call, holding)
         end = self._after_down(holding, error)
         never_live = end is AttemptResult.FAILED and holding.phase is not None and holding.fresh
-        # A built-in hook fails only if the resource is present, and a service may have started
-        # although its VIPs never came up.
+        # A built-in hook fails only if the resource is present, and a service that failed to start
+        # may have left a part behind, such as a mount.
         if (
             never_live
             and error is not None

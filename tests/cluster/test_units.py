@@ -1,10 +1,13 @@
 """Services in simulated clusters: units, and hooks beside the provider."""
 
 import copy
+from functools import partial
 from itertools import product
 
 from hamcrest import assert_that, contains_string, equal_to, is_in
 
+from flip.errors import HookFailed
+from flip.simulation import hooks
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.invariants import Invariants
@@ -111,13 +114,10 @@ class OrderTests(ServiceCase):
         self.fault("fail-hook n0/down", "drain n0")
         self.expect_steps(3)
 
-    def test_claim_is_kept_for_a_service_whose_vip_never_came_up(self):
-        self.world = world = self.cluster(described(**HOOKS))
-        world["n0"].stack.refuses = lambda change: True
-        world.start()
-        world.run_until(lambda: world["n0"].services[VIP].works, 3)
-        self.fault("fail-hook n0/down")
-        world.run(20)
+    def test_claim_is_kept_for_a_service_that_neither_starts_nor_stops(self):
+        self.patch(hooks, "HookFailed", partial(HookFailed, killed=False))
+        self.start("fail-hook n0/alive", "fail-hook n0/down", **HOOKS)
+        self.world.run(20)
         self.expect_claim("n0", Phase.RELEASING)
 
     def test_units_need_no_provider_and_a_template_runs_for_each_data_point(self):
@@ -301,6 +301,20 @@ class ChangeTests(ServiceCase):
     def test_slow_release_precedes_the_acquisition_under_the_new_settings(self, changes):
         for change in changes:
             self.change(*change)
+
+    def test_node_that_lost_its_disk_waits_for_the_former_data_point(self):
+        before, after = described(**UNITS), described(**UNITS, order=["n1"])
+        READDRESSED(after)
+        self.world = world = self.cluster(before)
+        world.agree(before)
+        world.start()
+        world.run(3)
+        self.steps = Steps(world)
+        self.fault(f"slow-stop n0/{DB}:8s")
+        apply(world, "n2", after)
+        world.agree(after)
+        self.fault("restart-empty n1")
+        self.expect_steps(12, *on("n0", DOWN), *on("n1", UP))
 
     def change(self, method, edits, settings, owner):
         before = described(**UNITS, **settings)

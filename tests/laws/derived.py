@@ -28,6 +28,8 @@ HISTORY = {
 }
 # A held resource is still owed the `on_release` call of an earlier configuration.
 OWED = {("parts", "state_hooks", "_duties"), ("parts", "state_hooks", "_listing")}
+# After the last fence is removed, the timeout stays for what is still being released.
+KEPT = {("guard", "fencing", "wanted"), ("guard", "fencing", "keeper", "_wanted")}
 RANDOM = ("consensus", "_loop", "interval")
 FENCING = ("guard", "fencing")  # keeps the last device timeout for the releases that need it
 
@@ -101,6 +103,7 @@ def stale(started: Mapping, before: Mapping, after: Mapping, fresh: Mapping):
                 and "object" not in (value, expected)
                 and HISTORY.isdisjoint(path)
                 and path[-3:] != RANDOM
+                and not (expected == 0 and path in KEPT)
                 and not (path[:2] == FENCING and expected == 0)
                 and not (expected == MISSING and path[:3] in OWED)
             ):
