@@ -141,6 +141,7 @@ Warnings are printed by `flip check` and logged at startup. flip warns about:
   loopback address;
 - server IDs or system names that look identical;
 - a health check that always fails or cannot detect a hung service;
+- `failback` in a system that follows a primary;
 - a path with a variable (`$HOME`), which flip does not expand;
 - an argument such as `$FLIP_DATUM`, which only a shell would expand;
 - a locale in which hooks receive data points in a different encoding than on other nodes;

@@ -60,8 +60,8 @@ class MemberStatus(TypedDict):
     sync: SyncStatus
     config: str  # compared with this node's: same, differs or unknown
     revision: NotRequired[int | None]  # the member's active revision
-    systems: dict[str, Claimed]
     paused: NotRequired[bool]  # an operator has paused one of its systems
+    systems: dict[str, Claimed]
 
 
 Check = TypedDict(

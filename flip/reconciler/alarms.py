@@ -184,7 +184,7 @@ class NoHealthyNodeAlarm:
         if not candidates.nobody_fit:
             return ""
         states = self._cluster_view.eligibility_states(name).values()
-        if self._systems[name].system.role_check and set(states) == {EligibilityState.EXCLUDED}:
+        if set(states) == {EligibilityState.EXCLUDED} and self._systems[name].system.role_check:
             return f"{name}: no eligible node is primary, so all resources are released"
         servers = ", ".join(sorted(self._cluster_view.eligibility_states(name)))
         consequence = CONSEQUENCES[candidates.way]
