@@ -2,7 +2,7 @@
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 
-import flip.reconciler.system
+import flip.reconciler.situations
 from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.lifetimes import Lifetimes
 from flip.config.resources import ResourceSlot
@@ -173,7 +173,7 @@ class DrainTests(PlantedFaultCase):
 
 class ServedTests(PlantedFaultCase):
     def stop_deciding(self):
-        self.patch(flip.reconciler.system, "decide", lambda now: Step.REST)
+        self.patch(flip.reconciler.situations, "decide", lambda now: Step.REST)
 
     def test_newer_file_on_a_dead_node_excuses_no_unserved_resource(self):
         world = self.begin(system())
@@ -230,7 +230,7 @@ class OwnerTests(PlantedFaultCase):
         self.change(system(), "flip", "flip1")
         self.await_holdings(world, ALL_ACTIVE)
         world.run(5)
-        self.patch(flip.reconciler.system, "decide", lambda now: Step.TAKE)
+        self.patch(flip.reconciler.situations, "decide", lambda now: Step.TAKE)
         world["flip"].running_node.parts.reconciler.systems["ip"].placement.provisional = frozenset(
             {TWO}
         )

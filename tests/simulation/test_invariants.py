@@ -15,7 +15,7 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-import flip.reconciler.system
+import flip.reconciler.situations
 from flip.membership.detector import rotation
 from flip.membership.health import WORST
 from flip.programs.call import Hook, HookCall
@@ -301,7 +301,7 @@ class UnguardedOverlapTests(SynchronousTestCase):
         world["flip"].serve(("ip", TWO))
         world.run(1)
         assert_that(exclusive.unguarded, close_to(1.0, 0.1))
-        self.patch(flip.reconciler.system, "decide", lambda now: Step.REST)
+        self.patch(flip.reconciler.situations, "decide", lambda now: Step.REST)
         owner.start()
         began = world.now
         with self.assertRaises(Violation) as caught:
