@@ -13,7 +13,7 @@ from flip.config.declarations import ONE_OWNER
 from flip.config.resources import changed_slots
 from flip.membership.roster import Change
 from flip.monitoring.move_causes import Cause
-from flip.monitoring.verdict import Transitions, is_group
+from flip.monitoring.verdict import Transitions, has_parts
 from flip.process.memories import Memory
 from flip.wire.messages import RESTART_GRACE, Record, Status
 
@@ -153,7 +153,7 @@ class Handovers:
                 overtaken.add(datum)
             if loss.since == math.inf:
                 since = self._began(system.name, datum, loss)
-                if since > began or not is_group(system, datum):
+                if since > began or not has_parts(system, datum):
                     releasing[datum] = loss.owner
                 if -math.inf < since <= began:
                     overdue.add(datum)

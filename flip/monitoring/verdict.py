@@ -213,7 +213,7 @@ def _unless_failed(cluster: _Cluster, system: System, transitions: Transitions) 
         releasing={
             datum: owner
             for datum, owner in transitions.releasing.items()
-            if (owner, datum) not in failing or not is_group(system, datum)
+            if (owner, datum) not in failing or not has_parts(system, datum)
         },
         arriving=transitions.arriving - ids,
         reconfigured=False,
@@ -221,8 +221,10 @@ def _unless_failed(cluster: _Cluster, system: System, transitions: Transitions) 
     )
 
 
-def is_group(system: System, datum: str) -> bool:
-    """Return whether a data point has several members, which a stuck release leaves incomplete."""
+def has_parts(system: System, datum: str) -> bool:
+    """Return whether a data point has several parts, which a stuck release leaves incomplete."""
+    if len(system.units) > 1 or (system.provider is not None and system.runs_programs):
+        return True
     return datum in system.special and len(system.special[datum].members) > 1
 
 

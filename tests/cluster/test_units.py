@@ -7,6 +7,7 @@ from itertools import product
 from hamcrest import assert_that, contains_string, equal_to, is_in
 
 from flip.errors import HookFailed
+from flip.monitoring.status import status
 from flip.simulation import hooks
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
@@ -108,6 +109,22 @@ class OrderTests(ServiceCase):
         self.expect_claim("n0", Phase.RELEASING)
         self.lift(f"fail-stop n0/{DB}")
         self.expect_steps(8, *on("n0", DOWN[1:]), *on("n1", UP))
+
+    def test_failed_release_is_an_outage_but_a_slow_one_is_not(self):
+        """The VIP, or the last unit, is already gone."""
+        cases = (
+            (UNITS, f"fail-stop n0/{DB}", [VIP]),
+            ({"units": [DB], **PROVIDER}, f"fail-stop n0/{DB}", [VIP]),
+            ({"units": [MOUNT, DB]}, f"fail-stop n0/{MOUNT}", [VIP]),
+            (UNITS, f"slow-stop n0/{DB}:20s", []),
+        )
+        for settings, fault, unserved in cases:
+            self.running(**settings)
+            self.fault(fault, "drain n0")
+            self.world.run(5)
+            nodes = (one.running_node for one in self.world.machines.values())
+            found = [status(node.parts)["data"]["ip"]["unserved"] for node in nodes]
+            assert_that(found, equal_to([unserved] * 3), fault)
 
     def test_service_is_not_stopped_under_a_vip_that_remains(self):
         self.running(**UNITS)
