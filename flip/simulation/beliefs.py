@@ -157,17 +157,11 @@ class Beliefs:
         """Return whether this run has held a data point ever since a graceful restart."""
         return self._holding(point).inherited
 
-    def _find(self, point: Point) -> Holding:
-        reconciler = self._parts.reconciler.systems.get(point[0])
-        return (reconciler and reconciler.holdings.get(point[1])) or Holding()
-
-    def has_begun(self, point: Point) -> bool:
-        """Return whether this run has ever run `alive` for what it claims, or has adopted it."""
-        return self._find(point).began > -math.inf or self._find(point).inherited
-
     def is_outdated(self, point: Point) -> bool:
         """Return whether a change requires the release of a data point."""
-        return self._find(point).outdated is not None
+        reconciler = self._parts.reconciler.systems.get(point[0])
+        holding = None if reconciler is None else reconciler.holdings.get(point[1])
+        return holding is not None and holding.outdated is not None
 
     def is_handing_over(self, point: Point) -> bool:
         """Return whether this is the first attempt to release in a system that stays."""

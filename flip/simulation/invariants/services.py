@@ -37,6 +37,12 @@ class ServiceOrder(Invariant):
         super().__init__(world, truth)
         self._damaged: set[tuple[str, Point]] = set()
         self._abandoned: set[tuple[str, Point]] = set()  # the last exception
+        self._orphans: set[tuple[str, str]] = set()  # the guards whose daemon has died
+
+    def process_changed(self, machine: Machine) -> None:
+        """Record the guards that outlive their daemon."""
+        if machine.node is None:
+            self._orphans.update((machine.id, name) for name in machine.guards)
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Record whether the guard begins a release on its own."""
@@ -45,7 +51,7 @@ class ServiceOrder(Invariant):
             system = self.truth.configs.system(machine, call.system)
             guarded = system is not None and system.exclusive
             alone = not machine.running or machine.beliefs.lease_expired(point)
-            former = machine.node is not None and not machine.beliefs.has_begun(point)
+            former = (machine.id, machine.guard_lock_holder) in self._orphans
             (self._abandoned.add if guarded and (alone or former) else self._abandoned.discard)(
                 (machine.id, point)
             )
