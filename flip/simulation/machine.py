@@ -390,6 +390,8 @@ class Machine:
     def hook_started(self, call: HookCall) -> None:
         """Record the start of a hook and notify observers."""
         self.current_hooks[call.system, call.datum] = call
+        if self.services.units and call.event == "alive" and call.hook.provided:
+            self.placement.expect((call.system, call.datum))
         self.runs.append((self.world.now, call.event, call.datum))
         self.world.note(f"{self.id}: {call.event} {call.datum}")
         for hook_started in self.world.observers.hook_started:

@@ -126,6 +126,15 @@ class Placement:
         if vips_of(config.systems.values()):
             self._stack.configure(*SUBNETS)
 
+    def expect(self, point: Point) -> None:
+        """Give a data point the addresses that it is adding, although a change may have moved them.
+
+        A slow service delays the addition until after the change.
+        """
+        for address in self._addresses.get(point) or self._places.get(point, ()):
+            if address not in self._stack:
+                self._points[address] = point
+
     def point_of(self, address: Address) -> Point | None:
         """Return the data point that an address belongs to, if any."""
         return self._points.get(address)
