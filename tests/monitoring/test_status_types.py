@@ -154,7 +154,7 @@ class DeclarationTests(ClusterTestCase):
     """The documents of a simulated node match their declared types."""
 
     def test_status_and_where_have_exactly_the_declared_fields(self) -> None:
-        exclusive = system(exclusive=True, check=CHECK)
+        exclusive = system(exclusive=True, fence="watchdog", check=CHECK)
         witnessed = system() | {"witness": {"ping": ["10.0.0.254"]}}  # cannot be exclusive
         witnessed["cluster"]["system"]["ip"] = ADDRESSES | {"data": [TWO]}
         seen: set[type] = set()
