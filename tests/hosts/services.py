@@ -20,6 +20,7 @@ from hamcrest import (
 from tests.hosts import packages
 from tests.hosts.cluster import report
 from tests.hosts.database import (
+    MOUNT,
     POSTGRESQL,
     VIP,
     DatabaseCase,
@@ -293,6 +294,15 @@ class FencedTests(ServiceCase):
         self.reboot()
         self.start_slowly()
         self.stop_slowly()
+
+    def test_second_mount_is_seen_by_the_observer_and_by_flip(self):
+        """Without this test, a blind observer would let all others pass."""
+        standby = self.standby()
+        standby.run(f"systemctl start {MOUNT}")
+        wait_until(lambda: self.observer.overlaps, "the observer sees two hosts")
+        self.wait_for_alarm(standby, "unit-stray")
+        standby.run("systemctl restart flip")
+        wait_until(lambda: not is_mounted(standby), "flip has stopped the stray mount")
 
     def test_failures_of_the_host_and_the_network(self):
         assert_that(self.power_off(), less_than(POWER_OFF))
