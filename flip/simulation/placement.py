@@ -131,7 +131,7 @@ class Placement:
 
         A slow service delays the addition until after the change.
         """
-        for address in self._addresses.get(point) or self._places.get(point, ()):
+        for address in self.addresses_of(point) or list(self._places.get(point, ())):
             if address not in self._stack:
                 self._points[address] = point
 
