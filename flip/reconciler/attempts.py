@@ -440,8 +440,7 @@ class Attempts:
         Keeping the claim would block every other node. The `verify` hook decides if there is one;
         otherwise the claim is dropped after `NEVER_LIVE_FAILURES` failures.
         """
-        hooks = self._resource_table.hooks
-        if "verify" in hooks and hooks["down"].service is None:  # the provider sees only VIPs
+        if "verify" in self._resource_table.hooks:
             holding.running, holding.began = "check", self._clock.seconds()
             ended = await attempt(self._runner, self._resource_table.verify(datum))
             holding.running = None

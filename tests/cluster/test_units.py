@@ -235,6 +235,14 @@ class WatchingTests(ServiceCase):
         self.expect_steps(5)
         assert self.world["n0"].node not in (None, node)
 
+    def test_graceful_restart_does_not_run_the_alive_hook_of_a_service(self):
+        self.running(**HOOKS)
+        started = []
+        self.world.observers.hook_started.append(lambda _, call: started.append(call.hook.name))
+        self.fault("upgrade n0")
+        self.expect_steps(5)
+        assert_that(started, equal_to(["address"]))
+
 
 def renamed(description):
     systems = description["cluster"]["system"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import math
+import sys
 
 from hamcrest import assert_that, close_to, empty, equal_to, has_length
 from hypothesis import given, settings
@@ -26,6 +27,7 @@ from flip.guard.messages import (
 )
 from flip.guard.running import LONGEST, PASSED, SLACK, extended
 from flip.guard.takeover import EVICTION, OrphanedHook
+from flip.programs.call import UNITS_PROGRAM, Hook
 from tests import phrases
 from tests.guard.harness import TIMEOUT, A, B, GuardHarness, call
 from tests.samples import examples
@@ -63,6 +65,14 @@ class OrderTests(GuardCoreTestCase):
         assert_that(
             self.guard.reports, equal_to([Started(number, 1001), Ended(number, None, 0.25)])
         )
+
+    def test_death_while_starting_the_units_hook_does_not_block_the_next_guard(self):
+        """The hook has no time limit, and the next guard does not know its PID."""
+        hook = Hook("units", (UNITS_PROGRAM,), ("db.service",))
+        self.guard.hooks.start = lambda *_: sys.exit()
+        self.guard.core.receive(Run(1, call("down", timeout=86400)._replace(hook=hook)))
+        self.assertRaises(SystemExit, self.guard.core.act)
+        assert_that(self.guard.lock.noted[A].until, equal_to(self.guard.clock.seconds() + SLACK))
 
     def test_down_that_the_daemon_has_run_itself_keeps_the_next_deadline(self) -> None:
         self.guard.order("down")

@@ -85,6 +85,12 @@ class SuccessionTests(SynchronousTestCase):
         self.succession.mark()
         assert_that(self.view.blocks("new", "x"))
 
+    def test_claim_on_an_unknown_data_point_may_hold_any_unit(self):
+        self.changed(config(system("new", data="y", units=("db.service",))))
+        self.view.claims["old", "x"] = Phase.RELEASING
+        self.succession.mark()
+        assert_that(self.view.blocks("new", "y"))
+
     def test_restored_data_point_does_not_wait_for_itself(self):
         """The ordinary rules about claims apply."""
         self.changed(OLD, APART, OLD)
