@@ -178,7 +178,9 @@ class PatientStart(Invariant):
             return False
         if any(one.slowness > WORK for one in self.world.machines.values()):
             return False
-        if self.truth.calm > (system.lease if system.exclusive else 0.0):
+        # A system that has just ceased to be exclusive is released under its former lease.
+        former = self.truth.configs.previous(machine).systems.get(call.system, system)
+        if self.truth.calm > max(one.lease * one.exclusive for one in (system, former)):
             raise self.violated(f"{machine.id} gives up on {unit.name}, which is still starting")
         return False
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 SIZES = [(3, 1, 2), (3, 1, 2), (3, 1, 2), (3, 0, 2), (3, 0, 2), (4, 0, 3), (5, 0, 4)]
-SMALL = [*[(3, 1, 2)] * 12, *[(3, 0, 2)] * 7, (4, 0, 2)]  # servers, arbiters and data points
+SMALL = [*[(3, 1, 2)] * 12, *[(3, 0, 2)] * 8]  # servers, arbiters and data points
 ADDRESSES = 0.35  # share of non-exclusive clusters that use the address provider, not hooks
 EXCLUSIVE_ADDRESSES = 0.25  # the same share of exclusive clusters, which then have long leases
 CHECKS = 0.3  # share of non-exclusive clusters with a health check

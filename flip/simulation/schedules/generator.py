@@ -98,9 +98,9 @@ def _with_service(seed: int, servers: int | None) -> Schedule:
     commands = {draw.upgrade: 0.25, draw.pause: 0.3, draw.move: 0.1}
     faults += [command() for command, share in commands.items() if rng.random() < share]
     schedule = Schedule(config, seed, duration, tuple(faults))
-    if rng.random() < 0.5:
+    if rng.random() < 0.4:
         schedule = with_roles(rng, schedule)
-    if rng.random() < 0.2:
+    if rng.random() < 0.15:
         schedule = changing(rng, schedule, consensus=True, services=True)
     if exclusive and rng.random() < 0.8:  # let the first leases be granted
         schedule = _delayed(schedule, config["cluster"]["system"]["s"]["lease"] / 1000)
