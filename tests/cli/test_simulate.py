@@ -229,6 +229,15 @@ class OneRunTests(SimulateCase):
                 code = self.simulate(*options, config=config)
                 assert_that((kind, code in (0, simulate.OWNERLESS)), equal_to((kind, True)))
 
+    def test_timeline_shows_roles(self) -> None:
+        self.description = self.addresses()
+        ip = self.description["cluster"]["system"]["ip"]
+        ip |= {"type": "failover", "check": ip["check"] | {"role": True}}
+        self.simulate("--promote", "flip@5", "--duration", "40", config=self.write())
+        found = iter(self.out.getvalue().splitlines())
+        for words in ("flip is a standby", "flip is a primary", "flip is barred"):
+            assert_that(any(words in line for line in found), equal_to(True), words)
+
     def test_timeline_shows_units(self) -> None:
         self.description = self.addresses()
         self.description["cluster"]["system"]["ip"] |= {"units": ["db@.service"]}

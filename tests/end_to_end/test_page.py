@@ -81,6 +81,14 @@ class BrowserTests(DaemonTestCase):
         self.nodes.wait(lambda: "held by flip since" in self.explanation(), 30, self.explanation)
         assert_that(self.browser.value('document.querySelectorAll("u").length'), equal_to(0))
 
+    def test_open_page_shows_a_pause_and_its_end(self):
+        second, first = DATA
+        self.await_page("healthy", "", flip=[first], flip1=[second, MARKUP], flip2=[])
+        paused = 'document.getElementById("members").innerText.includes("paused")'
+        for command, shown in (("pause", True), ("resume", False)):
+            self.nodes.flip(command, "-c", str(self.nodes.write()), "--id", "flip1")
+            self.nodes.wait(lambda shown=shown: self.browser.value(paused) == shown, 30, command)
+
     def test_timeline_marks_nodes_confirmed_down(self):
         self.nodes.wait(lambda: self.nodes.status("flip")["settled"], 30, "flip is ready")
         self.nodes.kill("flip1")

@@ -24,6 +24,7 @@ from flip.simulation.report.series import Series
 from flip.simulation.services import SimulatedUnit, UnitState
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
+from flip.wire.roles import ServiceRole, role_report
 
 
 class ProcessState(enum.Enum):
@@ -132,6 +133,15 @@ class PenaltyChange(NamedTuple):
     penalty: int
 
 
+class RoleChange(NamedTuple):
+    """A change in the role that a node reports for a system."""
+
+    at: float
+    id: str
+    system: str
+    role: ServiceRole
+
+
 class Lapse(NamedTuple):
     """The expiry of a data point's address in a machine's kernel."""
 
@@ -187,6 +197,7 @@ class Recording(WorldObserver):
         self.links: list[LinkMark] = []
         self.eligibility_changes: list[EligibilityChange] = []
         self.penalties: list[PenaltyChange] = []
+        self.roles: list[RoleChange] = []
         self.restarts: set[tuple[float, str]] = set()
         self.resets: set[tuple[float, str]] = set()
         self.lapses: list[Lapse] = []
@@ -211,6 +222,7 @@ class Recording(WorldObserver):
         self._by_hooks: set[str] = set()
         self._restarting: set[str] = set()
         self._advertised: Counter[tuple[str, str]] = Counter()  # penalties by machine and system
+        self._roles: dict[tuple[str, str], ServiceRole] = {}  # by machine and system
         self._apply_config(world.base)
         self._network_changes = -1
         self._confirmed: Counter[str] = Counter()  # by machine: nodes confirmed down by an operator
@@ -288,6 +300,10 @@ class Recording(WorldObserver):
                 self._advertised[machine.id, system] = penalty
                 self.penalties.append(PenaltyChange(self._world.now, machine.id, system, penalty))
                 self._network_changes = -1
+            role = role_report(machine.beliefs.record, system).role
+            if role not in (ServiceRole.UNKNOWN, self._roles.get((machine.id, system))):
+                self._roles[machine.id, system] = role
+                self.roles.append(RoleChange(self._world.now, machine.id, system, role))
 
     def _record_quorum(self, machine: Machine) -> None:
         has_quorum = machine.node is not None and machine.beliefs.has_quorum

@@ -12,6 +12,7 @@ from flip.simulation.placement import Point
 from flip.simulation.report.recording import ProcessState, Recording, Sharing, View
 from flip.simulation.services import UnitState
 from flip.wire.eligibility import EligibilityState
+from flip.wire.roles import ServiceRole
 
 APART = 1.0  # maximum seconds between two events that are merged into one line
 BRIEF = 0.1  # seconds below which an overlap or a view change is omitted
@@ -88,6 +89,14 @@ ELIGIBILITY = {
         "awaits the first health check of {what}", "await the first health check of {what}"
     ),
     EligibilityState.EXCLUDED: Verb("is no candidate for {what}", "are no candidates for {what}"),
+}
+ROLES = {
+    ServiceRole.STANDBY: Verb("is a standby of {what}", "are standbys of {what}"),
+    ServiceRole.PRIMARY: Verb("is a primary of {what}", "are primaries of {what}"),
+    ServiceRole.STALE: Verb(
+        "is a stale primary of {what}", "are stale primaries of {what}", Tone.BAD
+    ),
+    ServiceRole.BARRED: Verb("is barred from {what}", "are barred from {what}", Tone.BAD),
 }
 PENALTY = Verb("has a penalty of {what}", "have a penalty of {what}", Tone.BAD)
 NO_PENALTY = Verb("has no penalty for {what}", "have no penalty for {what}", Tone.GOOD)
@@ -215,6 +224,8 @@ def _events(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
 def _of_eligibility(recording: Recording) -> Iterator[_RawEvent]:
     for change in recording.eligibility_changes:
         yield change.at, change.id, ELIGIBILITY[change.standing], (change.system,)
+    for at, id, system, role in recording.roles:
+        yield at, id, ROLES[role], (system,)
     for at, id, system, penalty in recording.penalties:
         if penalty:
             yield at, id, PENALTY, (f"{penalty} for {system}",)

@@ -123,7 +123,8 @@ function showMembers() {
       $("members").append(shown.element);
     }
     // Render only the nodes that changed; a cluster can have hundreds.
-    const key = JSON.stringify([find, member.state, member.status, member.votes, reached(member), member.systems]);
+    const { state, votes, paused, systems } = member;
+    const key = JSON.stringify([find, state, member.status, votes, reached(member), paused, systems]);
     if (key !== shown.key) {
       shown.key = key;
       showMember(shown.element, id, member, find);
@@ -163,7 +164,7 @@ function points(name, one, find) {
   if (find && !found.length) return [];
   const role = one.role === "unknown" ? "" : one.role;
   const state = !one.eligible ? one.standing : one.penalty ? `penalty ${one.penalty}` : "";
-  const labels = [...new Set([role, state].filter(Boolean))];
+  const labels = state === "second" ? ["second primary"] : [...new Set([role, state].filter(Boolean))];
   const standing = labels.length ? ` (${labels.join(", ")})` : "";
   const title = element("p", `${name}${standing}: ${number.format(all.length)}`, "dim");
   const list = element("ul", undefined, "data");
