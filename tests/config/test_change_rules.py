@@ -155,6 +155,7 @@ class ChangeTests(ChangeCase):
         for name, value in (
             ("config", {"interface": "eth0", "kernel_lease": 3000}),
             ("data", [{"id": "192.168.0.1", "config": {"label": "one"}}]),
+            ("verify", {"tcp": "127.0.0.1:80", "interval": 30_000}),
         ):
             pair = self.pair(
                 lambda new, to={name: value}: new["cluster"]["system"]["ip"].update(to)

@@ -191,6 +191,10 @@ class SeveralChecksTests(ConfigurationCase):
             self.systems["ip"]["check"] = check
             assert_that(self.problems(), contains_exactly(starts_with(f"{PLACE}.{name}: {reason}")))
 
+    def test_empty_verify_offers_no_link(self) -> None:
+        self.systems["ip"]["verify"] = {}
+        assert_that("".join(self.problems()), contains_string("one of run, tcp, http; found"))
+
     def test_missing_link_interface_is_only_a_warning(self) -> None:
         """The interface may appear later."""
         self.systems["ip"]["check"] = [{"name": "a", "link": "nosuch0"}]

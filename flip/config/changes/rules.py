@@ -17,7 +17,8 @@ from flip.config.resources import exclusive_slots
 from flip.config.values import Config, System
 from flip.log import few
 
-NAMES = {"keys": "key", "common_config": "config"}  # field name -> setting name, where they differ
+# The setting for each field that has a different name.
+NAMES = {"keys": "key", "common_config": "config", "verify_check": "verify"}
 DERIVED = {  # fields that are computed, or whose changes are reported separately
     "id", "path", "warnings", "digest", "revision", "homes", "joining", "addressing", "fenced",
     "key_file",
@@ -179,9 +180,10 @@ def _name_changes(
 
 def _settings(path: tuple[str, ...], before: Any, after: Any, skipped: set[str]) -> list[str]:
     """Describe the fields that differ between two dataclasses, except those that are skipped."""
-    return [
-        f"{place((*path, NAMES.get(one.name, one.name)))}: changed"
+    names = (
+        NAMES.get(one.name, one.name)
         for one in fields(before)
         if one.name not in skipped | DERIVED
         and getattr(before, one.name) != getattr(after, one.name)
-    ]
+    )
+    return [f"{place((*path, name))}: changed" for name in dict.fromkeys(names)]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import count
@@ -328,7 +328,7 @@ def _verify_faults(
     parts: PartialDocument, path: JsonPath, system: Section
 ) -> Iterator[ValidationIssue]:
     given = system["verify"]
-    yield from _faults(parts, path, given)
+    yield from _faults(parts, path, given, (kind for kind in KINDS if kind != "link"))
     for name in filter(given.__contains__, ("link", "name", "penalty", "rise", "role")):
         message = 'allowed only in a health check; remove it, or use "check"'
         yield ValidationIssue((*path, name), message)
@@ -379,12 +379,14 @@ def _list_faults(
             yield ValidationIssue((*here, "name"), message)
 
 
-def _faults(parts: PartialDocument, path: JsonPath, given: Section) -> Iterator[ValidationIssue]:
+def _faults(
+    parts: PartialDocument, path: JsonPath, given: Section, offered: Iterable[str] = KINDS
+) -> Iterator[ValidationIssue]:
     kinds = [kind for kind in KINDS if kind in given]
     lost = any((*path, kind) in parts.lost for kind in KINDS)
     if len(kinds) != 1 and not lost:
         found = " and ".join(kinds) or "none"
-        yield ValidationIssue(path, f"expected exactly one of {', '.join(KINDS)}; found {found}")
+        yield ValidationIssue(path, f"expected exactly one of {', '.join(offered)}; found {found}")
     if len(kinds) == 1:
         yield from _answer(path, given, kinds[0])
         yield from _inapplicable(path, given, kinds[0])
