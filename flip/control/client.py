@@ -48,6 +48,8 @@ def request(path: Path, command: str, *, timeout: float = 5.0, **arguments: Any)
         raise ControlUnavailable(
             f"Invalid response on {path}: the process is not flip, or has just exited ({error})."
         ) from error
+    if f"Unknown command {command!r}" in str(refusal).partition("\n")[0]:
+        refusal += "\nIf you have upgraded flip, the node still runs the old version: restart it."
     raise RequestRefused(refusal)
 
 

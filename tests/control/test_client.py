@@ -61,6 +61,11 @@ class RequestTests(SynchronousTestCase):
             call = calling(request).with_args(self.path, "status")
             assert_that(call, raises(RequestRefused, "Not today"))
 
+    def test_unknown_command_suggests_an_older_node(self) -> None:
+        with self.server(b"""{"ok": false, "error": "Unknown command 'pause'."}\n"""):
+            call = calling(request).with_args(self.path, "pause")
+            assert_that(call, raises(RequestRefused, "old version"))
+
     def test_missing_socket_means_the_node_is_not_running(self) -> None:
         self.assert_unavailable("not running")
 
