@@ -211,7 +211,7 @@ class HealthCheck:
 
     def _is_paused(self, since: float) -> bool:
         """Return whether a pause voids a result, which also ends the series before it."""
-        if self.condition.fit is None or self.check.role or not self._paused(since):
+        if self.condition.fit is None or not self.check.pausable or not self._paused(since):
             return False
         self.condition = self.condition._replace(successes=0, failures=0)
         return True

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import chain
 from types import MappingProxyType
@@ -12,7 +12,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.checks.check import CheckMemory, CheckResults, HealthCheck
 from flip.checks.link import LinkStates
 from flip.checks.prober import Prober
-from flip.config import Check, Config
+from flip.config import Check, Config, System
 from flip.config.resources import system_origins
 from flip.journal.journal import EventDetails
 from flip.membership.health import LagMonitor
@@ -110,6 +110,21 @@ class HealthChecks:
         self._lag_monitor.stop()
         self._watch_stalls()
         self._watch_links()
+
+    def inherited(self, system: System, origins: Iterable[str]) -> dict[Check, CheckResults]:
+        """Return the state with which `switch` would start a system's checks, if they get one.
+
+        :param origins: the present systems that it continues.
+        """
+        found = {}
+        if system.name in self._checks:
+            found = dict.fromkeys(
+                system.checks, CheckResults(True, self._clock.seconds(), 0, 0, "")
+            )
+        for origin in reversed([*origins]):
+            found |= dict(self.results(origin))
+        kept = _match_running(self._checks.get(system.name, []), system.checks)
+        return found | {check: one.condition for check, one in kept.items()}
 
     def results(self, system: str) -> list[tuple[Check, CheckResults]]:
         """Return each check of a system with its state, in configuration order."""

@@ -155,6 +155,11 @@ class Check:
         return f'{kind} "{self.name}"' if self.name else kind
 
     @property
+    def pausable(self) -> bool:
+        """True if `flip pause` keeps the check's last result."""
+        return self.kind != "link" and not self.role
+
+    @property
     def hook_key(self) -> str:
         """The key of a run check's program among its system's resolved hooks."""
         return f"check {self.name}" if self.name else "check"

@@ -51,8 +51,10 @@ def commands(
             raise BadRequest(f"A pause lasts between 1 s and 7 days, not {seconds!r} s.")
         if not running.parts.reconciler.systems:
             raise BadRequest("This node is an arbiter: it has no systems.")
-        paused = running.parts.reconciler.pauses.begin(systems(request), seconds)
-        return {"systems": paused, "seconds": seconds}
+        reconciler = running.parts.reconciler
+        paused = reconciler.pauses.begin(systems(request), seconds)
+        serves = any(reconciler.systems[name].claims() for name in paused)
+        return {"systems": paused, "seconds": seconds, "serves": serves}
 
     def systems(request: Mapping[str, Any]) -> list[str] | None:
         """Return the system named in the request, or None for the whole node."""

@@ -13,7 +13,7 @@ from flip.wire.eligibility import displayed_standing, penalty_changes
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
 SMALL_QUORUM = 8  # the largest quorum for which every vote and every new peer is logged
-LABELS = {"fit": "healthy", "unfit": "unhealthy"}
+LABELS = {"fit": "healthy", "unfit": "unhealthy", "second": "second primary"}
 
 _log = Logger()
 

@@ -29,7 +29,7 @@ from flip.monitoring.verdict import Assessment, ServerView, verdict
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, check_penalty, displayed_standing
+from flip.wire.eligibility import EligibilityState, check_penalty, displayed_standing, refined
 from flip.wire.impairments import reported
 from flip.wire.messages import Record, RestartState, Status
 from flip.wire.roles import role_report
@@ -280,6 +280,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
     """Return the desired and the actual state of one system on this node."""
     name = reconciler.system.name
     held = frozenset(_held(reconciler.claims()))
+    record = node.membership.roster[node.config.id].record
     points, worst = reconciler.system.data, node.health.conditions.get(name)
     return {
         "type": reconciler.system.type,
@@ -298,7 +299,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
             if (why := why_waiting(node, reconciler, datum)) is not None
         },
         "ineligible": node.reconciler.eligibility.reasons(name),
-        "standing": node.reconciler.eligibility.state_name(name),
+        "standing": refined(node.reconciler.eligibility.state_name(name), record, name),
         "penalty": node.reconciler.eligibility.penalty(name),
         "paused": node.reconciler.pauses.left(name),
         "check": None if worst is None else _check(node, worst),

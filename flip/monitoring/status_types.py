@@ -37,7 +37,7 @@ class Claimed(TypedDict):
     """A member's eligibility for one system, and its claims in that system."""
 
     eligible: bool
-    standing: str  # fit, returned, drained, failing, unfit, unknown, standby or barred
+    standing: str  # fit, returned, drained, failing, unfit, unknown, standby, second or barred
     penalty: NotRequired[int]  # the sum of the penalties of its failing health checks
     role: NotRequired[str | None]  # unknown, standby, primary, stale or barred; None without one
     held: list[str]  # data points whose `alive` has succeeded and whose `down` has not yet

@@ -26,6 +26,7 @@ from flip.wire.eligibility import (
     state_without_setting,
 )
 from flip.wire.messages import Record, Status
+from flip.wire.roles import ServiceRole, role_report
 
 Point = tuple[str, str]  # system, datum
 SERVING = (Phase.TAKING, Phase.HELD)
@@ -105,7 +106,7 @@ def rank(record: Record) -> tuple[int, bytes]:
 
 def decision_fields(record: Record | None) -> object:
     """Return the fields of a record that affect the decisions for many data points."""
-    return _eligibility(record), _rank(record), record and record.roles
+    return _eligibility(record), _rank(record)
 
 
 def by_system(points: Iterable[Point]) -> dict[str, list[str]]:
@@ -292,13 +293,22 @@ class ClusterView:
         found = self._states.get(system)
         if found is None:
             found = self._states[system] = {
-                id: eligibility_state(self._roster[id].record, system)
+                id: self._state(id, system)
                 for id in self._servers[system]
                 if self._roster.present(id) and not self._leaves(id) and id not in self._newcomers
             }
             if system in self._reserved:
                 found |= dict.fromkeys(found.keys() - {self._roster.me}, EligibilityState.EXCLUDED)
         return found
+
+    def _state(self, id: str, system: str) -> EligibilityState:
+        record = self._roster[id].record
+        state = eligibility_state(record, system)
+        if id == self._roster.me or record is None or not self._config.systems[system].role_check:
+            return state
+        # A peer that does not run the role check yet, or cannot, advertises itself as eligible.
+        silent = role_report(record, system).role is ServiceRole.UNKNOWN
+        return max(state, EligibilityState.UNKNOWN) if silent else state
 
     def penalty(self, id: str, system: str) -> int:
         """Return the sum of the penalties of a node's failing checks for a system."""
@@ -529,4 +539,4 @@ def _rank(record: Record | None) -> tuple[int, bytes] | None:
 
 def _eligibility(record: Record | None) -> object:
     """Return the fields of a record on which `eligibility_states` depends."""
-    return (record.status, record.ineligible, record.standings) if record is not None else None
+    return record and (record.status, record.ineligible, record.standings, record.roles)

@@ -134,7 +134,10 @@ def _unreleasable(host: HostAccess, before: Config, after: Config) -> frozenset[
 async def _failing_checks(
     parts: NodeParts, after: Config, found: Findings, prober: Prober | None
 ) -> FailedChecks:
-    """Return the checks that would fail. Those that have no result yet are run once."""
+    """Return the checks that would fail. Those that have no result yet are run once.
+
+    A pause keeps the present state even of a changed check.
+    """
     failed: dict[tuple[str, Check], str] = {}
     probes = []
 
@@ -144,11 +147,16 @@ async def _failing_checks(
         else:
             failed[key] = getattr(failure.value, "details", "")
 
+    origins = system_origins(parts.config.systems, after.systems)
     for name in after.me.systems:
         system, former = after.systems[name], parts.config.systems.get(name)
+        paused = any(one in parts.reconciler.pauses for one in origins[name])
+        frozen = parts.health.inherited(system, origins[name]) if paused else {}
         results = {_probe(former, one): result for one, result in parts.health.results(name)}
         for check in system.checks:
             known = results.get(_probe(system, check))
+            if check in frozen and check.pausable:
+                known = frozen[check]
             if known is not None and known.fit is not None:
                 if not known.fit:
                     failed[name, check] = known.reason

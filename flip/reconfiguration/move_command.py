@@ -16,6 +16,7 @@ from flip.errors import BadRequest, CannotMove
 from flip.log import few
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.monitoring.status import server_view
+from flip.reconciler.alarms import ROLLOUT
 from flip.reconfiguration.config_commands import (
     IN_FORCE,
     NOT_ASKED,
@@ -42,6 +43,7 @@ APPOINTS = (
     "{0} follows the primary, and this chooses {1}: demote every other primary. A revert restores"
     " the order, but moves nothing back"
 )
+OUTDATED = "it does not run the committed configuration. 'flip status' on that node has the reason"
 REMEDY = "{why}. 'flip status' on that node has the details"
 
 
@@ -61,7 +63,8 @@ class MoveCommand:
     def commit(self, request: Mapping[str, Any]) -> Deferred[Answer]:
         """Commit the move of `name`, which may be qualified by `system`, to `target`.
 
-        :returns: the fields of `ConfigCommands.apply`, `Selection` and `MoveEdit`, except `file`.
+        :returns: the fields of `ConfigCommands.apply`, `Selection` and `MoveEdit`, except `file`,
+            and `role`: whether the system follows a primary.
         :raises CannotMove: with the reason.
         """
         name, target = _text(request, "name"), _text(request, "target")
@@ -90,7 +93,8 @@ class MoveCommand:
             answer["doubts"] = [*answer.get("doubts", ()), APPOINTS.format(what.system, target)]
             if not dry:
                 roles.appoint(what.system, target)
-        return {**answer, **what._asdict(), "pinned": move.pinned}
+        role = what.system in roles.states
+        return {**answer, **what._asdict(), "pinned": move.pinned, "role": role}
 
     def _candidates(self, what: Selection, target: str) -> frozenset[str]:
         """Return the nodes among which the data points are placed, if `target` can serve."""
@@ -127,15 +131,17 @@ class MoveCommand:
     def progress(self, request: Mapping[str, Any]) -> Answer:
         """Return the `state` of the move of `data` in `system` to `target`, and a `text`.
 
-        The request's `revision` is the one that has committed the move.
+        The request's `revision` is the one that has committed the move, `waited` seconds ago.
         """
         data, revision = request.get("data"), request.get("revision")
         if not isinstance(data, list) or not all(isinstance(one, str) for one in data):
             raise BadRequest(f"data must be a list of strings, not {data!r}.")
         if not isinstance(revision, int):
             raise BadRequest(f"revision must be a number, not {revision!r}.")
+        if not isinstance(waited := request.get("waited", 0), int | float):
+            raise BadRequest(f"waited must be a number, not {waited!r}.")
         what = Selection(_text(request, "system"), tuple(data))
-        state, text = progress(self._node.parts, what, _text(request, "target"), revision)
+        state, text = progress(self._node.parts, what, _text(request, "target"), revision, waited)
         return {"state": state, "text": text}
 
 
@@ -167,6 +173,8 @@ def obstacle(node: NodeParts, system: str, target: str, *, begun: bool = False) 
     if (absence and not begun) or target not in states or member.record is None:
         wait = "Wait until 'flip status' shows it as alive and active"
         return f"{prefix} it {absence or 'is down'}. {wait}."
+    if not begun and target in view.behind():
+        return f"{prefix} {OUTDATED}."
     if config.systems[system].role_check:
         why = _role_obstacle(member.record, system)
         return why and f"{prefix} {why}."
@@ -194,8 +202,10 @@ def _role_obstacle(record: Record, system: str) -> str | None:
     return REMEDIES.get(cause, REMEDY).format(system=system, why=cause.message)
 
 
-def progress(node: NodeParts, what: Selection, target: str, revision: int) -> tuple[str, str]:
-    """Return the state of a committed move, and its description."""
+def progress(
+    node: NodeParts, what: Selection, target: str, revision: int, waited: float
+) -> tuple[str, str]:
+    """Return the state of a move that was committed `waited` seconds ago, and its description."""
     config, name = node.config, what.system
     if config.revision < revision:
         problem = node.consensus and node.consensus.problem
@@ -207,6 +217,10 @@ def progress(node: NodeParts, what: Selection, target: str, revision: int) -> tu
         return FAILED, "A later change of the configuration has replaced it."
     if (why := obstacle(node, name, target, begun=True)) is not None:
         return FAILED, why
+    record = node.membership.roster[target].record
+    late = waited > ROLLOUT and record is not None and record.revision <= revision
+    if late and target in node.reconciler.cluster_view.behind():
+        return FAILED, f"{target} cannot serve {name}: {OUTDATED}."
     role = node.reconciler.roles.states.get(name)
     if role is not None and role.term.owner not in ("", target):
         return FAILED, f"{role.term.owner} has become the primary meanwhile."

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from flip.allocation import Move, Plan, moves
 from flip.config import System
-from flip.config.resources import linked_resource, linked_slots
+from flip.config.resources import linked_resource, linked_slots, system_origins
 from flip.exclusive.lease import kept
 from flip.log import few
 from flip.reconciler.acquisitions import outdated
@@ -180,7 +180,11 @@ def _adopts_unknown_addresses(before: System, after: System) -> bool:
 
 
 def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
+    followers = {name: one for name, one in change.before.systems.items() if one.role_check}
+    followed = system_origins(followers, change.final.systems) if followers else {}
     for name, system in change.final.systems.items():
+        if followed.get(name) and not system.role_check:
+            yield f"{name}: without its role check, a standby or a stale primary can serve it"
         hosts: dict[str, list[str]] = {}  # by hazard
         for id in change.staying(change.settled, name):
             outlook, answer = forecasts[id].outlooks[name], change.answers.get(id)

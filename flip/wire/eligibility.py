@@ -10,6 +10,7 @@ from typing import Annotated
 import msgspec
 
 from flip.wire.messages import Record
+from flip.wire.roles import ServiceRole, role_report
 
 NO_PENALTIES: Mapping[str, int] = MappingProxyType({})
 # Exceeds the penalties of all checks. A host setting adds a multiple of it; see `setting_penalty`.
@@ -162,9 +163,15 @@ def state_name(state: EligibilityState, cause: ExclusionCause) -> str:
 
 
 def displayed_standing(record: Record | None, system: str) -> str:
-    """Return the `state_name` of a member."""
+    """Return the `state_name` of a member; "second" for a second primary without a bar."""
     cause = ExclusionCause.UNTOLD if record is None else exclusion_cause(record, system)
-    return state_name(displayed_state(record, system), cause)
+    return refined(state_name(displayed_state(record, system), cause), record, system)
+
+
+def refined(name: str, record: Record | None, system: str) -> str:
+    """Return a `state_name`, distinguishing a bar from the overlap that precedes it."""
+    overlaps = name == "barred" and role_report(record, system).role is not ServiceRole.BARRED
+    return "second" if overlaps else name
 
 
 def setting_penalty(state: EligibilityState) -> int:

@@ -12,7 +12,7 @@ from twisted.python.failure import Failure
 from flip.cli.changes import move
 from flip.control import client
 from flip.control.commands import commands
-from flip.errors import ControlUnavailable, FlipError, RequestRefused
+from flip.errors import BadRequest, ControlUnavailable, FlipError, RequestRefused
 from flip.reconfiguration import config_commands
 from flip.reconfiguration.prediction import Prediction
 from flip.simulation.distributions import Uniform
@@ -57,6 +57,14 @@ class CommandLineCase(ConsensusCase, CommandCase):
     def fault(self, text, seconds=6):
         language.read(f"{text}@0").impose(self.world)
         self.world.run(seconds)
+
+    def outdate(self, id):
+        """Make a node unable to activate further revisions, as an older version may be."""
+
+        async def follow(revision):
+            raise BadRequest("unknown setting")
+
+        self.patch(self.consensus(self.world, id)._applier._host, "follow", follow)
 
     def hooks_since(self, began):
         machines = self.world.machines.values()
@@ -103,6 +111,21 @@ class MoveTests(CommandLineCase):
         self.world["n0"].hook_time = Uniform(5, 5)
         self.world.schedule(1, lambda: language.read("upgrade n1@0").impose(self.world))
         assert_that(self.on("n2", "move d0 n1"), equal_to(0), self.err.getvalue())
+
+    def test_node_that_cannot_activate_the_configuration_ends_the_wait_and_is_refused(self):
+        self.start()
+        assert_that(self.on("n2", "move d3 n2"), equal_to(0))
+        self.outdate("n1")
+        limit = self.world.now + 30
+
+        def sleep(seconds):
+            assert_that(self.world.now, less_than(limit))
+            self.world.run(1)
+
+        self.patch(move.time, "sleep", sleep)
+        for line, status in (("move d0 n1", move.NOT_SERVED), ("move d2 n1", 1)):
+            assert_that(self.on("n2", line), equal_to(status))
+        assert_that(self.err.getvalue(), contains_string("does not run the committed"))
 
     def test_move_that_the_review_does_not_predict_is_refused(self):
         self.start()

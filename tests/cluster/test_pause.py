@@ -15,6 +15,7 @@ from flip.simulation.schedules.play import play
 from flip.simulation.schedules.schedule import Schedule
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_move import CommandLineCase
+from tests.laws.changes import apply
 
 VIP = "192.0.2.20"
 UNIT = "db.service"
@@ -105,6 +106,27 @@ class CheckTests(PauseCase):
         shown = self.status()
         assert_that((shown["adopted"], self.holders()), equal_to((False, ["n0"])))
         assert_that(shown["systems"]["ip"]["paused"], close_to(3591, 1))
+
+    def test_preview_keeps_the_results_too(self):
+        self.begin(**JOB, check=CHECK)
+        self.pause()
+        self.fault("fail-check n0", 1)
+        changed = described(**JOB, check=CHECK | {"timeout": 700})
+        assert_that(apply(self.world, "n1", changed)["moves"], empty())
+        changed["cluster"]["system"] = {"db": changed["cluster"]["system"]["ip"]}
+        for server in changed["servers"].values():
+            server["systems"] = ["db"]
+        self.owner.check_faults.fails.add("db")
+        moves = apply(self.world, "n1", changed, dry=True)["moves"]
+        assert_that({one["target"] for one in moves}, equal_to({None, "n0"}))
+        assert_that(self.holders(), equal_to(["n0"]))
+
+    def test_pause_on_a_node_that_serves_nothing_warns(self):
+        self.begin(**JOB)
+        self.pause()
+        assert_that("Warning" in self.out.getvalue(), equal_to(False))
+        assert_that(self.on("n1", "pause ip"), equal_to(0))
+        assert_that(self.out.getvalue(), contains_string("run the command there"))
 
     def test_link_check_still_counts(self):
         self.begin(**JOB, check={"link": "eth1"})

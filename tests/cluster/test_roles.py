@@ -113,6 +113,14 @@ class PromotionTests(RoleCase):
             self.expect_owners(new)
             assert_that(self.problems(old) | self.problems(new), empty())
 
+    def test_second_primary_is_called_barred_only_after_the_overlap(self):
+        self.begin()
+        for name, seconds in (("second", QUIET), ("barred", OVERLAP)):
+            self.do("promote n1", seconds=seconds)
+            own, peer = (status(self.world[id].running_node.parts) for id in ("n1", "n2"))
+            found = own["systems"]["ip"], peer["members"]["n1"]["systems"]["ip"]
+            assert_that([one["standing"] for one in found], equal_to([name, name]))
+
     def test_pause_does_not_freeze_the_role(self):
         self.begin()
         self.do("pause n0", "pause n1", "demote n0", "promote n1")
@@ -200,6 +208,7 @@ class StalePrimaryTests(RoleCase):
         for target in ("n0", "n1"):
             assert_that(self.on("n2", f"move ip {target}"), equal_to(0), self.err.getvalue())
             self.expect_owners(target)
+        assert_that(self.out.getvalue(), not_(contains_string("undoes")))
         self.do("demote n0")
         assert_that(self.on("n2", "move ip n0"), equal_to(1))
         assert_that(self.err.getvalue(), contains_string("Promote its service first"))
@@ -238,6 +247,23 @@ class ChangeTests(RoleCase):
         assert_that(answer["moves"], empty())
         self.world.run(QUIET)
         assert_that(self.hooks_since(began), empty())
+
+    def test_primary_does_not_wait_for_a_node_that_does_not_run_the_role_check(self):
+        self.launch(describe(check=[LIVE], order=["n1"]))
+        apply(self.world, "n1", describe(check=[LIVE], order=["n1", "n0"]))
+        self.outdate("n0")
+        apply(self.world, "n1", describe())
+        self.world.primaries.of(self.world.base, "ip").clear()
+        self.world.run(3)
+        self.expect_owners()
+        self.do("promote n1", seconds=3)
+        self.expect_owners("n1")
+
+    def test_preview_warns_when_the_role_check_is_removed(self):
+        self.begin()
+        for check, warns in (([LIVE], True), ([ROLE], False)):
+            doubts = apply(self.world, "n0", describe(check=check), dry=True)["doubts"]
+            assert_that(any("without its role check" in one for one in doubts), equal_to(warns))
 
     def test_preview_probes_a_check_that_becomes_the_role_check(self):
         self.launch(describe(check=[ROLE | {"role": False}], order=["n1"]))

@@ -80,7 +80,8 @@ def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
             " it does not fail back until you remove that"
         )
     if answer["outcome"] == "decided":
-        lines.append(f"Committed revision {answer['revision']}; 'flip revert' undoes it.")
+        undo = "" if answer["role"] else "; 'flip revert' undoes it"
+        lines.append(f"Committed revision {answer['revision']}{undo}.")
     elif answer["outcome"] == "in force":
         lines.append(f"The configuration already places it on {args.target}; nothing to commit.")
     for line in lines:
@@ -95,7 +96,11 @@ def _wait(args: argparse.Namespace, path: Path, answer: dict[str, Any]) -> dict[
     while True:
         try:
             now: dict[str, str] = client.request(
-                path, "move-progress", target=args.target, **request
+                path,
+                "move-progress",
+                target=args.target,
+                waited=time.monotonic() - began,
+                **request,
             )
             heard = time.monotonic()
         except ControlUnavailable as error:

@@ -28,7 +28,12 @@ MOST_EVENTS = 5
 INTERVAL = 2.0  # seconds between refreshes with --watch
 OUTSIDERS = {"/witness": "the witness", "/operator": "an operator"}  # voters that are not nodes
 # Display names for the JSON values that are not shown as they are.
-LABELS = {"probably_down": "probably down", "fit": "healthy", "unfit": "unhealthy"}
+LABELS = {
+    "probably_down": "probably down",
+    "fit": "healthy",
+    "unfit": "unhealthy",
+    "second": "second primary",
+}
 Status: TypeAlias = "NodeStatus"
 
 

@@ -14,6 +14,10 @@ from flip.cli.page import lasted
 from flip.control import client
 
 REQUEST = ("system", "datum", "force", "seconds")  # the arguments that are sent to the node
+NOT_OWNER = (
+    "Warning: this node serves none of that. The owner still reacts to failures; to prevent that,"
+    " run the command there."
+)
 FORGOTTEN = (
     "Warning: the node cannot write to its state directory, so a restart may undo this change."
     " See 'flip status' for the cause, fix it, and run this command again."
@@ -69,7 +73,8 @@ def _pause(parser: argparse.ArgumentParser) -> None:
 
 def _paused(answer: dict[str, Any]) -> str:
     names, time = ", ".join(answer["systems"]), lasted(answer["seconds"])
-    return f"Paused on this node for {time}, or until 'flip resume': {names}."
+    note = "" if answer["serves"] else f"\n{NOT_OWNER}"
+    return f"Paused on this node for {time}, or until 'flip resume': {names}.{note}"
 
 
 def _resumed(names: list[str]) -> str:
