@@ -75,7 +75,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.exclusive": CLUSTER | HOST | {"flip.guard"},
     "flip.reconciler": CLUSTER | HOST | {"flip.exclusive", "flip.guard"},
     "flip.checks": CLUSTER | HOST | {"flip.reconciler"},
-    "flip.addresses": CLUSTER | HOST | {"flip.guard", "flip.reconciler"},
+    "flip.addresses": CLUSTER | HOST | {"flip.exclusive", "flip.guard", "flip.reconciler"},
     "flip.consensus": CLUSTER | HOST | {"flip.exclusive", "flip.guard"},
     "flip.monitoring": CLUSTER | HOST | OWNERSHIP | CONSENSUS,
     "flip.control": CLUSTER | HOST | OWNERSHIP | CONSENSUS | {"flip.monitoring"},

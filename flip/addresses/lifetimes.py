@@ -13,9 +13,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import IPv4Network
 
 from flip.config import System
-from flip.config.kernel_expiry import lateness
 from flip.config.sections.address_settings import sweep
 from flip.errors import HookFailed
+from flip.exclusive.lease import LeaseTerms
 from flip.guard.interface import Point
 
 LEAD = 0.05  # seconds by which a timer fires early, so as not to miss a whole-second boundary
@@ -57,7 +57,7 @@ class Lifetimes:
         self._intervals = {name: lease / RENEWALS for name, lease in self._leases.items()}
         for name, system in systems.items():
             if system.exclusive:
-                self._intervals[name] = (system.lease - lateness(system.lease)) / GRANTED
+                self._intervals[name] = LeaseTerms.of(system).permit / GRANTED
         self._exclusive = {name: one.lease for name, one in systems.items() if one.exclusive}
         self.anchors = {
             name: self.anchors.get(name) or str(ANCHORS[self._rng.randrange(ANCHORS.num_addresses)])

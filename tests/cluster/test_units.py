@@ -159,6 +159,12 @@ class TimingTests(ServiceCase):
         self.expect_steps(19, "n0 -VIP")
         self.expect_steps(3, *on("n0", DOWN[1:]), *on("n1", UP))
 
+    def test_vip_is_renewed_in_time_when_most_of_the_lease_is_reserved_for_the_stop(self):
+        for settings in ({"fence": "watchdog"}, {"hook_timeout": 4800}):
+            self.running(**UNITS, exclusive=True, lease=7600, **settings)
+            assert_that(self.world["n0"].whole(POINT), equal_to(True))
+            self.expect_steps(10)
+
     def test_isolated_node_abandons_a_slow_start(self):
         self.start(f"slow-start n0/{DB}:20s", **UNITS, on_isolation="release")
         self.steps.seen.clear()
