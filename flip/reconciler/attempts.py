@@ -337,6 +337,8 @@ class Attempts:
         elif error.clean and holding.phase is Phase.TAKING:
             holding.started, holding.begun = untouched
         holding.again = holding.again or holding.phase is Phase.HELD
+        if call.hook.provided and error.details.startswith(f"{call.hook.name}: "):
+            holding.repair = ServiceRepair.NONE  # only the VIPs have failed
         if self._is_obsolete(call):
             holding.reset_backoff()
             return AttemptResult.UNDECIDED

@@ -222,6 +222,11 @@ class WatchingTests(ServiceCase):
         self.expect_steps(1.9)
         self.expect_steps(2, *on("n0", DOWN[1:]), *on("n0", UP[:2]))
 
+    def test_restart_is_not_repeated_because_the_vip_fails(self):
+        self.running(**UNITS, verify={"tcp": "127.0.0.1:5432", "fall": 1}, alive_attempts=9)
+        self.fault(f"hang-unit n0/{DB}", "fail-hook n0/alive")
+        self.expect_steps(5, *on("n0", DOWN[1:]), *on("n0", UP[:2]))
+
     def test_verify_check_runs_alive_again_for_hooks(self):
         self.running(**HOOKS, verify={"http": "http://127.0.0.1/", "fall": 1})
         self.fault("hang-unit n0")
