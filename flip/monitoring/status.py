@@ -35,6 +35,7 @@ from flip.wire.messages import Record, RestartState, Status
 from flip.wire.roles import role_report
 
 EVENTS = 20
+UNIT_JOBS = {"alive": "starting", "down": "stopping"}
 
 
 class Availability(NamedTuple):
@@ -336,6 +337,8 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
     wanted, held = datum in reconciler.wanted, holding.phase is Phase.HELD
     if wanted == held and holding.phase in (None, Phase.HELD):
         return lease_status.why_withheld(node, name, datum)
+    if holding.running in UNIT_JOBS and reconciler.system.units:
+        return f"systemd is {UNIT_JOBS[holding.running]} its units"
     if holding.running is not None:
         return f"its {holding.running} hook is running"
     if holding.retry is not None:

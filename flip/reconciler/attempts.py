@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import enum
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
@@ -247,7 +248,7 @@ class Attempts:
         self._hook_queue = hook_queue
         self._quarantine = quarantine
         self._journal = journal
-        self._starting: dict[str, Deferred[HookResult | HookFailed]] = {}  # see `abandon`
+        self._starting: dict[str, Callable[[], None]] = {}  # each ends a start; see `abandon`
         self._stopped = False  # hooks that end later have no consequences
 
     def stop(self) -> None:
@@ -255,14 +256,17 @@ class Attempts:
         self._stopped = True
         self.hook_log.idle()
 
+    def starts_units(self, datum: str) -> bool:
+        """Return whether a running `alive` waits for systemd, and can be abandoned."""
+        return datum in self._starting
+
     def abandon(self, datum: str) -> None:
         """Stop waiting for the units of a data point that must be released.
 
-        They may take minutes to start, and the VIPs must not come up then. systemd orders the stop
-        after the start. In an exclusive system, the lease serves this purpose.
+        Their start may never end, and the VIPs must not come up then. systemd replaces the start
+        job by the stop job.
         """
-        if (starting := self._starting.pop(datum, None)) is not None:
-            starting.cancel()
+        self._starting.pop(datum)()
 
     @property
     def provided(self) -> bool:
@@ -299,7 +303,7 @@ class Attempts:
         try:
             error = await self._run(call, holding)
         except CancelledError:
-            holding.running = None
+            holding.running, holding.again = None, holding.phase is Phase.HELD
             return AttemptResult.UNDECIDED
         # The operator may have interrupted a repair that was running when the pause began.
         excused = self._resource_table.paused > paused and holding.phase is Phase.HELD
@@ -391,10 +395,12 @@ class Attempts:
             ended = await release(self._runner, call, self._resource_table.replacements)
         elif (needed := _needed(call, holding)) is None:
             ended = HookResult(0.0)
-        elif needed.hook.units and not self._resource_table.system.exclusive:
-            self._starting[call.datum] = starting = attempt(self._runner, needed)
+        elif needed.hook.units:
+            starting, kill = attempt(self._runner, needed), partial(self._permit.kill, call.datum)
+            guarded = self._resource_table.system.exclusive
+            self._starting[call.datum] = kill if guarded else starting.cancel
             ended = await starting
-            if self._starting.pop(call.datum, None) is None:
+            if self._starting.pop(call.datum, None) is None and isinstance(ended, HookFailed):
                 raise CancelledError()
         else:
             ended = await attempt(self._runner, needed)

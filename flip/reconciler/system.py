@@ -352,9 +352,10 @@ class SystemReconciler:
                 self._interrupt(datum, holding, now)
             else:
                 holding.overtaken = True  # the data point is marked again when the hook finishes
+                starting = self._attempts.starts_units(datum)
                 if holding.running == "alive" and self._permit.lapsed(datum):
                     self._permit.kill(datum)
-                elif now.ending or now.excluded:
+                elif starting and now.step(datum, holding) is Step.RELEASE:
                     self._attempts.abandon(datum)
 
     def _interrupt(self, datum: str, holding: Holding, now: Situations) -> None:

@@ -174,6 +174,22 @@ class TimingTests(ServiceCase):
         assert_that(steps, equal_to(on("n0", DOWN[1:])))
         assert_that(self.world["n0"].beliefs.has_failures("ip"), equal_to(False))
 
+    def test_release_does_not_wait_for_a_start_that_hangs(self):
+        for settings, fault in product(({}, EXCLUSIVE), ("drain n0", "leave n0")):
+            self.start(f"slow-start n0/{DB}:900s", **UNITS, **settings)
+            self.steps.seen.clear()
+            self.fault(fault)
+            self.expect_steps(3, *on("n0", DOWN[1:]), *on("n1", UP))
+
+    def test_release_does_not_wait_for_a_repair_that_hangs(self):
+        for settings in ({}, EXCLUSIVE):
+            self.running(**UNITS, **settings)
+            self.fault(f"slow-start n0/{DB}:900s", f"crash-unit n0/{DB}")
+            self.expect_steps(3)
+            self.fault("drain n0")
+            self.expect_steps(2, *on("n0", DOWN), *on("n1", UP))
+            assert_that(self.world["n0"].beliefs.has_failures("ip"), equal_to(False))
+
     def test_start_goes_on_while_the_daemon_restarts(self):
         self.start(f"slow-start n0/{DB}:6s", **UNITS)
         self.fault("restart n0")

@@ -160,7 +160,7 @@ class PatientStart(Invariant):
 
     Exempt is a hook that ends with its daemon or guard, or within a lease of any fault or change,
     or while packets are lost or a machine is slow, all of which may cost the lease. So is a
-    node that must release the whole system.
+    node that must release the whole system, or whose data point is reassigned or outdated.
     """
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
@@ -174,7 +174,10 @@ class PatientStart(Invariant):
         system = self.truth.configs.system(machine, call.system)
         if system is None or not machine.running or machine.leaving or self.truth.lossy:
             return False
-        if machine.beliefs.must_not_serve(call.system):
+        beliefs, point = machine.beliefs, (call.system, call.datum)
+        if beliefs.must_not_serve(call.system) or beliefs.is_outdated(point):
+            return False
+        if beliefs.next_owner(point) != machine.id:
             return False
         if any(one.slowness > WORK for one in self.world.machines.values()):
             return False
