@@ -56,7 +56,10 @@ def _defects(node: NodeParts) -> Defects:
             if going and system.single_owner and Phase.HELD in claimants(name, datum).values():
                 leftover.add((name, datum))
     return addresses._replace(
-        missing=frozenset(missing), failing=frozenset(failing), leftover=frozenset(leftover)
+        missing=frozenset(missing),
+        failing=frozenset(failing),
+        leftover=frozenset(leftover),
+        stray_units=frozenset(() if node.units is None else node.units.stray_points()),
     )
 
 

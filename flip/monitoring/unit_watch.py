@@ -129,6 +129,14 @@ class UnitWatch:
                 action = f"Run as root: systemctl stop {shlex.join(reversed(strays[:32]))}"
                 yield Alarm(AlarmCode.UNIT_STRAY, message, name, name, action)
 
+    def stray_points(self) -> Iterator[tuple[str, str]]:
+        """Yield the system and the data point of each stray."""
+        for system in self._systems:
+            strays = set(self._strays.get(system.name, ()))
+            for datum in system.data if strays else ():
+                if any(instance(one, datum) in strays for one in system.units):
+                    yield system.name, datum
+
     def _configured(self) -> list[System]:
         config = self._config.current
         systems = (config.systems[name] for name in config.me.systems)

@@ -140,6 +140,9 @@ def _peer_failures(
         if stray := sorted(datum for _, datum in host.impairments.defects.stray):
             text = f"{id} has an address of {few(stray, NAMED)} that flip did not add"
             yield Alarm(AlarmCode.ADDRESS_UNMANAGED, text, id, action=action)
+        if stray := sorted(datum for _, datum in host.impairments.defects.stray_units):
+            text = f"{id} runs a unit of {few(stray, NAMED)}, but is not its owner"
+            yield Alarm(AlarmCode.UNIT_STRAY, text, id, action=action)
         if dead := sorted(datum for _, datum in host.impairments.defects.unanswered):
             more = " and perhaps more" if len(dead) >= impairments.NAMED else ""
             text = f"{id} holds {few(dead, NAMED)}{more}, but peers get no ARP or neighbour reply"
@@ -282,6 +285,8 @@ def _moving(
 ) -> set[str]:
     """Return the data points without an owner whose handover can be expected to complete."""
     planned = transitions.moving.keys() & gaps
+    for host in cluster.hosts.values() if planned else ():
+        planned -= _of(system, host.impairments.defects.missing)  # it had arrived
     if not planned or cluster.obstacle(system) is not None:
         return set()
     return {

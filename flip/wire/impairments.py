@@ -27,6 +27,7 @@ class Defects(NamedTuple):
     :ivar stray: the host answers for the VIP, although flip has not added it.
     :ivar leftover: it had the resource and has yet to release it, but a peer holds it already.
     :ivar unanswered: held, but a peer gets no answer for the VIP although the host answers.
+    :ivar stray_units: a unit runs, although no node on the host claims its data point.
     """
 
     missing: frozenset[Point] = frozenset()
@@ -35,6 +36,7 @@ class Defects(NamedTuple):
     stray: frozenset[Point] = frozenset()
     leftover: frozenset[Point] = frozenset()
     unanswered: frozenset[Point] = frozenset()
+    stray_units: frozenset[Point] = frozenset()
 
 
 class Impairments(NamedTuple):

@@ -7,6 +7,7 @@ from twisted.internet.defer import Deferred
 
 from flip.cli.inspection.status import show_addresses
 from flip.cli.page import Page
+from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
 from flip.monitoring.unit_watch import PERIOD
 from flip.simulation.faults import read
@@ -35,6 +36,9 @@ class UnitWatchCase(ReconfigurationCase):
 
     def owners(self):
         return [id for id, held in holdings(self.world).items() if held]
+
+    def problems(self, id):
+        return [one.code for one in find_problems(status(self.node(id).parts))]
 
     def changes(self):
         return sum(machine.services[UNIT].changes for machine in self.world.machines.values())
@@ -69,6 +73,16 @@ class FaultTests(UnitWatchCase):
         assert_that(self.alarms("n2"), is_not(has_key("unit-unusable")))
         show_addresses(status(self.node("n2").parts), Page(text := StringIO()))
         assert_that(text.getvalue(), equal_to(f"ip: runs {UNIT} on this node\n"))
+
+    def test_failure_soon_after_a_change_is_no_handover(self):
+        world = self.serving()
+        self.apply(with_system(self.file, data=["d1"]))
+        world.run(2)
+        services = world["n0"].services
+        services.slow["start", UNIT] = 60
+        services.crash([services[UNIT]])
+        world.run(8)
+        assert_that([self.problems(id) for id in ("n0", "n1")], equal_to([["unserved"]] * 2))
 
     def test_owner_stays_while_its_units_run_or_are_paused(self):
         world = self.serving()
@@ -167,6 +181,8 @@ class StrayTests(UnitWatchCase):
             world.run(PERIOD)
             assert_that(self.alarms("n1")["unit-stray"], contains_string(UNIT))
             assert_that((unit.runs, self.alarms("n0")), equal_to((True, {})))
+            world.run(4)
+            assert_that(self.problems("n0"), equal_to(["unit-stray"]))
             self.restart("n1")
             assert_that((unit.runs, self.alarms("n1")), equal_to((False, {})))
 
