@@ -11,14 +11,16 @@ from flip.config import System
 from flip.errors import SystemdUnavailable
 from flip.hooks.units import Unit
 from flip.unit_names import instance
-from flip.units.systemd import Systemd
+from flip.units.systemd import ANY_INSTANCE, Systemd
 
 STARTERS = ("WantedBy", "RequiredBy", "UpheldBy", "BoundBy", "TriggeredBy")
+STOP_TIMEOUTS = "TimeoutStopUSec,TimeoutUSec"
 PROPERTIES = ",".join(
     (
         *STARTERS,
         "LoadState,UnitFileState,SourcePath,Type,RemainAfterExit,ExecStart,BindsTo",
-        "TimeoutStopUSec,TimeoutUSec",
+        "Triggers,ConsistsOf",
+        STOP_TIMEOUTS,
     )
 )
 BOOT = frozenset(("multi-user.target", "graphical.target"))
@@ -48,7 +50,9 @@ def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterat
         found = [_at_boot(systemd, one) for one in loaded]
         yield from filter(None, (*found, _unwatchable(system, unit)))
     if system.exclusive and system.fence is None:
-        yield from _slow_stops(system, installed)
+        # A release also waits for the job of a timer, and for the parts of a target.
+        others = (name for one in installed for name in (*one.names("Triggers"), *one.parts))
+        yield from _slow_stops(system, [*installed, *systemd.show(others, STOP_TIMEOUTS).values()])
 
 
 def _at_boot(systemd: Systemd, unit: Unit) -> str | None:
@@ -108,7 +112,10 @@ def _unwatchable(system: System, unit: Unit) -> str | None:
 
 
 def _slow_stops(system: System, units: list[Unit]) -> Iterator[str]:
-    spans = {one.name: one["TimeoutStopUSec"] or one["TimeoutUSec"] for one in units}
+    spans = {
+        one.name.replace(f"@{ANY_INSTANCE}.", "@."): one["TimeoutStopUSec"] or one["TimeoutUSec"]
+        for one in units
+    }
     slow = [
         f"{name} ({span})" for name, span in spans.items() if seconds(span) > system.hook_timeout
     ]

@@ -13,7 +13,7 @@ from flip.unit_names import instance, is_template
 
 ANY_INSTANCE = "flip_probe"  # stands for all instances of a template; systemd shows no template
 MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1")
-DENIED = ("access denied", "permission denied", "interactive authentication")
+DENIED = ("access denied", "permission denied", "interactive authentication", "polkit")
 
 
 class Systemd(NamedTuple):

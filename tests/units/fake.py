@@ -35,7 +35,7 @@ done
 BUSCTL = r"""#!/bin/sh
 for name; do :; done
 [ ! -e "${0%/*}/units/$name.denied" ] && exit
-echo "Call failed: Interactive authentication required." >&2; exit 1
+read -r why < "${0%/*}/units/$name.denied"; echo "Call failed: ${why#*=}" >&2; exit 1
 """
 
 
@@ -78,9 +78,9 @@ class FakeSystemd:
         """Set what a job changes."""
         self._write(f"{name}.{verb}", properties)
 
-    def deny(self, name):
+    def deny(self, name, why="Interactive authentication required."):
         """Withhold the permission for a unit or template."""
-        self._write(f"{instance(name, systemd.ANY_INSTANCE)}.denied", {})
+        self._write(f"{instance(name, systemd.ANY_INSTANCE)}.denied", {"Why": why})
 
     def break_down(self):
         """Make every later command fail."""

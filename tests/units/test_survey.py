@@ -50,6 +50,11 @@ class SurveyTests(UnitsCase):
         assert_that(faults["denied.service"], contains_string("may not control denied.service"))
         assert_that(self.systemd.jobs(), empty())
 
+    def test_lack_of_polkit_is_a_missing_permission(self):
+        self.systemd.install("a.service")
+        self.systemd.deny("a.service", "Unit polkit.service is masked.")
+        assert_that(self.faults("a.service")["a.service"], contains_string("may not control"))
+
     def test_template_needs_a_permission_for_itself_or_for_each_instance(self):
         self.systemd.install("w@.service")
         self.systemd.deny("w@.service")
@@ -106,6 +111,8 @@ class HazardTests(UnitsCase):
         self.systemd.install("a.mount", TimeoutUSec="infinity")
         self.expect("a.service", "a.service (1min 30s) is longer", exclusive=True)
         self.expect("a.mount", '"fence": "watchdog"', exclusive=True)
+        self.systemd.install("a.timer", Triggers="a.service")
+        self.expect("a.timer", "a.service (1min 30s) is longer", exclusive=True)
         self.expect("a.service", exclusive=True, hook_timeout=90_000)
         self.expect("a.service", exclusive=True, fence="watchdog")
         self.expect("a.service")
