@@ -78,6 +78,11 @@ class PlanTests(SynchronousTestCase):
         self.description["cluster"]["system"]["ip"] |= {"type": "failover", "check": check}
         assert_that(self.lines(), has_item(contains_string("the owner is the primary")))
 
+    def test_placement_of_a_fenced_system_states_its_condition(self) -> None:
+        self.description = copy.deepcopy(EXAMPLE)
+        self.description["cluster"]["system"]["ip"] |= {"exclusive": True, "fence": "watchdog"}
+        assert_that(self.lines(), has_item(contains_string("usable watchdog device")))
+
     def test_plan_needs_no_node_id(self) -> None:
         self.description = {name: EXAMPLE[name] for name in EXAMPLE if name != "id"}
         self.patch(os, "environ", {"COLUMNS": "80"})

@@ -178,6 +178,8 @@ class TimingTests(ServiceCase):
         for settings, fault in product(({}, EXCLUSIVE), ("drain n0", "leave n0")):
             self.start(f"slow-start n0/{DB}:900s", **UNITS, **settings)
             self.steps.seen.clear()
+            waiting = status(self.world["n0"].running_node.parts)["systems"]["ip"]["waiting"]
+            assert_that(waiting[VIP], contains_string("starting its units"))
             self.fault(fault)
             self.expect_steps(3, *on("n0", DOWN[1:]), *on("n1", UP))
 
@@ -194,6 +196,16 @@ class TimingTests(ServiceCase):
         self.start(f"slow-start n0/{DB}:6s", **UNITS)
         self.fault("restart n0")
         self.expect_steps(6, *on("n0", UP))
+
+    def test_vip_of_a_fenced_system_outlasts_a_short_outage_of_the_voters(self):
+        self.running(**UNITS, exclusive=True, fence="watchdog")
+        self.world.run(5)
+        self.steps.seen.clear()
+        for _ in range(6):  # at different moments between two renewals
+            self.fault("cut n0")
+            self.expect_steps(1.1)
+            self.lift("cut n0")
+            self.expect_steps(3.4)
 
     def test_guard_stops_the_units_of_a_dead_or_frozen_daemon(self):
         for fault in ("kill n0", "freeze n0"):

@@ -154,6 +154,8 @@ def _print_preferences(page: Page, config: Config, system: System) -> None:
     _print_list(page, rows)
     if system.units:
         page.paragraph(Cell("  units:"), ", ".join(system.units))
+    if system.fence:
+        page.paragraph(Cell("  fence:"), "only a node with a usable watchdog device is an owner.")
     if system.order:
         page.line("  order: ", ", ".join(config.servers_of(system.name)))
     weights = {id: config.servers[id].weight for id in config.servers_of(system.name)}
