@@ -49,7 +49,8 @@ def _defects(node: NodeParts) -> Defects:
         for datum, one in system.holdings.items():
             if one.error is not None:
                 failing.add((name, datum))
-            if one.phase is Phase.HELD and (one.missing or (name, datum) in addresses.missing):
+            gone = one.missing or one.relapse is not None or (name, datum) in addresses.missing
+            if one.phase is Phase.HELD and gone:
                 missing.add((name, datum))
             going = one.recorded and one.phase in (Phase.UNSURE, Phase.RELEASING)
             going = going or one.superseded

@@ -277,6 +277,14 @@ def _held(phases: Mapping[str, Phase]) -> list[str]:
     return [datum for datum, phase in phases.items() if phase in (Phase.HELD, Phase.RELEASING)]
 
 
+def _relapses(reconciler: SystemReconciler) -> dict[str, str]:
+    return {
+        datum: f"still missing after the alive hook has run again: {one.relapse}"
+        for datum, one in reconciler.holdings.items()
+        if one.relapse is not None
+    }
+
+
 def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
     """Return the desired and the actual state of one system on this node."""
     name = reconciler.system.name
@@ -293,7 +301,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
         "units": list(reconciler.system.units),
         "wanted": [datum for datum in points if datum in reconciler.wanted],
         "held": [datum for datum in points if datum in held],
-        "failed": reconciler.failures(),
+        "failed": _relapses(reconciler) | reconciler.failures(),
         "waiting": {
             datum: why
             for datum in points

@@ -261,6 +261,7 @@ class ResourceTable:
         holding.phase, holding.failures, holding.error, holding.adopted = phase, 0, None, False
         holding.inherited = holding.superseded = False
         holding.repair, holding.misses = ServiceRepair.NONE, 0
+        holding.lost, holding.relapse = False, None
         if phase is Phase.RELEASING and not self.system.exclusive:
             holding.outdated = holding.outdated or holding.unadopted
         if phase is Phase.TAKING:
@@ -436,6 +437,8 @@ class Holding:
     :ivar superseded: its claim gave way to a peer's, although the resource may still be active.
     :ivar repair: what its units, or its hooks beside the provider, need.
     :ivar misses: the number of consecutive failures of a `verify` check.
+    :ivar lost: its program or service was missing at the last verification.
+    :ivar relapse: why it was missing again at the last one, although `alive` had run in between.
     """
 
     phase: Phase | None = None
@@ -465,6 +468,8 @@ class Holding:
     unadopted: Held | None = None
     repair: ServiceRepair = ServiceRepair.NONE
     misses: int = 0
+    lost: bool = False
+    relapse: str | None = None
 
     @property
     def published(self) -> Phase | None:

@@ -151,7 +151,7 @@ class Roles:
         return role_report(self._membership.roster[id].record, system).role
 
     def alarms(self) -> Iterator[Alarm]:
-        """Yield an alarm for each system with several primaries, or with one that is excluded."""
+        """Yield an alarm for each system with several primaries, or with one that is not served."""
         for name, state in self.states.items():
             view = self._view(name)
             roles = {id: peer.role for id, peer in view.peers.items() if peer.responds}
@@ -174,6 +174,18 @@ class Roles:
                 )
                 action = f"Demote it, or accept its data with 'flip move {name} {passing[0]}'"
                 yield Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
+            elif passing and (outdated := self._unchecked_holders(view)):
+                text = (
+                    f"{name}: the role check passes on {passing[0]}, but {few(outdated)} serves it"
+                    " with an outdated configuration, which has no role check"
+                )
+                action = f"Stop flip on {few(outdated)}, and upgrade or repair it"
+                yield Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
+
+    def _unchecked_holders(self, view: RoleView) -> list[str]:
+        peers = view.peers.items()
+        holders = [id for id, one in peers if one.holds and one.role is ServiceRole.UNKNOWN]
+        return [id for id in holders if id in self._cluster_view.behind()]
 
     def _view(self, name: str, *, voted_down: bool = False) -> RoleView:
         membership, listed = self._membership, self._config.servers_of(name)

@@ -81,6 +81,9 @@ class Verification:
     def switch(self) -> None:
         """Apply the resource table's new configuration."""
         table = self._resource_table
+        if self._in_bulk or not self._verifies:
+            for holding in table.holdings.values():
+                holding.lost, holding.relapse = False, None
         if not self._verifies or self._loop.interval != table.system.check_interval:
             self._loop.stop()
         if not self._loop.running:
@@ -191,10 +194,13 @@ class Verification:
         self._due.mark((datum,))
         if failure is None:
             holding.misses = 0
+            holding.lost, holding.relapse = False, None
             return True
         if cut_short or self._tolerates(holding, repair):
             return None
         holding.repair = repair
+        if not call.hook.provided:  # the provider knows whether it has restored a VIP
+            holding.lost, holding.relapse = True, failure.details if holding.lost else None
         self._report_missing(datum, failure.details, repair)
         return False
 

@@ -3,7 +3,10 @@
 import copy
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_item, not_
+from twisted.internet.defer import fail
 
+from flip.config.values import VERIFY_NAME
+from flip.errors import CheckFailed
 from flip.monitoring.status import status
 from flip.reconciler import role_states
 from flip.reconciler.role_states import OVERLAP
@@ -120,6 +123,29 @@ class PromotionTests(RoleCase):
             own, peer = (status(self.world[id].running_node.parts) for id in ("n1", "n2"))
             found = own["systems"]["ip"], peer["members"]["n1"]["systems"]["ip"]
             assert_that([one["standing"] for one in found], equal_to([name, name]))
+
+    def test_service_that_no_repair_helps_is_unserved_although_nobody_can_take_over(self):
+        service = {"provider": "address", "config": {"interface": "eth0"}, "data": ["192.0.2.20"]}
+        self.begin(**service, alive="start", down="stop", verify={"tcp": "127.0.0.1:82", "fall": 1})
+        prober = self.world["n0"].node.parts.health._prober
+        probe, broken = prober.probe, [VERIFY_NAME]
+
+        def probing(system, *name, **options):
+            return (
+                fail(CheckFailed("refused"))
+                if name[0] in broken
+                else probe(system, *name, **options)
+            )
+
+        self.patch(prober, "probe", probing)
+        self.world.run(QUIET)
+        for _ in range(10):
+            self.world.run(0.3)
+            for id in self.world.machines:
+                assert_that(self.problems(id), has_entries(unserved="critical"))
+        broken.clear()
+        self.world.run(QUIET)
+        assert_that(self.problems("n0") | self.problems("n2"), empty())
 
     def test_pause_does_not_freeze_the_role(self):
         self.begin()
@@ -257,6 +283,17 @@ class ChangeTests(RoleCase):
         self.world.run(3)
         self.expect_owners()
         self.do("promote n1", seconds=3)
+        self.expect_owners("n1")
+
+    def test_owner_that_does_not_run_the_role_check_is_an_alarm_until_it_stops(self):
+        self.launch(describe(check=[LIVE]))
+        apply(self.world, "n1", describe(check=[LIVE], order=["n0"]))
+        self.outdate("n0")
+        apply(self.world, "n1", describe())
+        self.do("demote n0", "promote n1", seconds=3 * QUIET)
+        self.expect_owners("n0")
+        assert_that(self.problems("n2"), has_entries({"primary-barred": "critical"}))
+        self.do("leave n0")
         self.expect_owners("n1")
 
     def test_preview_warns_when_the_role_check_is_removed(self):

@@ -111,7 +111,7 @@ def _wait(args: argparse.Namespace, path: Path, answer: dict[str, Any]) -> dict[
         if now["state"] == "failed":
             text = f"flip move: {args.name} is not served by {args.target}. {now['text']}"
             print(escape_line(text), file=sys.stderr)
-            print("The move stays committed, and may complete later.", file=sys.stderr)
+            print("The move was committed, and this command has not undone it.", file=sys.stderr)
             return now
         if not args.json and (now != last or time.monotonic() - printed > REMINDER):
             last, printed = now, time.monotonic()

@@ -89,7 +89,7 @@ function trouble(one) {
 }
 
 function system([name, data]) {
-  const made = element("li", `${name}: ${number.format(data.points)} data points`);
+  const made = element("li", `${name}: ${number.format(data.points)} data point${data.points === 1 ? "" : "s"}`);
   const units = status.systems[name]?.units ?? [];
   if (units.length) made.append(", ", element("span", `units: ${few(units)}`, "dim"));
   if (data.unserved.length) made.append(", ", element("span", `unserved: ${few(data.unserved)}`, "bad"));
@@ -193,7 +193,8 @@ function addEvent(event) {
   const time = element("time", today ? when.toLocaleTimeString() : when.toLocaleString());
   time.dateTime = when.toISOString();
   const made = element("li");
-  made.append(time, element("span", event.code ? `${event.text} [${event.code}]` : event.text));
+  const code = `[${event.code}]`;
+  made.append(time, element("span", event.text + (event.code && !event.text.endsWith(code) ? ` ${code}` : "")));
   $("events").prepend(made);
   if ($("events").childElementCount > MOST_EVENTS) $("events").lastChild.remove();
 }
