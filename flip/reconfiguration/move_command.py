@@ -77,6 +77,8 @@ class MoveCommand:
         for _ in range(ATTEMPTS):
             now = self._changes.predecessor()
             what = await self._in_thread(_selected, now, name, within)
+            if target in now.wanted and target not in now.members:
+                raise CannotMove(f"{target} has not joined yet. Start flip there first.")
             eligible = self._candidates(what, target)
             move = await self._in_thread(edit, self._node.parts.config, now, what, target, eligible)
             answer = await self._changes.submit(

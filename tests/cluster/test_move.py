@@ -127,6 +127,12 @@ class MoveTests(CommandLineCase):
             assert_that(self.on("n2", line), equal_to(status))
         assert_that(self.err.getvalue(), contains_string("does not run the committed"))
 
+    def test_server_that_has_not_joined_is_refused(self):
+        self.start()
+        assert_that(self.on("n2", "server add n3 10.0.9.9 --systems ip --yes"), equal_to(0))
+        assert_that(self.on("n2", "move d0 n3"), equal_to(1))
+        assert_that(self.err.getvalue(), contains_string("has not joined"))
+
     def test_move_that_the_review_does_not_predict_is_refused(self):
         self.start()
         self.patch(config_commands, "predict", lambda change: Prediction([], [], [], [], []))
