@@ -136,7 +136,7 @@ def start(names: list[str]) -> Steps[None]:
         status, output = yield "start", "--", unit.name
         if status:
             raise HookError(f"cannot start {unit.name}: {first_line(output)}")
-    yield from check(names)
+    _require_active((yield from states(names)))
 
 
 def stop(names: list[str]) -> Steps[None]:
@@ -194,9 +194,20 @@ def _overtake_shutdown(units: list[Unit]) -> None:
 
 
 def check(names: list[str]) -> Steps[None]:
-    """Raise `HookError` unless all units are active."""
-    inactive = [str(unit) for unit in (yield from states(names)) if not unit.active]
-    if inactive:
+    """Raise `HookError` if systemd reports a unit that is not active.
+
+    Its silence is no failure: the node could neither restart nor stop the units, so it would only
+    take the VIPs from a service that may work. The survey raises the alarm.
+    """
+    try:
+        units = yield from states(names)
+    except HookError:
+        return
+    _require_active(units)
+
+
+def _require_active(units: list[Unit]) -> None:
+    if inactive := [str(unit) for unit in units if not unit.active]:
         raise HookError("; ".join(inactive))
 
 

@@ -196,7 +196,8 @@ class Verification:
             holding.misses = 0
             holding.lost, holding.relapse = False, None
             return True
-        if cut_short or self._tolerates(holding, repair):
+        unanswered = repair is ServiceRepair.START and failure.killed  # see `units.check`
+        if cut_short or unanswered or self._tolerates(holding, repair):
             return None
         holding.repair = repair
         if not call.hook.provided:  # the provider knows whether it has restored a VIP

@@ -234,6 +234,19 @@ class WatchingTests(ServiceCase):
         assert_that(drift.text, contains_string(f"the service of {VIP} has failed"))
         assert_that(drift.text, contains_string(DB))
 
+    def test_service_stays_while_systemd_refuses_or_ignores_queries(self):
+        def refuse(arguments, reply, *_):
+            reply((1, "Failed to connect to bus"))
+
+        def kill(arguments, reply, *_):  # as the timeout of a verification does
+            for end in list(self.world["n0"].running_hooks):
+                end(False)
+
+        for systemctl in (refuse, kill):
+            self.running(**UNITS)
+            self.patch(self.world["n0"].services, "systemctl", systemctl)
+            self.expect_steps(8)
+
     def test_unit_that_cannot_be_restarted_fails_over(self):
         self.running(**UNITS, **EXCLUSIVE)
         self.fault(f"fail-start n0/{DB}", f"crash-unit n0/{DB}")
