@@ -144,8 +144,8 @@ def _allow(config: Config) -> None:
         return
     say = partial(print, file=sys.stderr)
     if len(config.servers) == 2:
-        say("\nwarning: in a partition, both of two nodes can run the units; shared storage needs")
-        say('a third node, which may be an arbiter, and "exclusive": true.')
+        say("\nwarning: both of two nodes can run the units in a partition, or if flip dies or")
+        say('stalls; shared storage needs a third node, such as an arbiter, and "exclusive": true.')
     is_service = config.path.absolute() == paths.SYSTEM_FILE and os.path.isdir(BOOTED)
     if is_service and private_files.service_group() is not None:
         say("\nPermissions of flip.service:")
