@@ -31,7 +31,8 @@ OWED = {("parts", "state_hooks", "_duties"), ("parts", "state_hooks", "_listing"
 # After the last fence is removed, the timeout stays for what is still being released.
 KEPT = {("guard", "fencing", "wanted"), ("guard", "fencing", "keeper", "_wanted")}
 RANDOM = ("consensus", "_loop", "interval")
-FENCING = ("guard", "fencing")  # keeps the last device timeout for the releases that need it
+# The longest hook timeout never drops, because hooks of an earlier configuration may still run.
+ONLY_RISES = {("guard", "_longest"), ("guard", "_fallback", "_lock", "longest")}
 
 
 @cache
@@ -104,7 +105,7 @@ def stale(started: Mapping, before: Mapping, after: Mapping, fresh: Mapping):
                 and HISTORY.isdisjoint(path)
                 and path[-3:] != RANDOM
                 and not (expected == 0 and path in KEPT)
-                and not (path[:2] == FENCING and expected == 0)
+                and not (path in ONLY_RISES and expected < value)
                 and not (expected == MISSING and path[:3] in OWED)
             ):
                 name = ".".join(map(str, path))
