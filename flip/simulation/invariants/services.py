@@ -179,6 +179,10 @@ class PatientStart(Invariant):
             return False
         if beliefs.next_owner(point) != machine.id:
             return False
+        for peer in self.world.machines.values():  # it may learn of that from a claim (R7)
+            newer = peer.running and peer.config.revision > machine.config.revision
+            if newer and peer.beliefs.claim(point) is Phase.TAKING:
+                return False
         if any(one.slowness > WORK for one in self.world.machines.values()):
             return False
         # A system that has just ceased to be exclusive is released under its former lease.
