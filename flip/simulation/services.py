@@ -35,7 +35,7 @@ class SimulatedUnit:
     """A systemd unit, or the service of a data point's hooks, which has the data point's name.
 
     :ivar leftover: processes remain, although the unit has failed.
-    :ivar hung: the unit is active, but does not work until it is started anew.
+    :ivar hung: the unit is active, but does not work until it is restarted.
     :ivar point: the data point for which flip runs it; None if it is stopped or a stray.
     :ivar stack: all units of that data point, in the order in which they start.
     :ivar job: the verb of the queued or running job, whose results go to `waiting`.

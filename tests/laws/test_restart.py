@@ -105,7 +105,7 @@ class History(WorldObserver):
     def hook_started(self, machine, call):
         system = machine.config.systems.get(call.system)
         # The address provider runs `alive` to resume the renewal of an adopted address.
-        # Verifications follow a period that begins anew.
+        # Verifications follow a period that starts again at a restart.
         if system is None or not (
             call.hook.provided or (call.event == "check" and system.provider)
         ):

@@ -28,7 +28,7 @@ class Model:
     """Three nodes that gossip at once, of which one may be cut off, and the truth about them.
 
     :ivar owner: the node that acquired last, while it has been primary ever since.
-    :ivar overlaps: for how long each node has been primary beside `owner`, and in touch with it.
+    :ivar overlaps: for how long each node has been primary beside `owner`, and has reached it.
     :ivar suspect: the nodes that have been primary beside any other since their promotion.
     """
 

@@ -26,7 +26,7 @@ class _History:
     :ivar passed: when each role check could last pass.
     :ivar owner: the machine that acquired last, while its role check has certainly passed since.
     :ivar settled: whether a quorum has had time to learn of `owner`, and no primary has missed it.
-    :ivar overlaps: since when each has been in touch with `owner`, and has certainly passed.
+    :ivar overlaps: since when each has been able to reach `owner`, and has certainly passed.
     :ivar appointed: the machines that an operator has named since the last acquisition.
     """
 
