@@ -28,11 +28,6 @@ ADDRESSES = {
     "interface", "prefix", "label", "kernel_lease", "wait_for_lease", "shared_lease", "announce",
     "on_conflict", "reset_connections", "routes", "rules",
 }  # fmt: skip
-# What `Generation.RESTARTS` accepts in addition.
-LATER_SERVER = SERVER | {"config", "system_config"}
-LATER_SYSTEM = SYSTEM | {"order", "on_acquire", "on_release", "keepalived_notify"}
-LATER_CHECK = CHECK | {"name", "link", "penalty", "host", "server_name", "ca_file", "verify"}
-LATER_ADDRESSES = ADDRESSES | {"virtual_mac"}
 
 
 class Generation(enum.IntEnum):
@@ -41,6 +36,43 @@ class Generation(enum.IntEnum):
     FIRST = 0
     RESTARTS = 1
     SERVICES = 2
+
+
+class Form(enum.Flag):
+    """The forms of existing settings that `Generation.FIRST` does not accept."""
+
+    ARGUMENT_LISTS = enum.auto()
+    CHECK_LISTS = enum.auto()
+    PER_SERVER_CONFIG = enum.auto()
+    OMITTED_INTERFACE = enum.auto()
+    ROUTE_EXTENSIONS = enum.auto()
+
+
+class AcceptedSettings(NamedTuple):
+    """The names that a generation accepts in each kind of section, and the forms."""
+
+    server: set[str]
+    system: set[str]
+    check: set[str]
+    addresses: set[str]
+    forms: Form
+
+
+# Newest first, so that an addition is attributed to the last generation that lacks it.
+RELEASES = {
+    Generation.RESTARTS: AcceptedSettings(
+        server=SERVER | {"config", "system_config"},
+        system=SYSTEM | {"order", "on_acquire", "on_release", "keepalived_notify"},
+        check=CHECK | {"name", "link", "penalty", "host", "server_name", "ca_file", "verify"},
+        addresses=ADDRESSES | {"virtual_mac"},
+        forms=Form.ARGUMENT_LISTS
+        | Form.CHECK_LISTS
+        | Form.PER_SERVER_CONFIG
+        | Form.OMITTED_INTERFACE
+        | Form.ROUTE_EXTENSIONS,
+    ),
+    Generation.FIRST: AcceptedSettings(SERVER, SYSTEM, CHECK, ADDRESSES, Form(0)),
+}
 
 
 class Addition(NamedTuple):
@@ -67,9 +99,9 @@ def additions(file: Section) -> list[Addition]:
     """Return what older nodes do not support in a valid file; each kind once per system."""
     found: dict[object, Addition] = {}
     parts = PartialDocument(file)
-    latest = (one._replace(since=Generation.SERVICES) for one in _latest_additions(parts))
-    for one in (*latest, *_additions(parts)):
-        found.setdefault(one.key, one)
+    for generation, release in RELEASES.items():
+        for one in _unsupported(parts, release):
+            found.setdefault(one.key, one._replace(since=Generation(generation + 1)))
     return [*found.values()]
 
 
@@ -79,18 +111,16 @@ def introduced(before: Section, after: Section) -> list[Addition]:
     return [one for one in additions(after) if one.key not in known]
 
 
-def _latest_additions(parts: PartialDocument) -> Iterator[Addition]:
-    """Yield what `Generation.RESTARTS` does not support."""
+def _unsupported(parts: PartialDocument, release: AcceptedSettings) -> Iterator[Addition]:
+    """Yield what a release does not support."""
     for id, server in parts.servers.items():
-        yield from _unknown(("servers", id), server, LATER_SERVER)
+        yield from _unknown(("servers", id), server, release.server)
     for name, system in parts.systems.items():
         path: JsonPath = ("cluster", "system", name)
-        yield from _unknown(path, system, LATER_SYSTEM)
-        if isinstance(check := system.get("check", {}), list):
-            for at, one in enumerate(check):
-                yield from _unknown((*path, "check", at), one, LATER_CHECK)
-        else:
-            yield from _unknown((*path, "check"), check, LATER_CHECK)
+        yield from _unknown(path, system, release.system)
+        if Form.ARGUMENT_LISTS not in release.forms:
+            yield from _argument_lists(path, system, PROGRAMS)
+        yield from _checks((*path, "check"), system.get("check", {}), release)
         for at, written in enumerate(system["data"]):
             if isinstance(written, dict):
                 yield from _unknown((*path, "data", at), written, POINT)
@@ -99,42 +129,39 @@ def _latest_additions(parts: PartialDocument) -> Iterator[Addition]:
         if "provider" in system:
             beside = (one for one in ("alive", "down", "verify") if one in system)
             yield from (Addition((*path, one), "this setting beside a provider") for one in beside)
-            for on in (None, *(id for id, one in parts.servers.items() if name in listed(one))):
-                yield from _unknown_parameters(per_server.merged(parts, name, on), LATER_ADDRESSES)
-            yield from _own_parameters(path, system, LATER_ADDRESSES)
+            yield from _addresses(parts, name, release)
 
 
-def _additions(parts: PartialDocument) -> Iterator[Addition]:
-    """Yield what `Generation.FIRST` does not support."""
-    for id, server in parts.servers.items():
-        yield from _unknown(("servers", id), server, SERVER)
-    for name, system in parts.systems.items():
-        path: JsonPath = ("cluster", "system", name)
-        yield from _unknown(path, system, SYSTEM)
-        yield from _argument_lists(path, system, PROGRAMS)
-        if isinstance(check := system.get("check", {}), list):
-            yield Addition((*path, "check"), "a list of checks")
-        else:
-            yield from _unknown((*path, "check"), check, CHECK)
-            yield from _argument_lists((*path, "check"), check, ("run",))
-        for at, written in enumerate(system["data"]):
-            if isinstance(written, dict):
-                yield from _unknown((*path, "data", at), written, POINT)
-        if "provider" in system:
-            yield from _addresses(path, system, per_server.merged(parts, name))
-
-
-def _addresses(
-    path: JsonPath, system: Section, config: per_server.MergedConfig
+def _checks(
+    path: JsonPath, given: Section | list[Section], release: AcceptedSettings
 ) -> Iterator[Addition]:
-    yield from _unknown_parameters(config, ADDRESSES)
-    yield from _own_parameters(path, system, ADDRESSES)
-    for written in system["data"]:
-        own = written.get("config", {}) if isinstance(written, dict) else {}
-        if "interface" not in own and "interface" not in config.values:
-            yield Addition((*path, "config", "interface"), "omitting this setting")
-    for name, at, words in routes.extensions(system, config.values):
-        yield Addition((*config.places[name], at), f'"{words}" here')
+    if not isinstance(given, list):
+        yield from _unknown(path, given, release.check)
+        if Form.ARGUMENT_LISTS not in release.forms:
+            yield from _argument_lists(path, given, ("run",))
+    elif Form.CHECK_LISTS in release.forms:
+        for at, one in enumerate(given):
+            yield from _checks((*path, at), one, release)
+    else:
+        yield Addition(path, "a list of checks")
+
+
+def _addresses(parts: PartialDocument, name: str, release: AcceptedSettings) -> Iterator[Addition]:
+    path: JsonPath = ("cluster", "system", name)
+    system, config = parts.systems[name], per_server.merged(parts, name)
+    yield from _unknown_parameters(config, release.addresses)
+    if Form.PER_SERVER_CONFIG in release.forms:
+        for id in (id for id, one in parts.servers.items() if name in listed(one)):
+            yield from _unknown_parameters(per_server.merged(parts, name, id), release.addresses)
+    yield from _own_parameters(path, system, release.addresses)
+    if Form.OMITTED_INTERFACE not in release.forms:
+        for written in system["data"]:
+            own = written.get("config", {}) if isinstance(written, dict) else {}
+            if "interface" not in own and "interface" not in config.values:
+                yield Addition((*path, "config", "interface"), "omitting this setting")
+    if Form.ROUTE_EXTENSIONS not in release.forms:
+        for setting, at, words in routes.extensions(system, config.values):
+            yield Addition((*config.places[setting], at), f'"{words}" here')
 
 
 def _unknown_parameters(config: per_server.MergedConfig, known: set[str]) -> Iterator[Addition]:
