@@ -202,7 +202,9 @@ class LinkMonitor:
             self._report_link(name, cause)
         self._report_port(name)
         for system, names in self._interfaces.items():
-            if name in names:
+            if name in names and link is not None and is_unwatched(self._systems[system], name):
+                self._update_eligibility((system, name), self._port_cause(system, link))
+            elif name in names:
                 self._update_eligibility((system, name), cause or self._port_cause(system, link))
 
     def _check_settings(self) -> None:
@@ -290,6 +292,11 @@ def interfaces(system: System, version: int | None = None) -> frozenset[str]:
     if not system.data or selected(one for one in system.data if one not in system.special):
         configs.append(system.config)
     return frozenset(config["interface"] for config in configs if "interface" in config)
+
+
+def is_unwatched(system: System, interface: str) -> bool:
+    """Return whether a system stays on a node while the link of this interface is down."""
+    return interface in system.config.get("unwatched_links", ())
 
 
 def vips_by_interface(system: System) -> list[InterfaceVips]:

@@ -53,11 +53,13 @@ class KeepalivedFile:
 
     :ivar hosts: the IDs that its `@ID` and `@^ID` lines name.
     :ivar consumed: its includes, variables, loops and lines for other hosts.
+    :ivar files: the real paths of the file and its includes.
     """
 
     directives: tuple[Directive, ...]
     hosts: tuple[str, ...]
     consumed: tuple[ConsumedLine, ...]
+    files: tuple[str, ...] = ()
 
 
 def host_ids(path: str) -> tuple[str, ...]:
@@ -88,7 +90,12 @@ def parse(path: str, host: str | None = None) -> KeepalivedFile:
             raise
     if preprocessor.obstacles:
         raise ImportRefused(preprocessor.obstacles)
-    return KeepalivedFile(directives, tuple(preprocessor.hosts), tuple(preprocessor.consumed))
+    return KeepalivedFile(
+        directives,
+        tuple(preprocessor.hosts),
+        tuple(preprocessor.consumed),
+        tuple(preprocessor.files),
+    )
 
 
 def _statements(lines: Iterator[tuple[Location, str]]) -> Iterator[tuple[Location, str]]:

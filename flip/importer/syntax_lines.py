@@ -83,6 +83,7 @@ class Preprocessor:
 
     :ivar hosts: the IDs that conditions have named so far, in order of appearance.
     :ivar consumed: the lines that were resolved so far.
+    :ivar files: the real paths of the files that were read so far.
     :ivar obstacles: the mistakes so far. Lines that have one are left out.
     """
 
@@ -90,13 +91,14 @@ class Preprocessor:
         self.hosts: dict[str, None] = {}
         self.consumed: dict[ConsumedLine, None] = {}
         self.obstacles: dict[Obstacle, None] = {}
+        self.files: list[str] = []
         self._path = path
         self._host = host
         self._finder = IncludeFinder(path)
         self._variables: dict[str, str] = {"_HASH": "#", "_BANG": "!"}
         self._macros: dict[str, list[tuple[Location, str]]] = {}
         self._open_files: list[str] = []
-        self._files = self._size = self._steps = self._expanded = 0
+        self._size = self._steps = self._expanded = 0
 
     def lines(self) -> _Lines:
         """Yield each line that is in effect, with its location.
@@ -110,9 +112,9 @@ class Preprocessor:
         identity = os.path.realpath(path)
         if identity in self._open_files:
             raise ImportRefused.at(included_at, f"{path} includes itself; remove the cycle")
-        self._files += 1
+        self.files.append(identity)
         self._size += len(text.encode())
-        if self._files > MAX_FILES or self._size > MAX_SIZE:
+        if len(self.files) > MAX_FILES or self._size > MAX_SIZE:
             raise ImportRefused.at(
                 included_at,
                 f"exceeds the limit of {MAX_FILES} files or {MAX_SIZE >> 20} MiB in all; "

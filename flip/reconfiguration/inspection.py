@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from typing import Any, NamedTuple
 
 from flip.addresses.detection import detect, vips_of, with_interfaces, without_interface
-from flip.addresses.links import interfaces
+from flip.addresses.links import interfaces, is_unwatched
 from flip.addresses.managed import assignment
 from flip.config import Check, Config, System
 from flip.config.locations import ValidationIssue, shown
@@ -190,6 +190,7 @@ def _link_faults(
         data = tuple(one.id for one in points if interface_of(one.config) == name)
         # The master device of a port answers for its IPv4 addresses.
         dead = problem in (MISSING, DOWN) or name in interfaces(system, version=6)
+        tolerated = problem == DOWN and is_unwatched(system, name)
         if data:
             yield InterfaceFault(
                 system.name,
@@ -198,7 +199,7 @@ def _link_faults(
                 data,
                 fails=problem == MISSING,
                 unreachable=dead,
-                excludes=dead and system.provider is not None,
+                excludes=dead and not tolerated and system.provider is not None,
             )
 
 

@@ -67,6 +67,14 @@ class LinkMonitorTests(SynchronousTestCase):
         self.kernel.link("eth0", ETH0)
         assert_that([self.eligibility.reasons("ip"), self.recovered], equal_to([None, ["ip"]]))
 
+    def test_an_unwatched_link_may_be_down_but_must_exist(self) -> None:
+        system = addresses(config={"interface": "eth0", "unwatched_links": ["eth0"]})
+        self.links.switch({"ip": system})
+        self.kernel.link("eth0", ETH0._replace(up=False))
+        assert_that(self.eligibility.reasons("ip"), none())
+        self.kernel.link("eth0", None)
+        assert_that(self.eligibility.reasons("ip"), equal_to(link_problem("eth0", None)))
+
     def test_link_outage_is_reported_once_with_its_duration(self) -> None:
         self.notes.clear()
         self.kernel.link("eth0", ETH0._replace(up=False))

@@ -50,6 +50,7 @@ LATEST = (
     ("down", PROVIDER | {"alive": "true", "down": "true"}),
     ("check.role", HOOKS | {"check": URL | {"role": True}}),
     ("check[0].role", HOOKS | {"check": [URL | {"name": "primary", "role": True}]}),
+    ("config.unwatched_links", provider(unwatched_links=["eth1"])),
     ("config.peer_probes", provider(peer_probes=False)),
     ("config.label", provider(label=False)),
 )

@@ -112,7 +112,7 @@ class ElectionTests(ConversionCase):
     def test_timing_follows_the_fastest_instance(self):
         for seconds, timing in (("1", []), ("0.05", [100, 300]), ("4", [4000, 6000])):
             slow = instance("advert_int 9", name="W", router=2, vips="192.0.2.11")
-            self.convert(instance(f"advert_int {seconds}") + slow)
+            self.convert(instance(f"version 3;advert_int {seconds}") + slow)
             assert_that([*self.result.settings.values()], equal_to(timing))
         assert_that(self.result.systems["V"].settings["config"], has_entries(kernel_lease=12000))
 

@@ -364,6 +364,7 @@ GENERATORS = {
         "announce": one_of({"count": 1}, {"repeat": 2000}),
         "on_conflict": one_of("take", "wait"),
         "peer_probes": one_of(True, False),
+        "unwatched_links": one_of([], ["eth9"]),
         "reset_connections": one_of(True, False),
         "routes": one_of(["203.0.113.0/24 via 198.18.0.254 dev eth0"]),
         "rules": one_of(["to 203.0.113.0/24 table 100"]),

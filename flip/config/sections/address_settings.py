@@ -164,6 +164,13 @@ SHARED = (
         " receive does not notice the handover.",
     ),
     Setting(
+        "unwatched_links",
+        TEXTS,
+        [],
+        "Lists interfaces of the addresses that may go down or lose their carrier without a"
+        " handover. An interface that does not exist still makes the node ineligible.",
+    ),
+    Setting(
         "routes",
         TEXTS,
         [],

@@ -22,7 +22,13 @@ def add_addresses(ledger: Ledger, plan: SystemPlan, system: ImportedSystem) -> N
     for node, instances in plan.everywhere.items():
         for instance in instances:
             for ip, address in instance.addresses.items():
-                vips.setdefault(ip, {})[node] = address
+                other = vips.setdefault(ip, {}).setdefault(node, address)
+                if other is not address:
+                    ledger.refuse(
+                        address.directive.location,
+                        f"{ip} is also at {other.directive.location}, but a system can have it on"
+                        " only one link; take one instance out of the sync group",
+                    )
     points: dict[str, dict[str, Any]] = {ip: {} for ip in vips}
     # Only IPv4 has labels. The first address sets the system's, so prefer one without any.
     ipv4 = [(ip, by_node) for ip, by_node in vips.items() if ":" not in ip]
@@ -36,6 +42,7 @@ def add_addresses(ledger: Ledger, plan: SystemPlan, system: ImportedSystem) -> N
         data.append({"id": id, "config": config} if config else id)
     system.settings["data"] = data
     nodes = plan.everywhere
+    _set(system, "unwatched_links", {node: _unwatched(plan, node) for node in nodes})
     _set(system, "announce", {node: _announce(own) for node, own in nodes.items()})
     _set(system, "routes", {node: _routes(ledger, plan, node) for node in nodes})
     _set(system, "rules", {node: _rules(own) for node, own in nodes.items()})
@@ -92,6 +99,11 @@ def _set(system: ImportedSystem, setting: str, values: ByNode) -> None:
                 system.overrides.setdefault(node, {})[setting] = value
     elif first or first is False:
         system.settings["config"][setting] = first
+
+
+def _unwatched(plan: SystemPlan, node: str) -> list[str]:
+    used = {it.interface for one in plan.everywhere[node] for it in one.addresses.values()}
+    return sorted(used - plan.watched(node))
 
 
 def _announce(instances: Sequence[Instance]) -> dict[str, int]:

@@ -12,12 +12,11 @@ from flip.importer.keepalived.addressing import add_addresses
 from flip.importer.keepalived.election import Ranking
 from flip.importer.keepalived.ledger import Ledger
 from flip.importer.keepalived.matching import Router, SystemPlan
-from flip.importer.keepalived.nodes import Nodes
+from flip.importer.keepalived.nodes import MAX_NODES, Nodes
 from flip.importer.keepalived.reading import Election, Instance, NodeFile
 from flip.importer.model import Conversion, ImportedSystem, ImportOptions, Program, unique_name
 from flip.importer.source import ImportRefused, Location, Obstacle
 
-MAX_NODES = 16
 DEFAULT_TIMING = {"gossip_interval": 1000, "ping_timeout": 1500}  # flip's, and advert_int 1
 FASTEST_TIMING = {"gossip_interval": 100, "ping_timeout": 300}  # reliable on a quiet LAN
 SHORTEST_LEASE = 3  # seconds
@@ -28,8 +27,14 @@ def convert(paths: Sequence[str], options: ImportOptions) -> Conversion:
 
     :raises ImportRefused: with every mistake in the files and every missing flag.
     """
+    return _convert(paths, options, len(options.nodes))
+
+
+def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conversion:
+    """Convert the files for at least `count` nodes."""
     ledger = Ledger()
-    files = [reading.read(ledger, *parsed) for parsed in _parse(paths)]
+    on_node = options.here is not None
+    files = [reading.read(ledger, *parsed, on_node=on_node) for parsed in _parse(paths, count)]
     if not any(instance.addresses for file in files for instance in file.instances):
         ledger.stop_if_refused()
         raise ImportRefused(map(_nothing_to_import, files))
@@ -37,6 +42,8 @@ def convert(paths: Sequence[str], options: ImportOptions) -> Conversion:
     groups = matching.systems(ledger, routers)
     nodes = Nodes(ledger, files, routers, options)
     ledger.stop_if_refused()
+    if files[0].host and len(nodes.addresses) > len(files):  # the unicast peers revealed more
+        return _convert(paths, options, len(nodes.addresses))
     conversion = Conversion("keepalived", nodes.addresses)
     elections = [instance.election for file in files for instance in file.instances]
     lease = _add_timing(ledger, conversion, elections)
@@ -55,8 +62,8 @@ def convert(paths: Sequence[str], options: ImportOptions) -> Conversion:
     return conversion
 
 
-def _parse(paths: Sequence[str]) -> list[tuple[str, str | None, syntax.KeepalivedFile]]:
-    """Parse each file, once for each host that its `@ID` lines distinguish."""
+def _parse(paths: Sequence[str], count: int) -> list[tuple[str, str | None, syntax.KeepalivedFile]]:
+    """Parse each file, and a file with `@ID` lines once for each of at least `count` hosts."""
     found: list[tuple[str, str | None, syntax.KeepalivedFile]] = []
     obstacles: list[Obstacle] = []
     for path in paths:
@@ -65,13 +72,22 @@ def _parse(paths: Sequence[str]) -> list[tuple[str, str | None, syntax.Keepalive
             if hosts and len(paths) > 1:
                 problem = "has @ lines, so it describes all nodes; import it alone"
                 raise ImportRefused.at(Location(path), problem)
-            if max(len(hosts), len(paths)) > MAX_NODES:
+            if max(len(hosts), len(paths), count) > MAX_NODES:
                 raise ImportRefused.at(None, f"the files describe more than {MAX_NODES} nodes")
-            if len(hosts) < 2:  # None is a host that no line names
-                hosts.append(None)
+            # None is a host that no line names.
+            hosts += [None] * (max(2, count) - len(hosts) if hosts else 1)
             found += ((path, host, syntax.parse(path, host)) for host in hosts)
         except ImportRefused as error:
             obstacles += error.obstacles
+    readers: dict[str, str] = {}
+    for path, _, parsed in found:
+        for file in parsed.files:
+            if (other := readers.setdefault(file, path)) != path:
+                problem = (
+                    f"reads {file}, and so does {other}, but each host has its own; copy each"
+                    " host's /etc/keepalived to a separate directory"
+                )
+                obstacles.append(Obstacle(Location(path), problem))
     if obstacles:
         raise ImportRefused(obstacles)
     return found

@@ -40,7 +40,7 @@ def tracked(ledger: Ledger, plan: SystemPlan) -> dict[str, Tracked]:
 
 def _own_trackers(ledger: Ledger, plan: SystemPlan, node: str) -> list[Tracker]:
     """Return a node's trackers, without repetitions and those that flip makes pointless."""
-    watched = {it.interface for one in plan.everywhere[node] for it in one.addresses.values()}
+    watched = plan.watched(node)
     kept: list[Tracker] = []
     for tracker in plan.trackers(node):
         run = tracker.check.get("run", ())

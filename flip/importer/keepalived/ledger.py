@@ -124,16 +124,20 @@ class Block:
         self._left = [one for one in self._left if one.keyword not in keywords]
         return taken
 
-    def last(self, *keywords: str, values: int = 1, first: bool = False) -> Directive | None:
+    def last(
+        self, *keywords: str, values: int = 1, first: bool = False, preferred: str = ""
+    ) -> Directive | None:
         """Take a setting. If it is repeated, the last one counts, as in keepalived.
 
         :param values: the number of values that it needs.
         :param first: whether the first one counts instead.
+        :param preferred: a value that counts wherever it stands.
         """
         found = [one for one in self.take(*keywords) if self._is_setting(one, values)]
         if not found:
             return None
-        valid = found.pop(0 if first else -1)
+        winners = (at for at, one in enumerate(found) if one.words[1:2] == (preferred,))
+        valid = found.pop(next(winners, 0 if first else -1))
         for other in found:
             self._ledger.not_needed(other, f"overridden by {valid.location}")
         return valid

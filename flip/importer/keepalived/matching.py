@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from ipaddress import ip_address
 
 from flip.importer.keepalived.ledger import Ledger, quoted
 from flip.importer.keepalived.reading import Group, Instance, NodeFile
@@ -48,6 +49,14 @@ class SystemPlan:
         own = self.everywhere[node]
         return (*own, own[0].group) if own[0].group else own
 
+    def watched(self, node: str) -> set[str]:
+        """Return the interfaces of a node's addresses whose failure means FAULT."""
+        addresses = [it for one in self.everywhere[node] for it in one.addresses.values()]
+        fatal = {
+            it.check.get("link") for it in self.trackers(node) if not (it.weight or it.reverse)
+        }
+        return {one.interface for one in addresses if one.tracked or one.interface in fatal}
+
     def trackers(self, node: str) -> Iterator[Tracker]:
         """Yield all that a node tracks for the system."""
         for owner in self.owners(node):
@@ -61,13 +70,14 @@ def routers(ledger: Ledger, files: Sequence[NodeFile]) -> list[Router]:
     for file in files:
         unmatched = []
         for instance in file.instances:
-            shared = next((ip for ip in instance.addresses if ip in by_address), None)
+            keys = _keys(instance)
+            shared = next((key for key in keys if key in by_address), None)
             if shared is None:
                 unmatched.append({file: instance})
-                by_address |= dict.fromkeys(instance.addresses, unmatched[-1])
+                by_address |= dict.fromkeys(keys, unmatched[-1])
             elif twin := by_address[shared].get(file):
                 ledger.refuse(
-                    instance.addresses[shared].directive.location,
+                    keys[shared].location,
                     f"{shared} is also in the instance at {twin.directive.location}; remove one",
                 )
             else:
@@ -82,6 +92,15 @@ def routers(ledger: Ledger, files: Sequence[NodeFile]) -> list[Router]:
     return found
 
 
+def _keys(instance: Instance) -> dict[str, Directive]:
+    """Return the line of each address. A link-local one is a different address on each link."""
+    addresses = sorted(instance.addresses.values(), key=lambda it: ip_address(it.ip).is_link_local)
+    return {
+        f"{it.ip}%{it.interface}" if ip_address(it.ip).is_link_local else it.ip: it.directive
+        for it in addresses
+    }
+
+
 def first(router: Router) -> Instance:
     """Return the instance of a router in the first file that has it."""
     return next(iter(router.values()))
@@ -93,7 +112,9 @@ def _is_same(one: Instance, other: Instance) -> bool:
         (it.link.router, it.link.interface, ":" in next(iter(it.addresses), ""))
         for it in (one, other)
     ]
-    return segments[0] == segments[1]
+    # Nodes can have different names for the link of the same link-local addresses.
+    alike = one.link.router == other.link.router and one.addresses.keys() == other.addresses.keys()
+    return segments[0] == segments[1] or (alike and bool(one.addresses))
 
 
 def _add(ledger: Ledger, router: Router, file: NodeFile, instance: Instance) -> None:

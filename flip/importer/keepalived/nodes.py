@@ -12,6 +12,8 @@ from flip.importer.keepalived.reading import Instance, NodeFile
 from flip.importer.model import ImportOptions
 from flip.importer.syntax import Directive
 
+MAX_NODES = 16
+
 _PLAIN_NAME = re.compile(r"\w[\w.-]{0,62}", re.ASCII)
 
 
@@ -36,10 +38,12 @@ class Nodes:
         # Instances on other networks name the same nodes by other addresses. One is enough.
         router = min(routers, key=self._rank, default={})
         self._known = [*dict.fromkeys(ip for one in router.values() for ip, _ in self._named(one))]
+        self._limit(len(self._known))
         self._own = self._own_addresses(router)
         count = self._count()
         if len(self.addresses) < count:
             self._add_from_files()
+        self._limit(max(count, len(self.addresses)))
         missing = count - len(self.addresses)
         if missing > 0:
             self._ask_for_nodes(missing)
@@ -48,6 +52,14 @@ class Nodes:
             self._account()
         if problem := options.witness_problem(max(count, len(self.addresses))):
             ledger.refuse(None, problem)
+
+    def _limit(self, count: int) -> None:
+        if count > MAX_NODES:
+            problem = (
+                f"the files and flags name {count} nodes, but an import is limited to {MAX_NODES}"
+            )
+            self._ledger.refuse(None, f"{problem}; remove the peers that are not nodes")
+            self._ledger.stop_if_refused()
 
     def _named(self, instance: Instance) -> Iterator[tuple[str, Directive]]:
         """Yield the addresses in an instance that a node of flip can have."""

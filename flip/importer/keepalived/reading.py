@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 
 from flip.importer import notify
-from flip.importer.keepalived import resources, trackers, vocabulary
+from flip.importer.keepalived import corrections, resources, trackers, vocabulary
 from flip.importer.keepalived.ledger import Block, Ledger, quoted
 from flip.importer.keepalived.resources import InstanceLink, VirtualAddress
 from flip.importer.keepalived.routing import RouteReader, VirtualRoute
@@ -100,8 +100,13 @@ class NodeFile:
         return self.path if self.host is None else f"{self.path} as @{self.host}"
 
 
-def read(ledger: Ledger, path: str, host: str | None, parsed: KeepalivedFile) -> NodeFile:
-    """Interpret a parsed file. Mistakes are recorded in the ledger as obstacles."""
+def read(
+    ledger: Ledger, path: str, host: str | None, parsed: KeepalivedFile, *, on_node: bool = False
+) -> NodeFile:
+    """Interpret a parsed file. Mistakes are recorded in the ledger as obstacles.
+
+    :param on_node: whether this host is a node, so that its accounts and files are keepalived's.
+    """
     for line in parsed.consumed:
         outcome = Disposition.NOT_NEEDED if line.skipped else Disposition.CONVERTED
         ledger.enter(line.location, line.text, outcome, line.outcome)
@@ -109,12 +114,13 @@ def read(ledger: Ledger, path: str, host: str | None, parsed: KeepalivedFile) ->
             cause = Directive(line.location, (line.text,))
             ledger.action("confirm", f"{line.text}: {line.outcome}.", cause)
     node = NodeFile(path, host)
-    _NodeReader(ledger, node).read(Block(ledger, parsed.directives))
+    _NodeReader(ledger, node, on_node).read(Block(ledger, parsed.directives))
     return node
 
 
 class _NodeReader:
-    def __init__(self, ledger: Ledger, node: NodeFile) -> None:
+    def __init__(self, ledger: Ledger, node: NodeFile, on_node: bool) -> None:
+        self._on_node = on_node
         self._ledger = ledger
         self._node = node
         self._routes = RouteReader(ledger)
@@ -168,6 +174,8 @@ class _NodeReader:
             ("default_interface", 1),
             ("vmac_prefix", 1),
             ("vrrp_strict", 0),
+            ("vrrp_version", 1),
+            ("enable_script_security", 0),
             ("vrrp_garp_master_delay", 1),
             ("vrrp_garp_master_refresh", 1),
             ("vrrp_down_timer_adverts", 1),
@@ -200,15 +208,44 @@ class _NodeReader:
         flag = block.last("sync_group_tracking_weight", "global_tracking", values=0)
         if flag:
             self._ledger.converted(flag, "the weights of the instances count")
-        tracked = tuple(trackers.read_tracked(self._ledger, block, self._definitions))
+        tracked = tuple(self._tracked(block))
         group = Group(
             directive, directive.words[1], members, tracked, self._commands(block), bool(flag)
         )
         block.finish(vocabulary.GROUP)
         return group
 
+    def _tracked(self, block: Block) -> Iterator[Tracker]:
+        for one in trackers.read_tracked(self._ledger, block, self._definitions):
+            if one.command is None or self._runs(one.command, one.directive):
+                yield one
+
+    def _runs(self, command: Command, use: Directive) -> bool:
+        """Return whether keepalived runs a script, and report it if not."""
+        security = self._defaults.get("enable_script_security")
+        reason = corrections.why_disabled(command.argv[0], command.user, secure=bool(security))
+        if self._on_node and reason:
+            self._ledger.unsupported(
+                use,
+                f"keepalived disables this script on this host, because {reason}, so flip does not"
+                " run it on any node. To use it, correct that and import again.",
+            )
+            return False
+        if security and not self._on_node:
+            self._ledger.action(
+                "confirm that the scripts run",
+                "keepalived disables a script whose account (by default keepalived_script) is"
+                " missing, or that runs as root while others can modify it. flip will run these."
+                " To leave out the disabled ones, import on a node, with --node.",
+                command.directive,
+            )
+        return True
+
     def _join(self, group: Group) -> None:
         instances = self._node.instances
+        if any(one.name in group.members and one.election.priority == OWNER for one in instances):
+            # With an owner among the members, any failure that the group tracks means FAULT.
+            group = replace(group, trackers=tuple(replace(it, weight=0) for it in group.trackers))
         positions = {instance.name: at for at, instance in enumerate(instances)}
         for name, item in group.members.items():
             if name not in positions:
@@ -247,9 +284,13 @@ class _NodeReader:
         ledger = self._ledger
         block = Block(ledger, directive.block)
         interface = block.last("interface")
+        strict = self._is_strict(block)
         link = self._link(block, directive, interface)
-        election = self._election(block, self._is_strict(block))
-        listed = (*block.items("virtual_ipaddress"), *block.items("virtual_ipaddress_excluded"))
+        if strict:  # it allows only the standard MAC address
+            link = replace(link, mac=None)
+        version = self._version(block, link, strict)
+        election = self._election(block, strict, version, self._read_authentication(block))
+        listed = (*self._advertised(block, link), *block.items("virtual_ipaddress_excluded"))
         addresses = resources.read_addresses(ledger, listed, link)
         routes = {
             setting: self._routes.read(block.items(f"virtual_{setting}"), setting, link)
@@ -257,16 +298,14 @@ class _NodeReader:
         }
         tracked = [
             replace(one, check={"link": link.real(one.name)}) if "link" in one.check else one
-            for one in trackers.read_tracked(ledger, block, self._definitions)
+            for one in self._tracked(block)
         ]
         if untracked := block.last("dont_track_primary", values=0):
             ledger.converted(untracked, "no link check for the interface")
-            if any(address.interface == link.interface for address in addresses.values()):
-                ledger.difference(
-                    "owner after a failed link",
-                    "flip moves the addresses when their interface loses its link.",
-                    untracked,
-                )
+            addresses = {
+                ip: replace(one, tracked=False) if one.interface == link.interface else one
+                for ip, one in addresses.items()
+            }
         elif interface:
             tracked.append(trackers.link(link.interface, interface))
         tracked += (
@@ -274,7 +313,12 @@ class _NodeReader:
             for route in routes["routes"]
             if route.words.get("dev") and "no_track" not in route.directive.words
         )
-        self._read_authentication(block)
+        tracked += (
+            trackers.link(str(rule.words[device]), rule.directive)
+            for rule in routes["rules"]
+            for device in ("iif", "oif")
+            if rule.words.get(device) not in (None, "lo") and "no_track" not in rule.directive.words
+        )
         instance = Instance(
             directive,
             directive.words[1],
@@ -291,6 +335,27 @@ class _NodeReader:
         block.finish(vocabulary.INSTANCE)
         return instance
 
+    def _advertised(self, block: Block, link: InstanceLink) -> Iterator[Directive]:
+        """Take `virtual_ipaddress`, and yield the entries that keepalived accepts."""
+        for item in block.items("virtual_ipaddress"):
+            if (":" in item.keyword) == (link.ip_version == 6):
+                yield item
+            else:
+                self._ledger.unsupported(
+                    item,
+                    f"The instance uses IPv{link.ip_version}, so keepalived ignores this address,"
+                    " as flip does. To use it, move it to virtual_ipaddress_excluded.",
+                )
+
+    def _version(self, block: Block, link: InstanceLink, strict: bool) -> int:
+        """Take the VRRP version of an instance."""
+        line = block.last("version", first=True)
+        if line:
+            self._ledger.not_needed(line, "decides only how advert_int is rounded")
+        if link.ip_version == 6 and (strict or not line):
+            return 3
+        return 3 if (line.words[1] if line else self._default("vrrp_version")) == "3" else 2
+
     def _link(self, block: Block, instance: Directive, interface: Directive | None) -> InstanceLink:
         ledger = self._ledger
         router, line = block.number("virtual_router_id", 1, 255)
@@ -301,7 +366,18 @@ class _NodeReader:
         named = interface or self._defaults.get("default_interface")
         if named:
             ledger.converted(named, '"interface"')
-        link = InstanceLink(named.words[1] if named else "eth0", int(router or 0))
+        link = InstanceLink(
+            named.words[1] if named else "eth0",
+            int(router or 0),
+            ip_version=corrections.ip_version(instance.block or ()),
+        )
+        if interface is None:
+            ledger.action(
+                "confirm the interface",
+                "Without interface, keepalived 2 refuses a multicast instance, and drops the"
+                f" addresses without dev of a unicast one. flip puts them on {link.interface}.",
+                instance,
+            )
         if everywhere := block.last("use_vmac_addr", values=0):
             ledger.converted(everywhere, '"virtual_mac"')
             link = replace(link, everywhere=True)
@@ -327,7 +403,7 @@ class _NodeReader:
     def _is_strict(self, block: Block) -> bool:
         """Take the directives on strict mode and accept mode, and return whether it is strict."""
         line = block.last("strict_mode", values=0) or self._defaults.get("vrrp_strict")
-        strict = line is not None and line.words[-1] not in _OFF
+        strict = line is not None and (line.keyword == "vrrp_strict" or line.words[-1] not in _OFF)
         accept = block.last("accept", "no_accept", values=0)
         for one in filter(None, (line, accept)):
             self._ledger.not_needed(one, "flip installs no firewall rules")
@@ -341,9 +417,10 @@ class _NodeReader:
             )
         return strict
 
-    def _election(self, block: Block, strict: bool) -> Election:
+    def _election(self, block: Block, strict: bool, version: int, auth_type: str) -> Election:
         ledger = self._ledger
-        state = block.last("state")
+        # Once it is MASTER, keepalived ignores a later BACKUP.
+        state = block.last("state", preferred="MASTER")
         master = state is not None and state.words[1] == "MASTER"
         given, line = block.number("priority", 1, OWNER)
         priority = int(given or (OWNER if master else DEFAULT_PRIORITY))
@@ -353,13 +430,16 @@ class _NodeReader:
             ledger.converted(state, f'"order"; it implies priority {OWNER}')
         elif state:
             ledger.not_needed(state, "the priorities decide")
-        master = priority == OWNER or (master and not strict)
+        master = priority == OWNER or (master and not strict and (version, auth_type) != (2, "AH"))
         interval, line = block.number("advert_int", 0.01, 255, whole=False)
+        used = corrections.advert_interval(interval or 1, version)
         if line:
-            ledger.converted(line, '"gossip_interval" and "ping_timeout"')
+            rounded = f"; VRRP {version} makes it {used:g} s" if used != interval else ""
+            ledger.converted(line, f'"gossip_interval" and "ping_timeout"{rounded}')
         missed = self._inherited(block, "down_timer_adverts", 100, '"ping_timeout"')
         delay = self._delay(block, master, strict)
-        return Election(priority, master, delay, interval or 1, int(missed or MISSED_ADVERTS))
+        adverts = int(missed) if missed and not strict else MISSED_ADVERTS
+        return Election(priority, master, delay, used, adverts)
 
     def _delay(self, block: Block, master: bool, strict: bool) -> float | None:
         """Take the directives on preemption, and return the delay; None means never."""
@@ -382,7 +462,9 @@ class _NodeReader:
             return None
         return 0 if master or strict else delay or 0
 
-    def _read_authentication(self, block: Block) -> None:
+    def _read_authentication(self, block: Block) -> str:
+        """Take the authentication, and return its type if it has a password."""
+        values: dict[str, str] = {}
         for section in block.take("authentication"):
             reason = "flip encrypts its traffic with a new cluster key"
             self._ledger.enter(section.location, section.keyword, Disposition.NOT_NEEDED, reason)
@@ -392,6 +474,8 @@ class _NodeReader:
                     self._ledger.refuse(one.location, problem)
                 name = one.keyword if one.keyword in ("auth_type", "auth_pass") else "..."
                 self._ledger.enter(one.location, name, Disposition.NOT_NEEDED)
+                values[name] = one.words[-1]
+        return values.get("auth_type", "") if "auth_pass" in values else ""
 
     def _source(self, block: Block) -> tuple[str, Directive] | None:
         line = block.last("unicast_src_ip", "mcast_src_ip")
@@ -430,6 +514,8 @@ class _NodeReader:
             line = block.last(keyword, first=True)
             user = self._default("script_user")
             if line and (command := trackers.read_command(self._ledger, line, user)):
+                if not self._runs(command, line):
+                    continue
                 self._ledger.converted(line, '"keepalived_notify"')
                 commands[keyword] = command
         return commands
@@ -439,4 +525,6 @@ _GLOBAL_REASONS = {
     "router_id": 'the keys of "servers" name the nodes',
     "script_user": "scripts run as flip's user",
     "vrrp_strict": "flip does not use VRRP",
+    "vrrp_version": "decides only how advert_int is rounded",
+    "enable_script_security": "decides only which scripts keepalived runs",
 }

@@ -23,6 +23,7 @@ class VirtualAddress:
 
     :ivar prefix: None for a single address.
     :ivar label: what follows "INTERFACE:", or False.
+    :ivar tracked: whether it makes keepalived watch its interface.
     """
 
     directive: Directive
@@ -31,6 +32,7 @@ class VirtualAddress:
     interface: str
     label: str | Literal[False]
     virtual_mac: str | None
+    tracked: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +49,7 @@ class InstanceLink:
     macvlan: str | None = None
     mac: str | None = None
     everywhere: bool = False
+    ip_version: int = 4
 
     def real(self, name: str) -> str:
         """Return the interface that remains of `name` when keepalived is gone."""
@@ -59,7 +62,7 @@ def read_addresses(
     """Read the entries of `virtual_ipaddress` and then `virtual_ipaddress_excluded`, by IP."""
     found: dict[str, VirtualAddress] = {}
     for item in items:
-        address = _address(ledger, item, link, next(iter(found), None))
+        address = _address(ledger, item, link)
         if address is None:
             continue
         first = found.setdefault(address.ip, address)
@@ -72,24 +75,32 @@ def read_addresses(
     return found
 
 
-def _address(
-    ledger: Ledger, item: Directive, link: InstanceLink, first: str | None
-) -> VirtualAddress | None:
+def _address(ledger: Ledger, item: Directive, link: InstanceLink) -> VirtualAddress | None:
     options = _options(ledger, item)
     if options is None:
         return None
     text = options.pop("")
+    bare, _, mask = text.partition("/")
+    if "." in mask:
+        text = bare
+        ledger.unsupported(
+            item,
+            "keepalived ignores a dotted netmask and adds a single address, as flip does. For a"
+            " subnet, write the prefix length and import again.",
+        )
     parsed = host(text)
     if parsed is None or parsed.prefix == 0 or never_of_one(parsed.packed):
         ledger.refuse(item.location, f"expected an IPv4 or IPv6 host address, not {quoted(text)}")
         return None
     ip = ip_address(parsed.packed)
-    interface = link.real(options.pop("dev", link.interface))
-    on_macvlan = link.macvlan is not None and interface == link.interface
+    device = options.pop("dev", None)
+    interface = link.real(device or link.interface)
+    primary = interface == link.interface and ip.version == link.ip_version
+    on_macvlan = link.macvlan is not None and (primary or device == link.macvlan)
+    requested = options.pop("use_vmac", None) is not None and device is not None
     mac = None
-    if options.pop("use_vmac", None) is not None or link.everywhere or on_macvlan:
-        # An excluded address of the other IP version shares the macvlan of the instance.
-        version = ip_address(first).version if first and not link.everywhere else ip.version
+    if on_macvlan or requested or (link.everywhere and not primary):
+        version = link.ip_version if on_macvlan else ip.version
         mac = link.mac or f"00:00:5e:00:0{1 if version == 4 else 2}:{link.router:02x}"
     label: str | Literal[False] = False
     if ip.version == 4 and "label" in options:
@@ -104,7 +115,7 @@ def _address(
             advice = 'Its labels have the form INTERFACE:NAME, and only IPv4 has any; see "label".'
         ledger.unsupported(item, f"flip adds the address without {', '.join(lost)}. {advice}")
     prefix = None if parsed.prefix == ip.max_prefixlen else parsed.prefix
-    return VirtualAddress(item, str(ip), prefix, interface, label, mac)
+    return VirtualAddress(item, str(ip), prefix, interface, label, mac, "no_track" not in options)
 
 
 def _options(ledger: Ledger, item: Directive) -> dict[str, str] | None:

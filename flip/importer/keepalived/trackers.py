@@ -152,6 +152,8 @@ def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
     block = Block(ledger, directive.block)
     process, weight = block.last("process"), block.last("weight")
     full, match = block.last("full_command", values=0), block.last("param_match", values=0)
+    forbidden = any(one.words[:2] == ("quorum_max", "0") for one in directive.block or ())
+    limit = block.last("quorum_max", preferred="0") if forbidden else None
     block.finish(vocabulary.PROCESS)
     if process is None:
         ledger.refuse(directive.location, "this block has no process; add one or remove it")
@@ -162,8 +164,10 @@ def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
         mode = match.words[-1] if match else ""
         end = {"partial": "", "initial": "( |$)"}.get(mode, "$" if parameters or match else "( |$)")
         run = ["pgrep", "-f", f"^{_literal(' '.join(process.words[1:]))}{end}"]
+    if forbidden:  # only status 1 means that no process matches
+        run = [SHELL, "-c", '"$@"; test $? = 1', "absent", *run]
     tracker = Tracker(directive.words[1], directive, {"run": run, "rise": 1, "fall": 1})
-    return _defined(ledger, tracker, weight, (directive, process, weight, full, match))
+    return _defined(ledger, tracker, weight, (directive, process, weight, full, match, limit))
 
 
 def _defined(

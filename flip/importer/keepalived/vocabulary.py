@@ -67,7 +67,7 @@ TOP: Vocabulary = {
 
 GLOBAL: Vocabulary = {
     **_not_needed(
-        "vrrp_mcast_group4 vrrp_mcast_group6 vrrp_version vrrp_lower_prio_no_advert"
+        "vrrp_mcast_group4 vrrp_mcast_group6 vrrp_lower_prio_no_advert"
         " vrrp_higher_prio_send_advert vrrp_check_unicast_src vrrp_skip_check_adv_addr"
         " vrrp_rx_bufs_policy vrrp_rx_bufs_multiplier log_unknown_vrids disable_local_igmp"
         " nftables nftables_priority nftables_counters nftables_ifindex vrrp_iptables vrrp_ipsets"
@@ -87,7 +87,7 @@ GLOBAL: Vocabulary = {
         " lvs_netlink_monitor_rcv_bufs_force process_monitor_rcv_bufs"
         " process_monitor_rcv_bufs_force umask random_seed reload_check_config include_check"
         " reload_time_file reload_repeat reload_file data_use_instance json_version lvs_id"
-        " enable_script_security startup_script_timeout shutdown_script_timeout"
+        " startup_script_timeout shutdown_script_timeout"
         " vrrp_notify_priority_changes fifo_write_vrrp_states_on_reload",
         _PROCESS,
     ),
@@ -98,7 +98,11 @@ GLOBAL: Vocabulary = {
         " vrrp_garp_extra_if",
         _ANNOUNCING,
     ),
-    **_not_needed("vrrp_startup_delay", "a node that starts waits until it has quorum"),
+    **_unsupported(
+        "vrrp_startup_delay",
+        "A node serves as soon as it has quorum. To start later, add ExecStartPre=sleep SECONDS in"
+        " 'systemctl edit flip'.",
+    ),
     **_not_needed(
         "notification_email_from smtp_server smtp_helo_name smtp_connect_timeout no_email_faults"
         " no_checker_emails",
@@ -142,7 +146,7 @@ GROUP: Vocabulary = _TRACKING_AND_NOTIFYING
 INSTANCE: Vocabulary = {
     **_TRACKING_AND_NOTIFYING,
     **_not_needed(
-        "version native_ipv6 vmac_xmit_base mcast_dst_ip track_src_ip check_unicast_src"
+        "native_ipv6 vmac_xmit_base mcast_dst_ip check_unicast_src"
         " unicast_fault_no_peer unicast_ttl old_unicast_checksum v3_checksum_as_v2"
         " lower_prio_no_advert higher_prio_send_advert skip_check_adv_addr kernel_rx_buf_size",
         _PROTOCOL,
@@ -156,6 +160,10 @@ INSTANCE: Vocabulary = {
     **_not_needed("debug", _PROCESS),
     **_not_needed("promote_secondaries", "flip protects the other addresses of a subnet itself"),
     **_unsupported("lvs_sync_daemon_interface", _LVS),
+    **_unsupported(
+        "track_src_ip",
+        'flip does not watch this address. Unless it is the node\'s "ip", add a "check" for it.',
+    ),
     **_unsupported("vrf", "Start flip in that VRF, with 'ip vrf exec'."),
     **_unsupported(
         "use_ipvlan",
@@ -167,7 +175,10 @@ INSTANCE: Vocabulary = {
 SCRIPT: Vocabulary = _not_needed("init_fail", "a node acquires nothing before the first result")
 
 PROCESS: Vocabulary = {
-    **_not_needed("fork_delay terminate_delay delay", 'flip polls; see "rise" and "fall"'),
+    **_unsupported(
+        "fork_delay terminate_delay delay",
+        'The check reacts to its first result. To delay it, raise its "rise" and "fall".',
+    ),
     **_unsupported(
         "quorum quorum_max",
         "The check passes with any number of processes. To count them, replace it with a script.",

@@ -1,0 +1,64 @@
+"""What keepalived corrects or disables after reading an instance, given its other settings."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import stat
+from collections.abc import Iterable
+from pathlib import Path
+
+from flip.importer.syntax import Directive
+
+DEFAULT_ACCOUNT = "keepalived_script"
+LONGEST_INTERVAL = 40.95  # seconds that an advertisement of VRRP 3 can express
+
+_ADDRESS_LISTS = ("virtual_ipaddress", "unicast_peer")
+_ADDRESS_SETTINGS = ("unicast_src_ip", "mcast_src_ip", "mcast_dst_ip")
+
+
+def ip_version(directives: Iterable[Directive]) -> int:
+    """Return the IP version of an instance, which the first address in its block decides."""
+    for one in directives:
+        if one.keyword == "native_ipv6":
+            return 6
+        if one.keyword in _ADDRESS_LISTS and one.block:
+            return 6 if ":" in one.block[0].keyword else 4
+        if one.keyword in _ADDRESS_SETTINGS and one.words[1:]:
+            return 6 if ":" in one.words[1] else 4
+    return 4
+
+
+def advert_interval(seconds: float, version: int) -> float:
+    """Return the interval that keepalived uses: VRRP 2 counts seconds, and VRRP 3 hundredths."""
+    if version == 2:
+        return max(int(seconds + 0.5), 1)
+    return min(max(int(seconds * 100 + 0.5), 1) / 100, LONGEST_INTERVAL)
+
+
+def why_disabled(program: str, user: str | None, *, secure: bool) -> str | None:
+    """Return why keepalived would not run a program on this host, or None if it would.
+
+    :param user: the configured account; None for the default.
+    :param secure: whether the file has `enable_script_security`.
+    """
+    account = (user or DEFAULT_ACCOUNT).partition(":")[0]
+    try:
+        uid = pwd.getpwnam(account).pw_uid
+    except (KeyError, ValueError):
+        return f"the account {account} does not exist" if user or secure else None
+    if secure and uid == 0 and os.path.isabs(program):
+        real = Path(os.path.realpath(program))
+        if unsafe := next(filter(_is_unsafe, (real, *real.parents)), None):
+            return f"a user other than root can modify {unsafe}"
+    return None
+
+
+def _is_unsafe(path: Path) -> bool:
+    try:
+        found = path.stat()
+    except OSError:
+        return False  # the import refuses a missing program
+    writable = found.st_mode & (stat.S_IWOTH | (stat.S_IWGRP if found.st_gid else 0))
+    sticky = stat.S_ISDIR(found.st_mode) and found.st_mode & stat.S_ISVTX
+    return bool(found.st_uid or (writable and not sticky))
