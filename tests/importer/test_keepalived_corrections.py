@@ -18,7 +18,7 @@ class CorrectionTests(ConversionCase):
             ("", untracked, ["eth1"]),
             ("track_interface { eth1 }", untracked, None),
             ("", "192.0.2.10 no_track", None),
-            ("dont_track_primary", "192.0.2.10", ["eth0"]),
+            ("dont_track_primary;track_interface { eth0 }", "192.0.2.10", ["eth0"]),
         ):
             config = self.system(instance(lines, vips=vips))["config"]
             assert_that(config.get("unwatched_links"), equal_to(links), lines)
@@ -55,6 +55,27 @@ class CorrectionTests(ConversionCase):
     def test_a_group_with_an_owner_treats_a_weighted_failure_as_a_fault(self):
         top = f"{SCRIPT}vrrp_sync_group G {{;group {{ V }};track_script {{ chk weight -5 }};}};"
         assert_that(self.system(top + instance("priority 255")), has_entries(all_unfit="release"))
+
+    def test_the_weight_of_a_group_replaces_that_of_its_instance(self):
+        top = "vrrp_sync_group G {;group { V };track_interface { eth1 weight -30 };};"
+        settings = self.system(*halves("track_interface { eth1 weight -20 }", top=top))
+        assert_that([check["penalty"] for check in settings["check"]], equal_to([30]))
+
+    def test_instances_that_ignore_each_other_are_reported(self):
+        self.convert(*halves(a="advert_int 2"))
+        self.assert_reported("both nodes are master")
+
+    def test_an_instance_that_never_leaves_fault_is_refused(self):
+        assert_that(self.refusal(instance("unicast_fault_no_peer")), contains_string("in FAULT"))
+
+    def test_the_interface_of_a_rule_is_tracked(self):
+        (check,) = self.system(instance("virtual_rules { iif eth1 table 2 }"))["check"]
+        assert_that(check, has_entries(link="eth1"))
+
+    def test_an_address_of_the_other_ip_version_has_no_virtual_mac(self):
+        settings = self.system(instance("use_vmac;virtual_ipaddress_excluded { 2001:db8::1 }"))
+        assert_that(settings["config"], not_(has_key("virtual_mac")))
+        assert_that(settings["data"][1], equal_to("2001:db8::1"))
 
     def test_quorum_max_0_requires_that_no_process_runs(self):
         top = "vrrp_track_process p {;process x;quorum_max 0;};"

@@ -127,6 +127,14 @@ def _add(ledger: Ledger, router: Router, file: NodeFile, instance: Instance) -> 
             f"the virtual_router_id of their addresses ({instance.link.router} and"
             f" {other.link.router}), so both nodes are master",
         )
+    if instance.election.dialect != other.election.dialect:
+        ledger.difference(
+            "number of owners",
+            "These instances differ in version, advert_int or auth_type, so keepalived discards"
+            " their advertisements and both nodes are master. In flip, one node has the addresses.",
+            other.directive,
+            instance.directive,
+        )
     for having, lacking in ((instance, other), (other, instance)):
         for ip, address in having.addresses.items():
             if ip not in lacking.addresses:

@@ -48,6 +48,7 @@ class Election:
     :ivar delay: the seconds before it preempts; None if it never does.
     :ivar interval: the seconds between its advertisements.
     :ivar missed: the number of missed advertisements after which it takes over.
+    :ivar dialect: what must be equal for a node to accept the advertisements of another.
     """
 
     priority: int
@@ -55,6 +56,7 @@ class Election:
     delay: float | None
     interval: float
     missed: int
+    dialect: tuple[object, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -147,6 +149,7 @@ class _NodeReader:
         for group in groups:
             self._join(group)
         self._node.instances = [*map(self._without_ignored_weights, self._node.instances)]
+        self._node.instances = [*map(self._without_group_trackers, self._node.instances)]
 
     def _named_blocks(self, top: Block) -> Iterator[Directive]:
         seen: dict[tuple[str, ...], Directive] = {}
@@ -280,6 +283,15 @@ class _NodeReader:
                 )
         return replace(instance, trackers=tuple(kept))
 
+    def _without_group_trackers(self, instance: Instance) -> Instance:
+        """Drop the weights that the group's entry for the same tracker replaces."""
+        shared = [(it.name, it.check) for it in instance.group.trackers] if instance.group else []
+        replaced = [it for it in instance.trackers if it.weight and (it.name, it.check) in shared]
+        for tracker in replaced:
+            self._ledger.not_needed(tracker.directive, "the entry of the sync group replaces it")
+        kept = tuple(it for it in instance.trackers if it not in replaced)
+        return replace(instance, trackers=kept)
+
     def _instance(self, directive: Directive) -> Instance:
         ledger = self._ledger
         block = Block(ledger, directive.block)
@@ -300,6 +312,9 @@ class _NodeReader:
             replace(one, check={"link": link.real(one.name)}) if "link" in one.check else one
             for one in self._tracked(block)
         ]
+        for own in [one for one in tracked if one.check.get("link") == link.interface]:
+            ledger.not_needed(own.directive, "keepalived ignores it for the instance's interface")
+            tracked.remove(own)
         if untracked := block.last("dont_track_primary", values=0):
             ledger.converted(untracked, "no link check for the interface")
             addresses = {
@@ -439,7 +454,8 @@ class _NodeReader:
         missed = self._inherited(block, "down_timer_adverts", 100, '"ping_timeout"')
         delay = self._delay(block, master, strict)
         adverts = int(missed) if missed and not strict else MISSED_ADVERTS
-        return Election(priority, master, delay, used, adverts)
+        dialect = (2, used, "" if strict else auth_type) if version == 2 else (3,)
+        return Election(priority, master, delay, used, adverts, dialect)
 
     def _delay(self, block: Block, master: bool, strict: bool) -> float | None:
         """Take the directives on preemption, and return the delay; None means never."""
@@ -489,6 +505,11 @@ class _NodeReader:
                 self._ledger.refuse(item.location, "write one peer per line")
             elif ip := self._ip(item, item.keyword):
                 peers[ip] = item
+        if guard := block.last("unicast_fault_no_peer", values=0):
+            self._ledger.not_needed(guard, "the instance has peers")
+            if not peers:
+                problem = "without a unicast_peer, this keeps the instance in FAULT; add the peers"
+                self._ledger.refuse(guard.location, problem)
         return peers
 
     def _ip(self, directive: Directive, word: str) -> str | None:

@@ -106,6 +106,14 @@ def read_script(ledger: Ledger, directive: Directive, user: str | None) -> Track
     rise, rise_line = block.number("rise", 1, 1000)
     fall, fall_line = block.number("fall", 1, 1000)
     block.finish(vocabulary.SCRIPT)
+    for seconds, line in ((interval, interval_line), (timeout, timeout_line)):
+        if line and seconds and seconds % 1:
+            ledger.difference(
+                "fractions of a second",
+                "flip keeps the fraction, as keepalived 2.3 does. keepalived 2.2.7 drops it, and"
+                " uses at least 1 s.",
+                line,
+            )
     lines = (directive, script, weight, interval_line, timeout_line, rise_line, fall_line)
     if account:
         ledger.not_needed(account, "checks run as flip's user")
@@ -150,7 +158,7 @@ def _literal(text: str) -> str:
 def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
     """Read a `vrrp_track_process` block."""
     block = Block(ledger, directive.block)
-    process, weight = block.last("process"), block.last("weight")
+    process, weight = block.last("process", first=True), block.last("weight", first=True)
     full, match = block.last("full_command", values=0), block.last("param_match", values=0)
     forbidden = any(one.words[:2] == ("quorum_max", "0") for one in directive.block or ())
     limit = block.last("quorum_max", preferred="0") if forbidden else None

@@ -147,7 +147,7 @@ INSTANCE: Vocabulary = {
     **_TRACKING_AND_NOTIFYING,
     **_not_needed(
         "native_ipv6 vmac_xmit_base mcast_dst_ip check_unicast_src"
-        " unicast_fault_no_peer unicast_ttl old_unicast_checksum v3_checksum_as_v2"
+        " unicast_ttl old_unicast_checksum v3_checksum_as_v2"
         " lower_prio_no_advert higher_prio_send_advert skip_check_adv_addr kernel_rx_buf_size",
         _PROTOCOL,
     ),
