@@ -5,6 +5,7 @@ from pathlib import Path
 
 from hamcrest import assert_that, contains_string, equal_to, has_entries, has_key, not_
 
+from flip.importer.keepalived import corrections
 from flip.importer.model import ImportOptions
 from tests.importer.test_keepalived import NODES, PAIR, SCRIPT, ConversionCase, halves, instance
 
@@ -30,6 +31,13 @@ class CorrectionTests(ConversionCase):
         assert_that({"check", "keepalived_notify"} & {*settings}, equal_to(set()))
         assert_that(self.system(file), has_key("check"))
         self.assert_reported("Confirm that the scripts run")
+
+    def test_script_security_requires_the_default_account(self):
+        self.patch(corrections, "DEFAULT_ACCOUNT", "no-such-user")
+        file = instance("notify /bin/true")
+        assert_that(self.system(file, options=ON_NODE), has_key("keepalived_notify"))
+        file = "global_defs {;enable_script_security;};" + file
+        assert_that(self.system(file, options=ON_NODE), not_(has_key("keepalived_notify")))
 
     def test_script_security_disables_a_root_script_that_others_can_modify(self):
         script = Path(self.mktemp()).absolute()
