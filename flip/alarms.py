@@ -72,6 +72,7 @@ class AlarmCode(enum.StrEnum):
     NODE_REMOVED = "node-removed", WARNING, "Stop this node; it no longer serves anything"
     NODE_REJECTED = "node-rejected", WARNING, "Run 'flip invite' on a peer, then 'flip join' here"
     KEY_REVOKED = "key-revoked", CRITICAL, "Run 'flip invite' on a peer, then 'flip join' here"
+    KEY_OUTDATED = "key-outdated", WARNING, "Run 'flip key --save' on this host"
     JOIN_INCOMPLETE = "join-incomplete", WARNING, "Check that UDP and TCP reach the other nodes"
 
     # Data points

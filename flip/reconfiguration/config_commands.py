@@ -46,7 +46,7 @@ KEY_WAIT, KEY_POLL = 30.0, 0.1  # seconds for which `drop_key` waits for a rotat
 NEW_FILE = "the new file"
 REVOKED = (
     "The file has a revoked key, and a revoked key is never accepted again. Replace it with the"
-    " current one, which 'flip key --show' prints."
+    " current one: 'flip key --save' updates this node's files, and 'flip key --show' prints it."
 )
 
 Answer = dict[str, Any]

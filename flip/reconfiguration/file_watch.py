@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorTime
 
 from flip.alarms import AlarmCode
+from flip.config.sections import key_file
 from flip.consensus import older_nodes
 from flip.consensus.base import legacy_base
 from flip.consensus.revision import Values, encode, fingerprint, local, shared
@@ -21,6 +24,7 @@ from flip.timers import Timers
 
 PAUSE = 1.0  # seconds between checks while a requested file is not in effect
 SLOW_PAUSE = 3.0  # while the file merely differs from the committed configuration
+KEY_PAUSE = 30.0  # while only a deployment could bring back a revoked key
 RETRY = 10.0  # seconds before a refused commit is tried again
 LISTED = 3  # differences in an alarm or a note
 
@@ -30,8 +34,8 @@ _log = Logger()
 class FileWatch:
     """The entry point for reloads, and the source of alarms and notes about the file.
 
-    It is idle while the file matches the committed configuration. It never submits an edit on its
-    own unless every node was restarted with it.
+    It is idle while the file matches the committed configuration, unless a key has been revoked. It
+    never submits an edit on its own unless every node was restarted with it.
     """
 
     def __init__(
@@ -48,6 +52,7 @@ class FileWatch:
         self._lock = DeferredLock()
         self._timers = Timers(clock)
         self._requested = False  # a start or reload has asked for a file that is not in effect
+        self._locked_out = False  # whether the file's key would not let the node rejoin
         self._reason = ""  # why the last attempt failed
         self._retry_at = 0.0
         self._compared: tuple[object, Comparison] | None = None
@@ -137,8 +142,30 @@ class FileWatch:
             again = True
             if self._requested:
                 self._alarm(f"cannot be used: {few(error.problems, LISTED)}")
-        if again:
+            for problem in error.problems:
+                if problem.place == key_file.SETTING and self._consensus.number:
+                    self._key_alarm(f"its key file cannot be used ({problem.message})")
+        revision = self._consensus.revision
+        if again or self._locked_out:
             self._timers.ensure(PAUSE if self._requested else SLOW_PAUSE, self._start_check)
+        elif revision is not None and revision.revoked:
+            self._timers.ensure(KEY_PAUSE, self._start_check)
+
+    def _check_key(self, file: Values) -> None:
+        """Raise an alarm if the peers would reject a node that has nothing but this file."""
+        revision = self._consensus.revision
+        if revision is None or key_file.listed(file["key"])[0] in revision.keys:
+            self._key_alarm(None)
+        else:
+            place = self._reloader.host.path
+            if key_file.SETTING in file:
+                place = str(key_file.location(file[key_file.SETTING], Path(place).parent))
+            self._key_alarm(f"the cluster does not accept the key in {place}")
+
+    def _key_alarm(self, reason: str | None) -> None:
+        self._locked_out = reason is not None
+        message = reason and f"this node could not rejoin after a loss of its state: {reason}"
+        self._node.parts.alarms.set(AlarmCode.KEY_OUTDATED, message)
 
     async def _compare_with_revision(self) -> bool:
         """Advance the base if the file's edits are committed; return whether to check again."""
@@ -147,6 +174,7 @@ class FileWatch:
         if loaded.invalid is None and "cluster" not in loaded.file and not consensus.has_base:
             await consensus.accept(shared(loaded.file))  # the file of an invitation has no edits
         file = await self._reloader.read()
+        self._check_key(file)
         found, started_with_it = await self._compare(file), file == loaded.file
         if not found.outstanding and not found.is_base:
             # This node's revision may be outdated until it has heard from a quorum.

@@ -183,10 +183,12 @@ class InitTests(CommandCase):
             access(self.file.parent, self.file, self.key), equal_to([directory, file, file])
         )
         self.move_to("192.0.2.4")
-        line = invitation.write({"id": "web4"})
+        line = invitation.write({"id": "web4", "key": "secret"})
         self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(line.encode())))
         assert_that(self.flip("join"), equal_to(0))
-        assert_that(access(self.file.parent, self.file), equal_to([directory, file]))
+        assert_that(
+            access(self.file.parent, self.file, self.key), equal_to([directory, file, file])
+        )
 
 
 class KernelTests(CommandCase):

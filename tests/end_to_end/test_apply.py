@@ -103,7 +103,7 @@ class ApplyTests(DaemonTestCase):
         changed.write_text(json.dumps(printed | {"ping_timeout": 400}))
         refused = cluster.flip("apply", *options, str(changed), "--yes")
         assert_that(refused.stderr, contains_string("flip key --show"))
-        key.write_text(cluster.flip("key", *options, "--show").stdout)
+        assert_that(cluster.flip("key", *options, "--save").returncode, equal_to(0))
         done = cluster.flip("apply", *options, str(changed), "--yes")
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
 

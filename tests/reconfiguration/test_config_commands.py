@@ -16,9 +16,11 @@ from hamcrest import (
 )
 from twisted.internet.defer import Deferred, fail
 
+from flip.config import Problem
 from flip.errors import CheckFailed, ConfigError
 from flip.simulation.faults import read
 from flip.simulation.health import SimulatedProber
+from flip.simulation.host import SimulatedHost
 from tests import phrases
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_confirm_down import confirm
@@ -200,6 +202,42 @@ class KeyTests(ReconfigurationCase):
         return self.result(
             self.node().config_commands.apply({"file": self.committed() | {"key": key}, **options})
         )
+
+    def test_file_with_a_revoked_key_raises_an_alarm_whenever_it_is_deployed(self):
+        world = self.running()
+        self.rotate()
+        world.run(5)
+        assert_that(self.alarms("n1"), equal_to({}))  # the previous key is still accepted
+        self.drop_key()
+        for file, seconds in ((self.file, 1), (self.committed(), 5), (self.file, 35)):
+            world["n1"].file = file
+            world.run(seconds)
+            assert_that([*self.alarms("n1")], equal_to(["key-outdated"] * (file is self.file)))
+
+    def test_file_of_an_invitation_raises_the_alarm_until_it_has_the_key(self):
+        world = self.running()
+        invitation = {name: self.file[name] for name in ("key", "servers")}
+        invitation["servers"] = {
+            id: {"ip": one["ip"], "port": one["port"]} for id, one in self.file["servers"].items()
+        }
+        self.restart("n1", invitation, lose_state=True)
+        self.rotate()
+        self.drop_key()
+        world.run(1)
+        assert_that(self.alarms("n1"), has_key("key-outdated"))
+        world["n1"].file = invitation | {"key": "the second key"}
+        world.run(5)
+        assert_that(self.alarms("n1"), equal_to({}))
+
+    def test_unreadable_key_file_raises_the_alarm(self):
+        def read(host):
+            raise ConfigError(host.path, (Problem("key_file", "flip.key: Permission denied"),))
+
+        world = self.running()
+        self.patch(SimulatedHost, "read", read)
+        self.rotate()
+        world.run(1)
+        assert_that(self.alarms("n1")["key-outdated"], contains_string("Permission denied"))
 
     def test_neither_reload_nor_force_restores_a_revoked_key(self):
         self.running()

@@ -1,39 +1,69 @@
-"""``flip key``: rotate, revoke or show the key of a running cluster."""
+"""``flip key``: rotate, save, revoke or show the cluster key."""
 
 from __future__ import annotations
 
 import argparse
+import json
 import sys
+from pathlib import Path
 from typing import Any
 
-from flip.cli.arguments import add_node, control_socket
+from flip.cli.arguments import add_node, control_socket, invalid, or_exit
+from flip.cli.changes import saved_key
 from flip.cli.changes.apply import REQUEST_TIMEOUT, add_answers, propose, report_outcome
 from flip.cli.help_text import add_command
 from flip.cli.installation.keygen import new_key
+from flip.cli.installation.private_files import Account, service_account
+from flip.config import paths
+from flip.config.parsing.encoding import UndecodableFile
+from flip.config.sections import key_file
 from flip.control import client
+from flip.errors import NotWritten
+
+ATTEMPTS = 3  # to read the committed key while the configuration changes
 
 
 def add(subparsers: Any) -> None:
     parser = add_command(
         subparsers,
         "key",
-        help="rotate, revoke or show the cluster key",
+        help="rotate, save, revoke or show the cluster key",
         description="Rotate the cluster key without a restart. Traffic is encrypted with the new"
         " key once all online nodes have it. Nodes that were offline can rejoin with the previous"
         " key until you revoke it with --drop. If the previous key has leaked, revoke it"
-        " immediately.",
-        examples=["flip key --rotate", "flip key --show", "flip key --drop"],
+        " immediately. Run --save on every host: a node that loses its state starts with the key"
+        " in its files.",
+        examples=[
+            "flip key --rotate",
+            "flip key --save",
+            "flip key --drop",
+            "flip keygen | flip key --save --stdin",
+        ],
     )
     add_node(parser)
     what = parser.add_mutually_exclusive_group(required=True)
     what.add_argument("--rotate", action="store_true", help="generate and commit a new key")
     what.add_argument("--drop", action="store_true", help="revoke the previous key")
-    what.add_argument("--show", action="store_true", help="print the current key, for a key file")
+    what.add_argument(
+        "--save",
+        action="store_true",
+        help="write the current key to this node's key_file, or to the key in its file",
+    )
+    what.add_argument("--show", action="store_true", help="print the current key")
+    parser.add_argument(
+        "--stdin",
+        action="store_true",
+        help="with --save: read the key from standard input, so that no node has to run",
+    )
     add_answers(parser)
     parser.set_defaults(run=run)
 
 
 def run(args: argparse.Namespace) -> int:
+    if args.stdin and not args.save:
+        return invalid("key", "--stdin can be used only with --save")
+    if args.save:
+        return _save(args)
     if args.show:
         return _show(args)
     return _drop(args) if args.drop else _rotate(args)
@@ -41,16 +71,57 @@ def run(args: argparse.Namespace) -> int:
 
 def _show(args: argparse.Namespace) -> int:
     key = client.request(control_socket(args), "config")["file"]["key"]
-    print(key if isinstance(key, str) else "\n".join(key))
+    print("\n".join(key_file.listed(key)))
     return 0
+
+
+def _save(args: argparse.Namespace) -> int:
+    if args.dry_run:
+        return invalid("key", "--save has no --dry-run; 'flip key --show' prints the key")
+    if args.stdin:
+        if args.socket is not None:
+            return invalid("key", "--stdin contacts no node; specify its file with -c")
+        try:
+            content = sys.stdin.buffer.read(key_file.MAX_SIZE + 1) if sys.stdin else b""
+            keys = key_file.parse(content)
+        except (UndecodableFile, ValueError):
+            return invalid("key", "expected a key on standard input, as 'flip keygen' prints it")
+        file, reader, loaded = args.config or paths.SYSTEM_FILE, service_account(), None
+    else:
+        socket = control_socket(args)
+        answer = _confirmed_config(socket)
+        keys, loaded = key_file.listed(answer["file"]["key"]), answer.get("key_file")
+        file = args.config or client.request(socket, "status")["config"]["path"]
+        owner = socket.stat()
+        reader = Account(owner.st_uid, owner.st_gid)
+    path = or_exit(lambda: saved_key.save(Path(file).absolute(), keys, reader, loaded))
+    print(json.dumps({"path": str(path)}, indent=2) if args.json else f"Saved the key in {path}.")
+    return 0
+
+
+def _confirmed_config(socket: Path) -> dict[str, Any]:
+    """Return a node's configuration, once its peers have confirmed that it is the latest.
+
+    :raises NotWritten: they have not, so the node may have missed a rotation.
+    """
+    for _ in range(ATTEMPTS):
+        answer: dict[str, Any] = client.request(socket, "config")
+        same = {"file": answer["file"], "seen": answer.get("seen"), "dry": True}
+        preview = client.request(socket, "apply", timeout=REQUEST_TIMEOUT, **same)
+        if preview["outcome"] == "in force":
+            return answer
+    raise NotWritten(
+        "No majority confirms that this node has the current key. Try again when 'flip status'"
+        " shows a quorum, or pipe 'flip key --show' from a peer into 'flip key --save --stdin'."
+    )
 
 
 def _rotate(args: argparse.Namespace) -> int:
     answer = client.request(control_socket(args), "config")
     status = propose(args, answer["file"] | {"key": new_key()}, answer.get("seen"))
     if status == 0 and not (args.dry_run or args.json):
-        print("Write the new key ('flip key --show') into each node's file or key file: a node")
-        print("that loses its state needs it. 'flip key --drop' then revokes the old key.")
+        print("Run 'flip key --save' on every host: a node that loses its state needs the new key.")
+        print("'flip key --drop' then revokes the old one.")
     return status
 
 

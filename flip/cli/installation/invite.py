@@ -64,7 +64,8 @@ def run(args: argparse.Namespace) -> int:
         return invalid(
             "invite",
             f"the cluster has no revision yet, and {args.server} is already in this node's"
-            " configuration file; copy that file to the new host instead",
+            " configuration file; copy that file and its key file to the new host instead, with"
+            " their owner, group and mode",
         )
     print(f"Invitation for 'flip join' on {args.server} (contains the key):", file=sys.stderr)
     file["key"] = answer["file"]["key"]

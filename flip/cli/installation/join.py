@@ -16,6 +16,7 @@ from flip.cli.installation import invitation, private_files
 from flip.cli.installation.init import start_advice
 from flip.config import paths
 from flip.config.loading import load
+from flip.config.sections import key_file
 from flip.errors import FlipError
 
 FAILED = 1
@@ -27,8 +28,8 @@ def add(subparsers: Any) -> None:
         "join",
         help="write a new node's configuration from an invitation",
         description="Read an invitation printed by 'flip invite' from standard input, and write"
-        " the minimal configuration that this node needs to start. The node fetches the rest from"
-        " its peers.",
+        " the minimal configuration that this node needs to start, and its key file. The node"
+        " fetches the rest from its peers.",
         examples=["flip join", "flip invite web4 192.0.2.4 --systems ip | ssh web4 flip join"],
     )
     parser.add_argument(
@@ -45,7 +46,6 @@ def add(subparsers: Any) -> None:
 
 def run(args: argparse.Namespace) -> int:
     path: Path = args.config
-    typed = shlex.quote(str(path))
     try:
         if args.line:
             raise ValueError(
@@ -57,12 +57,16 @@ def run(args: argparse.Namespace) -> int:
             raise ValueError("this invitation is for a new cluster; use 'flip init --from -'")
     except ValueError as error:
         return invalid("join", error)
+    files = _files(path, needed)
     try:
-        private_files.create({path: json.dumps(needed, indent=2, ensure_ascii=False) + "\n"})
-    except FileExistsError:
+        private_files.create(files)
+    except FileExistsError as error:
+        present = [shlex.quote(str(one)) for one in files if os.path.lexists(one)]
         print(
-            f"flip join: {path} already exists with different content. Move it away, or choose"
-            f" another file with -c:\n  mv {typed} {typed}.old",
+            f"flip join: {error.filename} already exists with different content. Move the old files"
+            " away, or choose another file with -c:",
+            *(f"  mv {one} {one}.old" for one in present),
+            sep="\n",
             file=sys.stderr,
         )
         return FAILED
@@ -78,6 +82,17 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
+def _files(path: Path, needed: dict[str, Any]) -> dict[Path, str]:
+    """Return the node's files. The key is where ``flip init`` puts it, if a file can hold it."""
+    keys, beside = key_file.listed(needed["key"]), path.parent / f"{path.stem}.key"
+    files = {}
+    if key_file.can_hold(keys) and beside != path:
+        files[beside] = key_file.text(keys)
+        others = {name: value for name, value in needed.items() if name != "key"}
+        needed = {key_file.SETTING: beside.name} | others
+    return {path: json.dumps(needed, indent=2, ensure_ascii=False) + "\n"} | files
+
+
 def _set_aside_stale_state(path: Path, needed: dict[str, Any]) -> None:
     """Move the stored cluster configuration aside if it lacks the invitation's key."""
     from flip.consensus.acceptor_store import AGREEMENT, read
@@ -86,7 +101,7 @@ def _set_aside_stale_state(path: Path, needed: dict[str, Any]) -> None:
     try:
         known = load(path, id=needed["id"], environ=os.environ).state_dir / AGREEMENT
         state = read(known.read_bytes(), str)
-        if state.number and needed["key"] not in decode(state.document).keys:
+        if state.number and key_file.listed(needed["key"])[0] not in decode(state.document).keys:
             known.replace(known.with_suffix(".former"))
             print(f"{known} has an outdated key; moved it to {known.with_suffix('.former')}.")
     except FileNotFoundError:

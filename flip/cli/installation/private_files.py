@@ -1,16 +1,35 @@
-"""Creation of configuration and key files that only their owner and the service can read."""
+"""Writing of configuration and key files that only their owner and the service can read."""
 
 from __future__ import annotations
 
 import errno
 import grp
 import os
+import pwd
+import stat
+import tempfile
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 ACCOUNT = "flip"  # the name of the service's user and group
 FILE_MODE, DIRECTORY_MODE = 0o640, 0o750  # with owner root and the service's group
+
+
+class Account(NamedTuple):
+    """The numeric user and group of a process."""
+
+    user: int
+    group: int
+
+
+def service_account() -> Account | None:
+    """Return the service's account; None if there is none, or this user is not root."""
+    with suppress(KeyError):
+        if (group := service_group()) is not None:
+            return Account(pwd.getpwnam(ACCOUNT).pw_uid, group)
+    return None
 
 
 def service_group() -> int | None:
@@ -50,6 +69,41 @@ def create(files: Mapping[Path, str]) -> None:
                 file.flush()
                 os.fsync(descriptor)
         undo.pop_all()
+
+
+def replace(path: Path, content: bytes, reader: Account | None) -> None:
+    """Create or replace a file, or the target of a link, atomically and durably.
+
+    The file keeps its owner. Others lose their access, and `reader` gets it through its group.
+
+    :raises OSError: it cannot be written, and is unchanged.
+    """
+    path = Path(os.path.realpath(path))
+    try:
+        found = path.stat()
+        owner, group, mode = found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode) & 0o660
+    except FileNotFoundError:
+        owner, service = os.geteuid(), service_group()
+        group, mode = (-1, 0o600) if service is None else (service, FILE_MODE)
+    if reader is not None and reader.user not in (0, owner):
+        group, mode = reader.group, FILE_MODE
+    descriptor, fresh = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
+    try:
+        with open(descriptor, "wb") as file:
+            os.fchown(descriptor, owner, group)
+            os.fchmod(descriptor, mode)
+            file.write(content)
+            file.flush()
+            os.fsync(descriptor)
+        os.replace(fresh, path)
+    except BaseException:
+        os.unlink(fresh)
+        raise
+    directory = os.open(path.parent, os.O_RDONLY)
+    try:
+        os.fsync(directory)
+    finally:
+        os.close(directory)
 
 
 def has_content(path: Path, text: str) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
+from collections.abc import Sequence
 from pathlib import Path
 
 from flip.config.locations import ValidationIssue, is_text
@@ -48,12 +49,44 @@ def _read(path: Path) -> tuple[list[str], int]:
         content = os.read(descriptor, MAX_SIZE + 1)
     finally:
         os.close(descriptor)
+    return parse(content), mode
+
+
+def parse(content: bytes) -> list[str]:
+    """Return the keys in the content of a key file.
+
+    :raises UndecodableFile: it is not text.
+    :raises ValueError: it is empty or too large.
+    """
     if len(content) > MAX_SIZE:
         raise ValueError(f"larger than {MAX_SIZE // 1024} KiB; expected one key per line")
     keys = [*dict.fromkeys(filter(None, map(str.strip, decode(content).split("\n"))))]
     if not keys:
         raise ValueError("the file is empty; write the output of 'flip keygen' to it")
-    return keys, mode
+    return keys
+
+
+def can_hold(keys: Sequence[str]) -> bool:
+    """Return whether a key file would give back exactly these keys."""
+    try:
+        return parse("".join(f"{key}\n" for key in keys).encode()) == [*keys]
+    except (UndecodableFile, ValueError):
+        return False
+
+
+def text(keys: Sequence[str]) -> str:
+    """Return the content of a key file.
+
+    :raises ValueError: it cannot hold one of the keys.
+    """
+    if not can_hold(keys):
+        raise ValueError("a key file cannot hold a key with line breaks or outer spaces; rotate it")
+    return "".join(f"{key}\n" for key in keys)
+
+
+def listed(key: str | Sequence[str]) -> list[str]:
+    """Return the keys in a value of the setting `key`."""
+    return [key] if isinstance(key, str) else [*key]
 
 
 def _failed(document: Document, message: str) -> Document:

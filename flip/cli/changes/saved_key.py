@@ -1,0 +1,107 @@
+"""Writes the cluster key to the place from which a node reads it: its key file, or its own file."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import stat
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from flip.cli.installation import private_files
+from flip.cli.installation.private_files import Account
+from flip.config.loading import read_document
+from flip.config.parsing.encoding import plain
+from flip.config.sections import key_file
+from flip.errors import NotWritten
+
+_SEPARATORS = re.compile(r"[\s:,]*")
+
+
+def save(file: Path, keys: Sequence[str], reader: Account | None, loaded: str | None) -> Path:
+    """Replace the key of the node that `file` configures, and return the path that has it.
+
+    :param reader: the account that the node runs as.
+    :param loaded: the key file of the running node, if it has one.
+    :raises ConfigError: the configuration file cannot be parsed.
+    :raises NotWritten: nothing has changed.
+    """
+    settings = read_document(file).value
+    try:
+        if "servers" not in settings:
+            raise ValueError('it has no "servers"; specify the node\'s file with -c')
+        if key_file.SETTING in settings:
+            path = _key_file(file, settings[key_file.SETTING], loaded)
+            # A leftover "key" beside it would keep the node from starting.
+            if any(name == "key" for name, _, _ in _members(_text(file)[0])):
+                raise ValueError('it has both "key" and "key_file"; remove one of the two')
+            content = key_file.text(keys).encode()
+        else:
+            path, content = file, _with_key(file, keys)
+        _check_redirections(file, path)
+        private_files.replace(path, content, reader)
+    except ValueError as error:
+        raise NotWritten(f"Cannot save the key for {file}: {error}.") from None
+    except OSError as error:
+        advice = "; use sudo" if isinstance(error, PermissionError) else ""
+        raise NotWritten(f"Cannot save the key for {file}: {error}{advice}.") from error
+    return path
+
+
+def _key_file(file: Path, setting: Any, loaded: str | None) -> Path:
+    if not isinstance(setting, str) or not setting:
+        raise ValueError('"key_file" is not a path')
+    if setting.split("/")[0] != "~":
+        return key_file.location(setting, file.parent)
+    # The home directory is that of the node's user, who may not be the one that runs this.
+    if loaded is None or not loaded.endswith(setting[1:]):
+        raise ValueError('"key_file" depends on the user; replace the ~ with the directory')
+    return Path(loaded)
+
+
+def _check_redirections(file: Path, path: Path) -> None:
+    """Refuse if an unprivileged user's file or link would make root replace a different user's."""
+    target = Path(os.path.realpath(path))
+    found = (target if target.exists() else target.parent).stat()
+    if target.exists() and not stat.S_ISREG(found.st_mode):
+        raise ValueError(f"{path} is not a regular file")
+    owners = {one: one.lstat().st_uid for one in (path, *path.parents) if one.is_symlink()}
+    for one, owner in ({file: file.stat().st_uid} | owners).items():
+        if owner not in (0, os.geteuid(), found.st_uid):
+            raise ValueError(f"{one} belongs to user {owner}, but {target} does not; use one owner")
+
+
+def _text(file: Path) -> tuple[str, str]:
+    """Return the text of a file with its own line endings, and its encoding."""
+    content = file.read_bytes()
+    encoding = json.detect_encoding(content)
+    return content.decode(encoding), encoding
+
+
+def _with_key(file: Path, keys: Sequence[str]) -> bytes:
+    """Return the content of a configuration file with a different `key`, and all else as it is."""
+    text, encoding = _text(file)
+    found = [(start, end) for name, start, end in _members(text) if name == "key"]
+    if len(found) != 1:
+        raise ValueError('it needs exactly one "key" or "key_file"')
+    ((start, end),) = found
+    value = json.dumps(keys[0] if len(keys) == 1 else [*keys])
+    return f"{text[:start]}{value}{text[end:]}".encode(encoding)
+
+
+def _members(text: str) -> Iterator[tuple[str, int, int]]:
+    """Yield each top-level name of a valid document, with the start and end of its value."""
+    bare, decoder = plain(text.replace("\r", "\n")), json.JSONDecoder()
+
+    def skip(at: int) -> int:
+        separators = _SEPARATORS.match(bare, at)
+        return separators.end() if separators else at
+
+    end = bare.index("{") + 1
+    while bare[skip(end)] != "}":
+        name, end = decoder.raw_decode(bare, skip(end))
+        start = skip(end)
+        _, end = decoder.raw_decode(bare, start)
+        yield name, start, end
