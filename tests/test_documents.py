@@ -116,6 +116,16 @@ class CodeTests(SynchronousTestCase):
         assert_that(missing, empty())
         assert_that(count, greater_than(40))
 
+    def test_only_the_installation_page_gives_paths_of_an_installation_with_pip(self) -> None:
+        """They do not exist on a host with the package."""
+        pages = [one.name for one in documents() if "/opt/flip" in one.read_text()]
+        assert_that({*pages} - {"install.md"}, empty())
+
+    def test_no_page_writes_to_the_configuration_directory_with_a_redirect(self) -> None:
+        """A redirect is not atomic, and creates a file that every user can read."""
+        pages = [one.name for one in documents() if re.search(r"> */etc/flip/", one.read_text())]
+        assert_that(pages, empty())
+
     def test_every_cited_rule_and_scenario_is_documented(self) -> None:
         internals = ROOT / "docs" / "internals"
         design = (internals / "design.md").read_text() + (internals / "testing.md").read_text()

@@ -55,16 +55,21 @@ class ClusterCase(SynchronousTestCase):
     def set_up_cluster(self, count=3):
         """Set up a cluster with three commands per host, and return the commands."""
         self.boot(count)
-        first, *others = self.hosts
         self.everywhere(INSTALL)
+        commands = self.initialize()
+        self.everywhere(ENABLE)
+        self.wait_until_healthy()
+        return [INSTALL, *commands, ENABLE]
+
+    def initialize(self):
+        """Run ``flip init`` on all hosts, and return the commands of the first and the others."""
+        first, *others = self.hosts
         nodes = [f"--node {host}={host.address}" for host in self.hosts]
         init = " ".join(["flip init", *nodes, *(f"--vip {vip}" for vip in VIPS)])
         (line,) = re.findall(r"^\s*(flip init .*)$", first.run(init), re.M)
         for host in others:
             host.run(line)
-        self.everywhere(ENABLE)
-        self.wait_until_healthy()
-        return [INSTALL, init, line, ENABLE]
+        return init, line
 
     def set_up_worker(self, down=None, **settings):
         """Set up a cluster with one VIP, and one unit that the systemd_unit hook runs."""

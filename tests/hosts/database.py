@@ -10,16 +10,17 @@ from pathlib import Path
 
 from hamcrest import assert_that, empty, equal_to
 
+from tests import manual
 from tests.hosts import writer
 from tests.hosts.cluster import ClusterCase, report
-from tests.hosts.machines import GATEWAY, ROOT, output
+from tests.hosts.machines import GATEWAY, output
 from tests.hosts.traffic import Recording
 from tests.waiting import wait_until
 from tests.watchdog import stand_in
 
 VIP = "192.0.2.20"
 MOUNT, POSTGRESQL = "srv-db.mount", "postgresql@15-main.service"
-GUIDE = ROOT / "docs" / "guides" / "services.md"
+GUIDE = "guides/services.md"
 # The hosts share a directory instead of a disk.
 DISK = "What=/dev/disk/by-label/db", "What=/mnt/disk\nType=none\nOptions=bind"
 TRUST = f"sed -i '1i host all all {GATEWAY}/32 trust' /etc/postgresql/15/main/pg_hba.conf"
@@ -35,8 +36,7 @@ SAMPLING = 0.02  # seconds between two looks at the hosts
 
 def guide(heading):
     """Return the code blocks of the guide's section whose heading contains some words."""
-    (section,) = re.findall(rf"(?ms)^##+ [^\n]*{heading}.*?(?=^##+ |\Z)", GUIDE.read_text())
-    return re.findall(r"(?ms)^```\w+\n(.*?)^```", section)
+    return manual.blocks(GUIDE, heading)
 
 
 def is_mounted(host):

@@ -1,0 +1,61 @@
+"""The code blocks of the manual, and the procedures in it that `make test-hosts` follows."""
+
+import re
+from pathlib import Path
+from textwrap import dedent
+from typing import NamedTuple
+
+DOCS = Path(__file__).resolve().parent.parent / "docs"
+BLOCK = re.compile(r"^```\w*\n(?P<fenced>(?s:.*?))^```$|(?<=\n\n)(?P<indented>(?: {4}.*\n)+)", re.M)
+HEADING = re.compile(r"^(?=##+ )", re.M)
+
+
+def blocks(page, heading):
+    """Return the code blocks of a page's only section whose heading contains some words."""
+    sections = HEADING.split((DOCS / page).read_text())[1:]
+    found = [one for one in sections if heading in one.partition("\n")[0]]
+    assert len(found) == 1, f"{page} has {len(found)} headings with {heading!r}"
+    return [one["fenced"] or dedent(one["indented"]) for one in BLOCK.finditer(found[0])]
+
+
+class Procedure(NamedTuple):
+    """The commands of a section.
+
+    :ivar steps: a part of each command. A scenario knows by it where the command is to run.
+    """
+
+    page: str
+    heading: str
+    steps: tuple[str, ...]
+
+    def commands(self):
+        """Return the command lines as they are printed, and assert that they are the `steps`."""
+        lines = "".join(blocks(self.page, self.heading)).splitlines()
+        same = len(lines) == len(self.steps) and all(map(str.__contains__, lines, self.steps))
+        assert same, f"{self.page}, {self.heading}: the scenario expects {self.steps}, not {lines}"
+        return lines
+
+
+SECURITY, RECOVERY, CHANGES, MAINTENANCE = (
+    f"operations/{name}.md"
+    for name in ("security", "disaster-recovery", "reconfiguration", "maintenance")
+)
+START = "systemctl enable --now flip"
+
+STORE_KEY = Procedure(SECURITY, "Store the key", ("flip keygen", "ssh root@web2"))
+ROTATE_KEY = Procedure(SECURITY, "Rotate the key", ("--rotate", "--save", "--drop"))
+REPLACE_HOST = Procedure(RECOVERY, "Replace a host", ("flip invite web2", START, "tar", START))
+LOSE_MAJORITY = Procedure(
+    RECOVERY,
+    "Two of three nodes are lost",
+    ("confirm-down web2 web3", "status", "config", "$EDITOR", "apply", "health"),
+)
+RESTORE = Procedure(RECOVERY, "Backup and restore", ("flip config", "install", "--save", START))
+ADD_NODE = Procedure(CHANGES, "Add a node", ("flip invite web3", START))
+GROW_PAIR = Procedure(CHANGES, "Grow a pair", ("$EDITOR", "reload", "health"))
+REMOVE_NODE = Procedure(CHANGES, "Remove a node", ("server remove web3", "systemctl disable"))
+PATCH_HOST = Procedure(
+    MAINTENANCE,
+    "Patch or reboot a host",
+    ("health", "plan --down web1", "flip drain", "status", "flip undrain", "health"),
+)
