@@ -36,6 +36,14 @@ def advert_interval(seconds: float, version: int) -> float:
     return min(max(int(seconds * 100 + 0.5), 1) / 100, LONGEST_INTERVAL)
 
 
+def default_account() -> str:
+    """Return the user as whom keepalived runs a script on this host if the file names none."""
+    try:
+        return pwd.getpwnam(DEFAULT_ACCOUNT).pw_name
+    except KeyError:
+        return "root"
+
+
 def why_disabled(program: str, user: str | None, *, secure: bool) -> str | None:
     """Return why keepalived would not run a program on this host, or None if it would.
 

@@ -141,7 +141,7 @@ class _NodeReader:
                     break
                 self._node.instances.append(self._instance(one))
             elif one.keyword == "vrrp_script":
-                if script := trackers.read_script(self._ledger, one, self._default("script_user")):
+                if script := trackers.read_script(self._ledger, one, self._script_user()):
                     self._definitions["track_script", script.name] = script
             elif process := trackers.read_process(self._ledger, one):
                 self._definitions["track_process", process.name] = process
@@ -196,6 +196,10 @@ class _NodeReader:
     def _default(self, keyword: str) -> str | None:
         found = self._defaults.get(keyword)
         return found.words[1] if found and len(found.words) > 1 else None
+
+    def _script_user(self) -> str | None:
+        found = self._defaults.get("script_user")
+        return ":".join(found.words[1:3]) if found else None
 
     def _inherited(self, block: Block, keyword: str, most: int, setting: str) -> float | None:
         """Take a number for which global_defs has a default."""
@@ -533,7 +537,7 @@ class _NodeReader:
         commands = {}
         for keyword in notify.DIRECTIVES:
             line = block.last(keyword, first=True)
-            user = self._default("script_user")
+            user = self._script_user()
             if line and (command := trackers.read_command(self._ledger, line, user)):
                 if not self._runs(command, line):
                     continue

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from flip.importer.keepalived import vocabulary
+from flip.importer.keepalived import corrections, vocabulary
 from flip.importer.keepalived.ledger import Block, Ledger, quoted
 from flip.importer.source import ImportRefused
 from flip.importer.syntax import Directive
@@ -26,12 +26,17 @@ _UNUSED = "no check results from it"
 class Command:
     """A program that keepalived runs.
 
-    :ivar user: its account; None for keepalived's default.
+    :ivar user: "NAME" or "NAME:GROUP"; None for keepalived's default.
     """
 
     directive: Directive
     argv: tuple[str, ...]
     user: str | None = None
+
+    @property
+    def account(self) -> str:
+        """The `user`, or keepalived's default on this host."""
+        return self.user or corrections.default_account()
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,9 +86,9 @@ def read_command(ledger: Ledger, directive: Directive, user: str | None) -> Comm
             f' as ["{SHELL}", "-c", "COMMAND"].',
             directive,
         )
+    if line.rest and directive.keyword != "script":
+        user = ":".join(line.rest[:2])
     if line.rest:
-        if directive.keyword != "script":
-            user = line.rest[0]
         ledger.action(
             "words after a script",
             "keepalived does not pass words outside the quotes to the script, and neither does"
@@ -120,7 +125,7 @@ def read_script(ledger: Ledger, directive: Directive, user: str | None) -> Track
     if script is None:
         ledger.refuse(directive.location, "this vrrp_script has no script; add one or remove it")
         return None
-    command = read_command(ledger, script, account.words[1] if account else user)
+    command = read_command(ledger, script, ":".join(account.words[1:3]) if account else user)
     if command is None:
         return None
     check = _probe(command) | {

@@ -1,0 +1,64 @@
+"""The scripts that the keepalived of this host runs."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from flip.importer import syntax
+from flip.importer.keepalived import reading
+from flip.importer.keepalived.ledger import Ledger
+from flip.importer.keepalived.trackers import Command
+from flip.importer.model import unique_name
+from flip.importer.source import Location
+
+
+@dataclass(frozen=True, slots=True)
+class Script:
+    """A tracked `vrrp_script`, or a notify script.
+
+    :ivar keyword: "script", or one such as "notify_master".
+    :ivar group: None for the user's own.
+    :ivar check: the name of its check after an import, which appends "-2" and so on to equal
+        names in one system. None for a notify script.
+    """
+
+    keyword: str
+    argv: tuple[str, ...]
+    user: str
+    group: str | None
+    check: str | None
+    location: Location
+
+
+@dataclass(frozen=True, slots=True)
+class Installed:
+    """What a keepalived.conf on this host does, besides VRRP."""
+
+    scripts: tuple[Script, ...]
+    manages_lvs: bool
+
+
+def read_installed(path: str, host: str | None = None) -> Installed:
+    """Read a file, even one that the import refuses. Scripts that keepalived disables are omitted.
+
+    :param host: keepalived's ``--config-id``.
+    :raises ImportRefused: the file is unreadable or malformed.
+    """
+    parsed = syntax.parse(path, host)
+    scripts = []
+    for instance in reading.read(Ledger(), path, host, parsed, on_node=True).instances:
+        for owner in (instance, instance.group) if instance.group else (instance,):
+            scripts += (
+                _script(tracker.command, unique_name(tracker.name, ()))
+                for tracker in owner.trackers
+                if tracker.command
+            )
+            scripts += (_script(command, None) for command in owner.commands.values())
+    lvs = any(one.keyword == "virtual_server" for one in parsed.directives)
+    return Installed(tuple(dict.fromkeys(scripts)), lvs)
+
+
+def _script(command: Command, check: str | None) -> Script:
+    user, _, group = command.account.partition(":")
+    line = command.directive
+    return Script(line.keyword, command.argv, user, group or None, check, line.location)

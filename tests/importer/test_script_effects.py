@@ -1,0 +1,116 @@
+"""Tests for the reading of users' scripts."""
+
+import subprocess
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_length
+from hypothesis import given, seed, settings
+from hypothesis import strategies as st
+
+from flip.importer.script_effects import effects, lost_failovers
+from tests.importer.files import FileTestCase
+
+RESTART_FIRST = """
+A=`ps -C nginx --no-header | wc -l`
+if [ $A -eq 0 ];then
+    /usr/local/nginx/sbin/nginx
+    sleep 2
+    if [ `ps -C nginx --no-header |wc -l` -eq 0 ];then
+        killall keepalived  # let the other host take over
+    fi
+fi
+"""
+
+
+class ScriptCase(FileTestCase):
+    def script(self, body, name="check.sh"):
+        return [self.write(body if body.startswith("#!") else f"#!/bin/sh\n{body}\n", name)]
+
+
+class FailoverTests(ScriptCase):
+    def test_stop_of_keepalived_without_a_failure_is_found(self):
+        self.script("systemctl stop keepalived", "other.sh")
+        for body in (
+            RESTART_FIRST,
+            "pidof x || /etc/init.d/keepalived stop",
+            "pidof x || sudo service keepalived stop >/dev/null 2>&1",
+            "systemctl stop \\\n keepalived.service",
+            "kill -9 $(cat /var/run/keepalived.pid)",
+            "ps ax | grep [k]eepalived | awk '{print $1}' | xargs kill",
+            'P=$(pidof keepalived)\nkill "$P"',
+            "S=keepalived\nsystemctl stop ${S}",
+            "for p in $(pgrep keepalived); do kill $p; done",
+            "pkill keepalived && exit 1",
+            "pkill keepalived; exit 0; exit 1",
+            "if x; then pkill keepalived; else exit 1; fi",
+            "systemctl restart keepalived; exit 1",
+            '[ -z "$FLIP_NODE" ] || exit 0; pkill keepalived',
+            "sh -c 'pidof x || pkill keepalived'",
+            '"$(dirname "$0")/other.sh"',
+            '#!/usr/bin/python3\nsubprocess.call(["systemctl", "stop", "keepalived"])',
+        ):
+            assert_that(lost_failovers(self.script(body)), has_length(1), body)
+
+    def test_script_is_found_behind_an_interpreter(self):
+        argv = ["timeout", "5", "/bin/bash", "-e", *self.script(RESTART_FIRST)]
+        assert_that(lost_failovers(argv)[0].message, contains_string("check.sh:8 stops"))
+
+    def test_script_that_fails_there_or_leaves_keepalived_alone_passes(self):
+        for body in (
+            "pidof x || { systemctl stop keepalived; exit 1; }",
+            "if ! pidof x; then\n killall keepalived\n logger gone\n exit 2\nfi",
+            "# systemctl stop keepalived",
+            'echo "stop keepalived; now" >> /var/log/keepalived.log',
+            "systemctl stop nginx > /etc/keepalived/out",
+            "killall -0 keepalived",
+            '#!/usr/bin/python3\nif "FLIP_NODE" in environ: sys.exit(1)\nrun("pkill keepalived")',
+        ):
+            assert_that(lost_failovers(self.script(body)), empty(), body)
+
+    def test_proposed_edit_fails_under_flip_and_still_stops_keepalived(self):
+        stop = "systemctl stop keepalived"
+        start = "systemctl() { echo stopped; }\n"
+        for body in (f'if [ "$1" = down ]; then\n {stop}\nfi', f'[ "$1" = down ] && {stop}'):
+            (obstacle,) = lost_failovers(self.script(start + body))
+            edited = self.script(start + body.replace(stop, obstacle.message.split("with: ")[1]))
+            assert_that(lost_failovers(edited), empty())
+            for state, environment, result in (
+                ("up", {"FLIP_NODE": "a"}, (0, b"")),
+                ("down", {"FLIP_NODE": "a"}, (1, b"")),
+                ("down", {}, (0, b"stopped\n")),
+            ):
+                argv = ["/bin/sh", *edited, state]
+                done = subprocess.run(argv, env=environment, capture_output=True, check=False)
+                assert_that((done.returncode, done.stdout), equal_to(result))
+
+
+class PrivilegeTests(ScriptCase):
+    def test_privileged_commands_are_found_with_their_line(self):
+        for body, clause in (
+            ("if ! killall -0 x; then exit 1; fi", "runs killall -0 x"),
+            ('case $3 in "MASTER") /bin/systemctl start x;; esac', "runs /bin/systemctl start x"),
+            ("date >>/var/log/x 2>&1", "writes to /var/log/x"),
+            ('N="$(docker ps | wc -l)"', "runs docker ps"),
+            ("cat /root/.token", "uses /root/.token"),
+        ):
+            argv = self.script(body)
+            assert_that(effects(argv).privileged, has_item(f"{argv[0]}:2 {clause}"))
+
+    def test_probes_need_no_privileges(self):
+        found = effects(
+            self.script(
+                'n=$(ps -C x | wc -l)\nif [ "$n" -gt 1 ] && systemctl -q is-active x; then\n'
+                ' curl -s localhost &>/dev/null || echo "kill > $((n + 1))" >&2\nfi'
+            )
+        )
+        assert_that(found.privileged + found.unknown + found.unread, empty())
+
+    def test_scripts_that_call_each_other_are_read_once(self):
+        argv = self.script(f"{self.directory}/check.sh")
+        assert_that(effects(argv).sources, has_length(2))
+
+    @seed(1)
+    @settings(max_examples=60, deadline=None, database=None)
+    @given(st.lists(st.sampled_from([*"'\"`()\\;&|#>\n ", "$(", "kill keepalived", "sh -c "])))
+    def test_no_text_is_an_error(self, pieces):
+        for obstacle in lost_failovers(["sh", "-c", "".join(pieces)]):
+            assert_that(obstacle.message, contains_string("keepalived"))
