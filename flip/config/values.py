@@ -118,6 +118,8 @@ class Check:
     :ivar ca_file: the trusted authorities, relative to the directory of the configuration file.
     :ivar verify: whether the server's certificate is verified.
     :ivar role: whether passing means that the node is primary, and failing that it is a standby.
+    :ivar rise_after: how long a link must stay up to count as up; `fall_after` is the counterpart.
+    :ivar rise_on_start: whether the check counts as failed when the node starts.
     """
 
     kind: str
@@ -137,6 +139,9 @@ class Check:
     verify: bool = True
     arguments: tuple[str, ...] | None = None
     role: bool = False
+    rise_after: float = 0.0
+    fall_after: float = 0.0
+    rise_on_start: bool = False
 
     @property
     def program(self) -> Program:
@@ -146,7 +151,13 @@ class Check:
     @property
     def probe(self) -> Check:
         """The check without the settings that do not affect what a single probe tests."""
-        return replace(self, name="", interval=0, timeout=0, rise=0, fall=0, penalty=0, role=False)
+        return replace(self.unscheduled, name="", timeout=0, role=False)
+
+    @property
+    def unscheduled(self) -> Check:
+        """The check without the settings that say when it probes, and how its results count."""
+        once = replace(self, interval=0, rise=0, fall=0, penalty=0)
+        return replace(once, rise_after=0, fall_after=0, rise_on_start=False)
 
     @property
     def title(self) -> str:

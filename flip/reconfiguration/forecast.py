@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
@@ -174,7 +173,7 @@ async def _failing_checks(
 def _probe(system: System | None, check: Check) -> object:
     """Return what decides the result of a check. A program also receives the system's config."""
     config = sorted(map(repr, system.config.items())) if system and check.kind == "run" else ()
-    return replace(check, interval=0, rise=0, fall=0, penalty=0), *config
+    return check.unscheduled, *config
 
 
 def _recurring_failures(reconciler: SystemReconciler, after: System) -> list[str]:

@@ -51,6 +51,9 @@ LATEST = (
     ("check.role", HOOKS | {"check": URL | {"role": True}}),
     ("check[0].role", HOOKS | {"check": [URL | {"name": "primary", "role": True}]}),
     ("config.unwatched_links", provider(unwatched_links=["eth1"])),
+    ("check.fall_after", HOOKS | {"check": {"link": "lo", "fall_after": 500}}),
+    ("check.rise_after", HOOKS | {"check": {"link": "lo", "rise_after": 500}}),
+    ("check.rise_on_start", HOOKS | {"check": URL | {"rise_on_start": True}}),
     ("config.peer_probes", provider(peer_probes=False)),
     ("config.label", provider(label=False)),
 )

@@ -180,6 +180,10 @@ class SeveralChecksTests(ConfigurationCase):
     def test_invalid_or_ineffective_settings_are_rejected(self) -> None:
         for check, name, reason in (
             ({"link": "eth1", "fall": 2}, "fall", "not allowed in a link check"),
+            ({"tcp": "a:1", "fall_after": 500}, "fall_after", "allowed only in a link check"),
+            ({"run": "true", "rise_after": 500}, "rise_after", "allowed only in a link check"),
+            ({"link": "eth1", "rise_on_start": True}, "rise_on_start", "has no effect"),
+            ({"run": "true", "role": True, "rise_on_start": True}, "rise_on_start", "not allowed"),
             ({"link": "a b"}, "link", "expected an interface name"),
             ({"link": "eth1", "penalty": -20}, "penalty", "expected an integer from 1 to 255"),
             ({"tcp": "a:1", "host": "b"}, "host", "allowed only in an http check"),
@@ -188,8 +192,14 @@ class SeveralChecksTests(ConfigurationCase):
             ({"http": "http://a/", "host": "b\n"}, "host", "expected an ASCII host name"),
             ({"http": "https://a/", "server_name": "b:1"}, "server_name", "expected an ASCII"),
         ):
-            self.systems["ip"]["check"] = check
+            self.systems["ip"] |= {"type": "failover", "check": check}
             assert_that(self.problems(), contains_exactly(starts_with(f"{PLACE}.{name}: {reason}")))
+
+    def test_verify_has_neither_link_delays_nor_an_initial_state(self) -> None:
+        for name, value in (("fall_after", 500), ("rise_after", 500), ("rise_on_start", True)):
+            self.systems["ip"]["verify"] = {"tcp": "a:1", name: value}
+            expected = starts_with(f"cluster.system.ip.verify.{name}: allowed only in a")
+            assert_that(self.problems(), contains_exactly(expected))
 
     def test_empty_verify_offers_no_link(self) -> None:
         self.systems["ip"]["verify"] = {}

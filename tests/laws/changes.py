@@ -335,6 +335,9 @@ GENERATORS = {
         "timeout": one_of(100, 600),
         "rise": one_of(1, 2),
         "fall": one_of(1, 2),
+        "rise_after": probe("link", "eth0", 400, 3000),
+        "fall_after": probe("link", "eth0", 400, 3000),
+        "rise_on_start": lambda draft, check: not check.get("rise_on_start"),
     },
     "data": {
         "id": lambda draft, point: point.setdefault("members", [point["id"]]) and draft.unused(),

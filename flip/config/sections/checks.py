@@ -31,7 +31,9 @@ from flip.config.values import VERIFY_NAME, Check
 # The check types. Each check has exactly one.
 KINDS = ("run", "tcp", "http", "link")
 TIMING = ("interval", "timeout", "rise", "fall")
+DELAYS = ("rise_after", "fall_after")  # the timing of a link check
 TLS = ("server_name", "ca_file", "verify")
+HEALTH_ONLY = ("link", "name", "penalty", "rise", "rise_on_start", "role")  # not in `verify`
 MAX_CHECKS = 32  # per system
 MAX_PENALTY = 255
 PENALTY_ROOM = 2048  # bytes of a node's gossiped record that its penalties may take
@@ -98,7 +100,7 @@ CHECK = (
         INTERFACE,
         None,
         "Specifies a network interface that must be up and have a carrier. The check follows kernel"
-        " events, so `interval`, `timeout`, `rise` and `fall` do not apply.",
+        " events, so it has `rise_after` and `fall_after` instead of the other timing settings.",
         "-",
     ),
     Setting(
@@ -195,6 +197,26 @@ CHECK = (
         3,
         "Sets the number of consecutive failures after which a healthy node becomes unhealthy.",
     ),
+    Setting(
+        "rise_after",
+        milliseconds(0),
+        0,
+        "Sets how long a link must stay up before its failed `link` check passes again.",
+    ),
+    Setting(
+        "fall_after",
+        milliseconds(0),
+        0,
+        "Sets how long a link must stay down before its `link` check fails. If the system's VIPs"
+        " are on that interface, the address provider waits as long.",
+    ),
+    Setting(
+        "rise_on_start",
+        FLAG,
+        False,
+        "Makes the check count as failed when flip starts, until `rise` or `rise_after` is"
+        " satisfied. If false, the first result decides.",
+    ),
 )
 _ONE = structure("an object with one of run, tcp, http and link", CHECK)
 CHECKS = {
@@ -275,6 +297,9 @@ def _check(given: Section) -> Check:
         verify=value("verify"),
         arguments=tuple(given["run"][1:]) if isinstance(given.get("run"), list) else None,
         role=value("role"),
+        rise_after=value("rise_after") / 1000,
+        fall_after=value("fall_after") / 1000,
+        rise_on_start=value("rise_on_start"),
     )
 
 
@@ -329,7 +354,7 @@ def _verify_faults(
 ) -> Iterator[ValidationIssue]:
     given = system["verify"]
     yield from _faults(parts, path, given, (kind for kind in KINDS if kind != "link"))
-    for name in filter(given.__contains__, ("link", "name", "penalty", "rise", "role")):
+    for name in filter(given.__contains__, HEALTH_ONLY):
         message = 'allowed only in a health check; remove it, or use "check"'
         yield ValidationIssue((*path, name), message)
     if "interval" in given and "check_interval" in system:
@@ -405,10 +430,17 @@ def _inapplicable(path: JsonPath, given: Section, kind: str) -> Iterator[Validat
     if kind == "link":
         reason = "not allowed in a link check, which follows kernel events"
         reasons |= dict.fromkeys((*TIMING, "expect"), reason)
+        reasons |= {one: f'{reason} and has "{one}_after" instead' for one in ("rise", "fall")}
         if given.get("role"):
             reasons["role"] = "not allowed in a link check, which cannot tell the primary"
-    elif given.get("role"):
-        reasons["penalty"] = 'not allowed with "role", because a standby never serves'
+        if given.get("rise_on_start") and not given.get("rise_after"):
+            reasons["rise_on_start"] = 'has no effect in a link check without "rise_after"'
+    else:
+        reasons |= dict.fromkeys(DELAYS, "allowed only in a link check")
+        if given.get("role"):
+            reasons["penalty"] = 'not allowed with "role", because a standby never serves'
+        if given.get("role") and given.get("rise_on_start"):
+            reasons["rise_on_start"] = 'not allowed with "role", because a role is never assumed'
     if kind != "http":
         reasons |= dict.fromkeys(("host", *TLS), "allowed only in an http check")
     elif not given["http"].lower().startswith("https:"):
