@@ -26,6 +26,7 @@ from flip.membership.repeat import repeating
 from flip.process.memories import Memory
 from flip.reconciler.acquisitions import as_json
 from flip.reconciler.eligibility import Eligibility
+from flip.timers import Timers
 from flip.wire.eligibility import ExclusionCause
 
 INTERVAL = 2.0  # seconds; Linux sends no notification when these settings change
@@ -88,15 +89,20 @@ class LinksMemory(Memory, frozen=True):
     :ivar causes: the system, interface and message of each exclusion.
     :ivar problems: the interface, problem and beginning of each that was reported.
     :ivar obstacles: the system and message of each exclusion for a host setting.
+    :ivar lost: each interface that was up before it went down, and when it did.
     """
 
     causes: tuple[tuple[str, str, str], ...] = ()
     problems: tuple[tuple[str, str, float], ...] = ()
     obstacles: tuple[tuple[str, str], ...] = ()
+    lost: tuple[tuple[str, float], ...] = ()
 
 
 class LinkMonitor:
     """A `flip.kernel.interface.AddressObserver` that derives eligibility from links and settings.
+
+    A link that goes down counts after the longest `fall_after` of the system's checks of that link,
+    or they could not ride out a flap. It counts as up at once; the checks impose `rise_after`.
 
     :param systems: the systems that use this provider, by name.
     :param recovered: called with a system whose interface has recovered, so that failures during
@@ -125,7 +131,9 @@ class LinkMonitor:
         self._recovered = recovered
         self._events = events
         self._known: dict[str, Link] = {}
-        self._initialized = False
+        self._initialized = self._resumed = False
+        self._lost: dict[str, float] = {}  # see `LinksMemory`
+        self._timers = Timers(clock)
         self._causes: dict[tuple[str, str], str] = {}  # by system and interface
         self._problems: dict[str, tuple[str, float]] = {}  # problem and its start, by interface
         self._vips: dict[str, list[InterfaceVips]] = {}  # by system, computed on first use
@@ -157,12 +165,14 @@ class LinkMonitor:
             tuple((*key, cause) for key, cause in self._causes.items()),
             tuple((name, *problem) for name, problem in self._problems.items()),
             tuple(self._obstacles.items()),
+            tuple(self._lost.items()),
         )
 
     def resume(self, memory: LinksMemory) -> None:
         """Stay ineligible until the first `evaluate`, or peers would see this node recover."""
         if self._initialized:
             return
+        self._resumed, self._lost = True, dict(memory.lost)
         self._problems = {name: (problem, since) for name, problem, since in memory.problems}
         for system, name, cause in memory.causes:
             if system in self._systems:  # a detected interface is not known yet
@@ -170,6 +180,10 @@ class LinkMonitor:
         for system, obstacle in memory.obstacles:
             if system in self._systems:
                 self._update_obstacle(system, obstacle)
+
+    def stop(self) -> None:
+        """Cancel the pending delays."""
+        self._timers.stop()
 
     def evaluate(self) -> None:
         """Evaluate all interfaces from the initial snapshot and the changes reported since.
@@ -180,6 +194,13 @@ class LinkMonitor:
         if not self._initialized:
             self._known, self._initialized = dict(self._kernel.links()), True
             self._kernel.watch_settings(self._check_settings)
+            # Of the links that the previous run has not reported, it is presumed that they were up.
+            down = [name for name, link in self._known.items() if not link.up and self._resumed]
+            self._lost = {
+                name: self._lost.get(name, self._clock.seconds())
+                for name in down
+                if name in self._lost or name not in self._problems
+            }
         self._check_settings()
         for name in sorted({one for some in self._interfaces.values() for one in some}):
             self.link_changed(name, self._known.get(name))
@@ -192,20 +213,36 @@ class LinkMonitor:
 
     def link_changed(self, name: str, link: Link | None) -> None:
         """Update eligibility after an interface was added, removed, came up or went down."""
-        if link is None:
-            self._known.pop(name, None)
-        else:
+        before = self._known.pop(name, None)
+        if link is not None:
             self._known[name] = link
+        if link is None or link.up:
+            self._lost.pop(name, None)
+        elif before is not None and before.up:
+            self._lost[name] = self._clock.seconds()
         cause = link_problem(name, link)
         if self._is_used(name):
             self._check_settings()  # first, so that the node is not eligible in between
             self._report_link(name, cause)
         self._report_port(name)
-        for system, names in self._interfaces.items():
-            if name in names and link is not None and is_unwatched(self._systems[system], name):
-                self._update_eligibility((system, name), self._port_cause(system, link))
-            elif name in names:
-                self._update_eligibility((system, name), cause or self._port_cause(system, link))
+        for system in self._interfaces:
+            self._judge(system, name)
+
+    def _judge(self, system: str, name: str) -> None:
+        """Update a system's eligibility for the state of an interface, once that counts."""
+        self._timers.cancel(self._judge, system, name)
+        if name not in self._interfaces.get(system, ()):
+            return
+        link = self._known.get(name)
+        cause = link_problem(name, link)
+        if link is not None and is_unwatched(self._systems[system], name):
+            cause = None
+        elif name in self._lost and (system, name) not in self._causes:
+            left = self._lost[name] + self._systems[system].fall_after(name) - self._clock.seconds()
+            if left > 0:
+                self._timers.start(left, self._judge, system, name)
+                cause = None
+        self._update_eligibility((system, name), cause or self._port_cause(system, link))
 
     def _check_settings(self) -> None:
         for name, system in self._systems.items():

@@ -219,6 +219,7 @@ class AddressService:
         self._virtual_macs.stop()
         self._unmanaged.stop()
         self._routes.stop()
+        self._links.stop()
         self._shared_lease.stop()
         self._lease_wait.stop()
         self._conflicts.stop()

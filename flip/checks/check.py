@@ -2,10 +2,11 @@
 
 The first result takes effect immediately; until then, a starting node acquires nothing. After that,
 `fall` consecutive failures make the node unhealthy and `rise` consecutive successes make it
-healthy. A failure during a stall of this node says nothing about the service and is ignored, but at
-most `fall` times in a row, so that constant stalls cannot hide a real failure. A link check has no
-schedule: kernel events are its results, and each takes effect immediately. A pause voids
-every result of a probe, except the first.
+healthy. With `rise_on_start`, a starting node's check counts as failed instead. A failure during a
+stall of this node says nothing about the service and is ignored, but at most `fall` times in a row,
+so that constant stalls cannot hide a real failure. A link check has no schedule: kernel events are
+its results, and each takes effect once it has lasted for `fall_after` or `rise_after`. A pause
+voids every result of a probe, except those that decide the first state.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ from flip.timers import Timers
 from flip.wire.eligibility import ExclusionCause
 
 STUCK_AFTER = 3.0  # seconds past its timeout after which a running check is considered stuck
+UNPROVEN = "it has not passed for long enough since this node started (rise_on_start)"
 
 _log = Logger()
 
@@ -39,6 +41,8 @@ class CheckResults(NamedTuple):
     :ivar since: when `fit` last changed, on the reactor's clock.
     :ivar successes: the number of consecutive successes; `failures` is the counterpart.
     :ivar reason: the reason for the last failure; empty after a success.
+    :ivar presumed: whether the check counts as failed only because of `rise_on_start`.
+    :ivar differs_since: since when a link's state has contradicted `fit`; None if they agree.
     """
 
     fit: bool | None
@@ -46,6 +50,14 @@ class CheckResults(NamedTuple):
     successes: int
     failures: int
     reason: str
+    presumed: bool = False
+    differs_since: float | None = None
+
+    def changes_at(self, check: Check) -> float | None:
+        """Return when `fit` changes if a link stays as it is, or None if it does not."""
+        if self.differs_since is None:
+            return None
+        return self.differs_since + (check.fall_after if self.fit else check.rise_after)
 
 
 class CheckMemory(Memory, frozen=True):
@@ -63,6 +75,8 @@ class CheckMemory(Memory, frozen=True):
     reason: str
     due: float | None
     role: bool = False
+    presumed: bool = False
+    differs_since: float | None = None
 
 
 class HealthCheck:
@@ -111,6 +125,11 @@ class HealthCheck:
         self._apply()
         self._begin()
 
+    def start_failed(self) -> None:
+        """Start checking; the check counts as failed until it has risen."""
+        self.condition = self.condition._replace(fit=False, reason=UNPROVEN, presumed=True)
+        self.start()
+
     def start_assuming(self, *, passing: bool = True) -> None:
         """Start checking a system that is already running, assuming the given state.
 
@@ -122,16 +141,17 @@ class HealthCheck:
     def memory(self) -> CheckMemory:
         """Return the current state."""
         due = self._timers.deadline(self._begin)
-        return CheckMemory(self._system, self.check.name, *self.condition, due, self.check.role)
+        state = self.condition._asdict()
+        return CheckMemory(self._system, self.check.name, due=due, role=self.check.role, **state)
 
     def resume(self, memory: CheckMemory) -> None:
         """Start checking where the previous run has stopped."""
         if memory.role != self.check.role:
             self.start_assuming()
             return
-        self.condition = CheckResults(
-            memory.fit, memory.since, memory.successes, memory.failures, memory.reason
-        )
+        self.condition = CheckResults(*(getattr(memory, name) for name in CheckResults._fields))
+        if self.check.kind != "link":  # it may have been one in the previous run
+            self.condition = self.condition._replace(differs_since=None)
         self._apply()
         left = (memory.due or 0.0) - self._clock.seconds()
         self._wait(min(left, self.check.interval), self._begin)
@@ -142,10 +162,12 @@ class HealthCheck:
         if check == before:
             return
         self.condition = self.condition._replace(successes=0, failures=0)
+        if check.probe != before.probe:
+            self.condition = self.condition._replace(differs_since=None)
         # The result of a different probe says nothing about the role.
         renewed = check.role and (not before.role or check.probe != before.probe)
         if renewed:
-            self.condition = self.condition._replace(fit=None)
+            self.condition = self.condition._replace(fit=None, presumed=False)
         if check.name != before.name:  # first, or peers would see the penalty twice
             self._eligibility.penalize(self._system, before.name, 0)
         self._apply()
@@ -161,14 +183,45 @@ class HealthCheck:
         self._eligibility.penalize(self._system, self.check.name, 0)
         self._withdraw(self._exclusion)
 
-    def link_changed(self, problem: str | None) -> None:
-        """Handle the current state of a link check's interface."""
-        passes = problem is None
-        self.condition = self.condition._replace(
-            successes=int(passes), failures=int(not passes), reason=problem or ""
+    def link_changed(self, problem: str | None, *, missing: bool = False) -> None:
+        """Handle the current state of a link check's interface.
+
+        :param missing: whether the interface does not exist, which is no flap and counts at once.
+        """
+        passes, before, now = problem is None, self.condition, self._clock.seconds()
+        self._timers.clear()
+        self.condition = before._replace(
+            successes=int(passes),
+            failures=int(not passes),
+            reason=problem or "",
+            differs_since=None,
         )
-        if self.condition.fit is not passes:
+        if before.fit is passes:
+            if before.presumed:
+                self._become(False)
+            elif before.differs_since is not None:
+                self._apply()
+            return
+        since = now if before.differs_since is None else before.differs_since
+        waiting = self.condition._replace(differs_since=since)
+        due = waiting.changes_at(self.check)
+        if before.fit is None or missing or due is None or due <= now:
             self._become(passes)
+            return
+        reason = problem or f"{self.check.target} has not been up for long enough (rise_after)"
+        self.condition = waiting._replace(reason=reason)
+        self._timers.start(due - now, self.link_changed, problem)
+        if before.differs_since is None:
+            _log.info(
+                "{system}: {link} is {state}; the {check} {verb} if that lasts for {seconds:g} s",
+                system=self._system,
+                link=self.check.target,
+                state="up" if passes else "down",
+                check=self.check.title,
+                verb="passes" if passes else "fails",
+                seconds=round(due - now, 3),
+            )
+            self._apply()
 
     def stop(self) -> None:
         """Cancel the running probe, and stop checking."""
@@ -209,9 +262,13 @@ class HealthCheck:
         if not self._is_paused(watched):
             self._judge(f"still running after {elapsed:.0f} s and cannot be killed")
 
+    @property
+    def _is_undecided(self) -> bool:
+        return self.condition.fit is None or self.condition.presumed
+
     def _is_paused(self, since: float) -> bool:
         """Return whether a pause voids a result, which also ends the series before it."""
-        if self.condition.fit is None or not self.check.pausable or not self._paused(since):
+        if self._is_undecided or not self.check.pausable or not self._paused(since):
             return False
         self.condition = self.condition._replace(successes=0, failures=0)
         return True
@@ -229,6 +286,8 @@ class HealthCheck:
             self.condition = before._replace(successes=successes, failures=0, reason="")
             if before.fit is None or (not before.fit and successes >= self.check.rise):
                 self._become(True)
+            elif before.presumed:
+                self.condition = self.condition._replace(reason=UNPROVEN)
             return
         if self._stalled(self._began) and self._excused < self.check.fall:
             self._excused += 1
@@ -241,7 +300,7 @@ class HealthCheck:
             return
         failures = before.failures + 1
         self.condition = before._replace(successes=0, failures=failures, reason=reason)
-        if before.fit is None or (before.fit and failures >= self.check.fall):
+        if self._is_undecided or (before.fit and failures >= self.check.fall):
             self._become(False)
         elif before.fit:
             count = f"{failures} of {self.check.fall}"
@@ -260,12 +319,13 @@ class HealthCheck:
         if kind is not None:
             about = EventDetails(self._system, subject=self.check.name or None)
             self._note(kind, f"{self._system}: {text}", about)
-        self.condition = self.condition._replace(fit=fit, since=self._clock.seconds())
+        now = self._clock.seconds()
+        self.condition = self.condition._replace(fit=fit, since=now, presumed=False)
         self._apply()
 
     def _passed(self) -> tuple[str | None, str]:
         """Return the kind of event, if any, and the message for a check that now passes."""
-        first, title = self.condition.fit is None, self.check.title
+        first, title = self._is_undecided, self.check.title
         if self.check.role:
             return "role", f"this node is primary: its {title} passes"
         after = self._clock.seconds() - self.condition.since
@@ -297,8 +357,9 @@ class HealthCheck:
         elif not fit and check.role:
             self._impose(ExclusionCause.STANDBY, "does not pass, so this node is a standby")
         elif not fit and not check.penalty:
-            cause = ExclusionCause.LINK if check.kind == "link" else ExclusionCause.CHECK
-            self._impose(cause, "is failing")
+            # Peers conclude from LINK that this node's VIPs do not answer.
+            down = check.kind == "link" and self.condition.differs_since is None
+            self._impose(ExclusionCause.LINK if down else ExclusionCause.CHECK, "is failing")
         self._eligibility.penalize(self._system, check.name, check.penalty if fit is False else 0)
         if before != self._exclusion:
             self._withdraw(before)

@@ -84,6 +84,8 @@ class HealthChecks:
     def switch(self, config: Config, prober: Prober, before: Collection[str]) -> None:
         """Apply a new configuration, keeping the state of existing checks, also after a rename.
 
+        `rise_on_start` does not apply, because a new check would fail on all nodes at once.
+
         :param before: this node's systems under the previous configuration.
         """
         self._prober = prober
@@ -164,6 +166,8 @@ class HealthChecks:
                     one.resume(known)
                 elif name in healthy:
                     one.start_assuming(passing=one.check.name not in penalized.get(name, ()))
+                elif one.check.rise_on_start:
+                    one.start_failed()
                 else:
                     one.start()
         self._watch_links()
@@ -192,7 +196,8 @@ class HealthChecks:
     def _links_changed(self) -> None:
         for one in self._all():
             if one.check.kind == "link" and self._links.known:
-                one.link_changed(self._links.problem(one.check.target))
+                name = one.check.target
+                one.link_changed(self._links.problem(name), missing=not self._links.exists(name))
 
     def _stalled(self, since: float) -> bool:
         self._lag_monitor.check()

@@ -77,6 +77,10 @@ class LinkStates:
         """Return why a link check of an interface fails, or None if it passes."""
         return self._error or link_problem(name, self._links.get(name))
 
+    def exists(self, name: str) -> bool:
+        """Return whether the host is known to have an interface."""
+        return name in self._links
+
     def _open(self) -> None:
         source = self._source = self._new_source()
         source.observe(self)

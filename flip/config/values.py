@@ -379,6 +379,10 @@ class System:
         """The check that identifies the primary; None unless the system follows one."""
         return next((check for check in self.checks if check.role), None)
 
+    def fall_after(self, interface: str) -> float:
+        """Return the longest time for which a link check lets an interface be down."""
+        return max((one.fall_after for one in self.checks if one.target == interface), default=0.0)
+
     def place_of(self, check: Check) -> tuple[str | int, ...]:
         """Return the path of one of `probed` in the configuration file."""
         if check is self.verify_check:

@@ -319,12 +319,17 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
                 "kind": one.kind,
                 "penalty": one.penalty,
                 "role": one.role,
+                "changes_in": _time_until(node, results.changes_at(one)),
             }
             for one, results in node.health.results(name)
         ],
         "grants": lease_status.claimed(node, name),
         "addresses": address_status.address_states(node, name),
     }
+
+
+def _time_until(node: NodeParts, due: float | None) -> float | None:
+    return None if due is None else round(max(0.0, due - node.clock.seconds()), 3)
 
 
 def _check(node: NodeParts, found: CheckResults) -> Check:

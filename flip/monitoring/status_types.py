@@ -83,6 +83,7 @@ class NamedCheck(Check):
     kind: str  # run, tcp, http or link
     penalty: int  # that applies while it fails; 0 if a failure makes the node unhealthy
     role: NotRequired[bool]  # passing means primary, and failing means standby
+    changes_in: NotRequired[float | None]  # time until `fit` follows the link; None if it has
 
 
 class PointStatus(TypedDict):

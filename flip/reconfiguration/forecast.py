@@ -157,7 +157,7 @@ async def _failing_checks(
             if check in frozen and check.pausable:
                 known = frozen[check]
             if known is not None and known.fit is not None:
-                if not known.fit:
+                if not known.fit or known.differs_since is not None:  # or about to fail
                     failed[name, check] = known.reason
             elif check.kind == "link" and found.links is not None:
                 if (problem := found.links.get(check.target, MISSING)) in (MISSING, DOWN):

@@ -292,6 +292,8 @@ def _show_systems(status: Status, page: Page) -> None:
             elif check["reason"]:
                 effect = f"penalty {check['penalty']}" if check["penalty"] else "unhealthy"
                 health = "still healthy" if check["fit"] else f"{effect} for {lasted(check['for'])}"
+                if (left := check.get("changes_in")) is not None:
+                    health += f", {'fails' if check['fit'] else 'passes'} in {lasted(left)}"
                 page.paragraph(Cell(f"{name} {title(check)} ({health}):", "red"), check["reason"])
         for word, style, points in (
             ("failed", "red", system["failed"]),

@@ -34,7 +34,7 @@ PACE = 1.1  # maximum ratio of the actual to the nominal time between health che
 def diagnosis_bound(check: Check) -> float:
     """Return the seconds within which a node notices that its check has failed or recovered."""
     if check.kind == "link":
-        return SLACK
+        return max(check.rise_after, check.fall_after) + SLACK
     ends = max(check.rise, check.fall) + 1  # the first run may have started before the change
     return ends * PACE * max(check.interval, check.timeout) + SLACK
 
@@ -56,7 +56,7 @@ class FailureDetected(Invariant):
     """A node is unhealthy exactly when its health check keeps failing or a link is down.
 
     A running node must advertise that it is unhealthy once every run of its check has failed or
-    hung for `diagnosis_bound`, or a link of its addresses has been down for `SLACK`. It must not do
+    hung for `diagnosis_bound`, or a link of its addresses has been down for as long. It must not do
     so once every run has succeeded and its links have been up for the same time. Check faults are
     ignored for a system that has no check in the node's configuration. Checks with a penalty do not
     count; instead, the node must advertise the sum of their penalties within the same time.
@@ -124,7 +124,7 @@ class PauseHonoured(Invariant):
     """`flip pause`: a paused node keeps the results of its checks, and reports the pause.
 
     Link and role checks are not frozen. A check that has no result yet, as in a run that has
-    adopted nothing, takes its first one.
+    adopted nothing, takes its first one; with `rise_on_start`, that needs `rise` successes.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -157,7 +157,7 @@ class PauseHonoured(Invariant):
             if paused != (name in parts.reconciler.pauses):
                 raise self.violated(f"{machine.id} is wrong about the pause of {name}")
             for check, found in parts.health.results(name) if paused else ():
-                if is_pausable(check) and found.fit is not None:
+                if is_pausable(check) and found.fit is not None and not found.presumed:
                     results[name, check] = found.fit
                     if before.get((name, check), found.fit) != found.fit:
                         raise self.violated(f"{machine.id} is paused, but {name}'s health changed")
