@@ -141,6 +141,17 @@ class KeyTests(ProcedureCase):
             save = self.rotate(self.hosts[:2])
             wait_until(lambda: "flip key --save" in self.alarms(self.web3), "an alarm", interval=1)
             self.type(self.web3, save)
+
+        with self.pinged("revoke the key of a stopped node, and invite it again"):
+            self.web2.run("systemctl stop flip")
+            rotate, save, drop = manual.ROTATE_KEY.commands()
+            self.type(self.web1, rotate)
+            for host in (self.web1, self.web3):
+                self.type(host, save)
+            self.type(self.web1, drop.replace("--drop", "--drop --force"))
+            self.web2.run(f"mv {FILE} {KEY} /srv")
+            for line in manual.REPLACE_HOST.commands()[:2]:
+                self.type(self.web1, line)
         key = self.assert_private()
 
         backup, *restore = manual.RESTORE.commands()
