@@ -266,6 +266,7 @@ class LimitTests(RefusalCase):
         self.world["n1"].reboot()
         self.world["n1"].runs.clear()
         self.world.await_served("n0", ALL, LONG)
+        self.world["n1"].file = PAIR | {"key": self.committed()["key"]}
         self.node("n0")._seal.switch([bytes(32)], ["n0", "n1"])
         self.stays_passive(Reaction.REJECTS)
 
