@@ -131,11 +131,12 @@ class LinkDelayTests(DelayCase):
 class VipLinkDelayTests(LinkDelayTests):
     """The same on the interface of the VIP, which the address provider also watches."""
 
-    config = {"interface": "eth0"}
+    detected = False
 
     def describe(self, **settings):
         description = larger(3, 1)
-        system = {"provider": "address", "type": "failover", "config": self.config, "data": [VIP]}
+        config = {} if self.detected else {"interface": "eth0"}
+        system = {"provider": "address", "type": "failover", "config": config, "data": [VIP]}
         description["cluster"]["system"]["ip"] = system | settings
         return description
 
@@ -163,7 +164,7 @@ class VipLinkDelayTests(LinkDelayTests):
 
 
 class DetectedLinkDelayTests(VipLinkDelayTests):
-    config = {}
+    detected = True
 
 
 class PenalizedLinkDelayTests(VipLinkDelayTests):
