@@ -48,7 +48,7 @@ class PassiveLan(AddressLan):
     def muted(self, id: str, name: str = "answers") -> set[str]:
         """Return the IPs in flip's nftables sets of this name on a host."""
         listed = self.hosts[id].run("nft", "list", "ruleset").stdout
-        sets = re.findall(rf"set {name} {{[^{{]*{{([^}}]*)}}", listed)
+        sets = re.findall(rf"set {name} {{[^{{}}]*{{([^}}]*)}}", listed)  # not an empty set
         elements = (one for listing in sets for one in listing.split(","))
         return {one.partition(" expires")[0].split()[-1] for one in elements}
 
