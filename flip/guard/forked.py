@@ -20,6 +20,7 @@ from flip.guard.messages import OutputLine
 from flip.programs.call import HookCall, arguments, environment, verdict, why_not
 from flip.programs.escalation import kill_group
 from flip.programs.output import CHUNK, FREE_BYTES, STDERR, STDOUT, THROTTLE_INTERVAL, HookOutput
+from flip.programs.spawning import discard_output
 
 PR_SET_PDEATHSIG = 1
 CANNOT_EXEC = 127
@@ -120,10 +121,10 @@ class ForkedHooks:
 
     def reap(self, ended: Ended) -> None:
         """Reap the hooks that have exited, and call `ended` for each."""
-        while self._children:
+        while True:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
-            except ChildProcessError:  # should not happen, because only this method reaps children
+            except ChildProcessError:  # there are no children
                 return
             if not pid:
                 return
@@ -220,6 +221,7 @@ class _Child:
             self._read(fd)  # only once, because background processes may keep writing
             if fd in registered:
                 self._selector.unregister(fd)
+            discard_output(fd)
             os.close(fd)
         dropped = self._output.ended()
         if dropped is not None:

@@ -10,10 +10,9 @@ Process: descriptors in the reactor, and the reactor's SIGCHLD reaper.
 
 from __future__ import annotations
 
-import fcntl
 import os
-import signal
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from tempfile import TemporaryFile
 from typing import Any
@@ -28,10 +27,8 @@ from flip.descriptors import free
 from flip.programs.escalation import kill_group
 from flip.programs.output import CHUNK, FREE_BYTES, STDERR, STDOUT, THROTTLE_INTERVAL
 from flip.programs.protection import expose
+from flip.programs.spawning import above_standard_streams, discard_output, spawn
 from flip.timers import Timers
-
-# Python ignores SIGPIPE. A hook must not inherit ignored or blocked signals.
-SIGNALS = tuple(map(int, signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}))
 
 Received = Callable[[int, bytes], None]  # called with the stream number and the data
 Ended = Callable[[int | None], None]
@@ -130,9 +127,25 @@ class Child:
             kill_group(self.pid)
         for pipe in self._pipes:
             pipe.drain()
-            pipe.close()
+            pipe.abandon()
         if self._ended is not None:
             self._ended(None if status is None else os.waitstatus_to_exitcode(status))
+
+
+class _Unobserved:
+    """A child process whose exit status does not matter."""
+
+    def __init__(self, pid: int) -> None:
+        self._pid = pid
+
+    def reapProcess(self) -> None:
+        with suppress(ChildProcessError):  # other code in this process has reaped it
+            if not os.waitpid(self._pid, os.WNOHANG)[0]:
+                return
+        unregisterReapProcessHandler(self._pid, self)
+
+    def processEnded(self, status: int | None) -> None:
+        """Do nothing; Twisted calls this if the process exits before it is registered."""
 
 
 @implementer(IReadDescriptor)
@@ -174,6 +187,12 @@ class _Pipe:
         if self._fd >= 0:
             self._read()
 
+    def abandon(self) -> None:
+        """Close the pipe, without harm to background processes that still write to it."""
+        if self._fd >= 0 and (pid := discard_output(self._fd)) is not None:
+            registerReapProcessHandler(pid, _Unobserved(pid))
+        self.close()
+
     def close(self) -> None:
         self._timers.stop()
         if self._fd >= 0:
@@ -199,34 +218,6 @@ class _Pipe:
         return None
 
 
-def spawn(argv: Sequence[bytes], environ: Mapping[bytes, bytes], streams: Sequence[Any]) -> int:
-    """Start a process that leads its own session, and return its PID.
-
-    :param streams: the posix_spawn file actions for the standard streams. No other descriptor is
-        inherited.
-    :raises OSError: the process cannot be started.
-    :raises ValueError: an argument contains a NUL byte.
-    """
-    actions = [*streams, *((os.POSIX_SPAWN_CLOSE, fd) for fd in _inheritable())]
-
-    def start(**group: Any) -> int:
-        return os.posix_spawn(
-            argv[0],
-            list(argv),
-            environ,
-            file_actions=actions,
-            setsigmask=(),
-            setsigdef=SIGNALS,
-            **group,
-        )
-
-    try:
-        return start(setsid=True)
-    except NotImplementedError:
-        # Some BSDs lack setsid here. A separate process group also shields the hook from Ctrl-C.
-        return start(setpgroup=0)
-
-
 def _input_file(given: bytes) -> int:
     """Return the descriptor of an anonymous file that contains `given`.
 
@@ -245,28 +236,3 @@ def _input_file(given: bytes) -> int:
         os.close(fd)
         raise
     return fd
-
-
-def _inheritable() -> list[int]:
-    """Return the descriptors above 2 that a child would inherit.
-
-    Python creates none of these; they come from the process that started the daemon.
-    """
-    found = []
-    for name in os.listdir("/dev/fd"):
-        fd = int(name)
-        try:
-            if fd > STDERR and os.get_inheritable(fd):
-                found.append(fd)
-        except OSError:
-            continue  # the descriptor that listdir itself used
-    return found
-
-
-def above_standard_streams(fd: int) -> int:
-    """Return `fd`, moved to a higher number if it is 0, 1 or 2."""
-    if fd > STDERR:
-        return fd
-    moved = fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, STDERR + 1)
-    os.close(fd)
-    return moved

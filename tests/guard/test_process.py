@@ -215,6 +215,17 @@ class HookTests(GuardTestCase):
         self.until(Ended)
         assert_that(now() - began, less_than(50))
 
+    def test_background_child_can_write_after_the_guard_has_exited(self) -> None:
+        go, end = Path(self.mktemp()).absolute(), Path(self.mktemp()).absolute()
+        job = f"until [ -e {go} ]; do sleep 0.02; done; head -c 200000 /dev/zero; echo $? > {end}"
+        self.send(Run(1, self.call("down", f"({job}) &")))
+        self.until(Ended)
+        self.process.kill()
+        self.process.wait()
+        go.touch()
+        self.wait(lambda: end.exists() and end.read_text())
+        assert_that(end.read_text(), equal_to("0\n"))
+
     def test_output_flood_is_bounded_and_does_not_block_pings(self) -> None:
         script = "yes | head -c 8000000; echo last >&2; exit 1"
         self.send(Run(1, self.call("down", script, timeout=LIMIT)), GuardPing(2))

@@ -103,10 +103,16 @@ class ProcessTests(TestCase):
         await deferLater(reactor, 0)  # descriptors are closed in the next iteration
         # There are fewer if an earlier test's descriptors were closed only now.
         assert_that(open_descriptors(), less_than_or_equal_to(descriptors), "open descriptors")
-        # Fails with ECHILD when there is no child, running or zombie.
-        self.assertRaises(
-            ChildProcessError, os.waitid, os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT
-        )
+
+        def childless() -> bool:
+            try:
+                os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+            except ChildProcessError:
+                return True
+            return False
+
+        # The shell that starts the reader for a background job is reaped after the hook's result.
+        await wait_in_reactor(reactor, childless, "no child is left, running or zombie", 30)
 
     def script(self, text: str, interpreter: str = "/bin/sh") -> Hook:
         path = self.directory / "hook"
@@ -314,6 +320,13 @@ class ProcessTests(TestCase):
         assert_that(time.monotonic() - started, less_than(60))
         assert_that(self.lines(), equal_to(["done"]))
         os.kill(pid, 0)  # and it was left alone
+
+    async def test_background_child_can_write_after_the_hook_has_exited(self) -> None:
+        here = self.directory
+        job = "head -c 200000 /dev/zero && head -c 200000 /dev/zero >&2; echo $? >"
+        await self.run_hook(f"(until [ -e {here}/go ]; do sleep 0.02; done; {job} {here}/end) &")
+        Path(here, "go").touch()
+        assert_that(int(await self.exists("end")), equal_to(0))
 
     async def test_output_flood_neither_blocks_the_reactor_nor_fills_the_log(self) -> None:
         ticks = 0
