@@ -137,6 +137,22 @@ class Setting:
     shown: str = ""
 
 
+_ACCOUNT = r"[A-Za-z0-9_][A-Za-z0-9_.@$-]{0,255}"
+SCRIPT_USER = Setting(
+    "user",
+    {
+        "type": "string",
+        "pattern": rf"^{_ACCOUNT}(:{_ACCOUNT})?$",
+        "not": {"pattern": r"\n"},
+        "description": 'a user name, or "user:group"',
+    },
+    None,
+    'Sets the user that runs the program, as `"USER"` or `"USER:GROUP"`. Root must'
+    " [allow this](../operations/security.md#script-users) on each host.",
+    "the daemon's user",
+)
+
+
 def value_of(settings: Iterable[Setting], section: Mapping[str, Any], name: str) -> Any:
     """Return the value of setting `name` in `section`, or its default."""
     return section.get(name, next(one.default for one in settings if one.name == name))

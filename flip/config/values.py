@@ -120,6 +120,7 @@ class Check:
     :ivar role: whether passing means that the node is primary, and failing that it is a standby.
     :ivar rise_after: how long a link must stay up to count as up; `fall_after` is the counterpart.
     :ivar rise_on_start: whether the check counts as failed when the node starts.
+    :ivar user: the user of a run check's program, if it is not the daemon's.
     """
 
     kind: str
@@ -142,6 +143,7 @@ class Check:
     rise_after: float = 0.0
     fall_after: float = 0.0
     rise_on_start: bool = False
+    user: str | None = None
 
     @property
     def program(self) -> Program:
@@ -225,6 +227,7 @@ class NotifyScripts:
     :ivar priority: the priority that `notify` receives, by server ID.
     :ivar servers: the servers that run the scripts; empty means all.
     :ivar programs: by setting, such as "notify_master".
+    :ivar user: the user of the programs, if it is not the daemon's.
     """
 
     name: str
@@ -232,6 +235,7 @@ class NotifyScripts:
     priority: Mapping[str, int]
     servers: tuple[str, ...]
     programs: Mapping[str, Program]
+    user: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,16 +10,18 @@ import shlex
 import stat
 import sys
 from collections.abc import Iterator, Mapping
+from functools import cache, partial
 from itertools import chain
 from pathlib import Path
 
 from flip.config import Config, Problem, System
 from flip.config.declarations import executable
 from flip.config.locations import JsonPath, ValidationIssue, printable
-from flip.config.sections.keepalived_notify import programs_of
+from flip.config.sections.keepalived_notify import hook_key, programs_of
 from flip.config.values import UNITS_HOOK, Program
 from flip.errors import ConfigError, HookNotFound
 from flip.programs.call import PROBE, VERIFY_SERVICE, Hook
+from flip.programs.users import launcher
 
 OWN = Path(__file__).resolve().parent.parent / "hooks"  # the bundled hooks
 FIRST_LINE = 256  # bytes; Linux reads no more of a `#!` line
@@ -34,13 +36,16 @@ __all__ = [
     "find_hooks",
     "find_notified",
     "missing_hook",
+    "script_users",
     "search_hooks",
     "wanted_programs",
     "with_built_in",
 ]
 
 
-def find_hook(hook: Program, *, base: Path, hook_dir: Path | None, path: str) -> Hook:
+def find_hook(
+    hook: Program, *, base: Path, hook_dir: Path | None, path: str, user: str | None = None
+) -> Hook:
     """Find a hook: as a path, beside the configuration, in `hook_dir`, on PATH, or bundled.
 
     A name with a slash is never looked up on PATH. A file beside the configuration or in `hook_dir`
@@ -51,6 +56,7 @@ def find_hook(hook: Program, *, base: Path, hook_dir: Path | None, path: str) ->
     :param base: the directory of the configuration file.
     :param path: the value of PATH. Relative entries are skipped, because they depend on the
         daemon's working directory.
+    :param user: the user to run it as, if not the daemon's; see `launcher`.
     :raises HookNotFound: no runnable file was found; lists each location with the reason.
     """
     name, arguments = executable(hook), None if isinstance(hook, str) else hook[1:]
@@ -58,11 +64,12 @@ def find_hook(hook: Program, *, base: Path, hook_dir: Path | None, path: str) ->
         return Hook("units", _argv(OWN / name), arguments)
     refused = []
     for place, meant in _candidates(name, base, hook_dir, path):
-        reason = _refusal(place)
+        reason = _refusal(place, user)
         if reason is None:
             if arguments == () and _is_own(place):
                 raise HookNotFound(f'{name} needs DATUM and CONFIG; write "{name}", not a list.')
-            return Hook(name, _argv(place), arguments)
+            prefix = () if user is None else launcher(user, place)
+            return Hook(name, (*prefix, *_argv(place)), arguments)
         refused.append(f"{place} {reason}")
         if meant and os.path.isfile(place):
             break
@@ -122,14 +129,13 @@ def search_hooks(
     """
     found: dict[str, dict[str, Hook]] = {}
     faults: list[ValidationIssue] = []
+    find = cache(partial(find_hook, base=config.path.parent, hook_dir=config.hook_dir, path=path))
     for name in config.me.systems:
         system = config.systems[name]
-        found[name] = {}
+        found[name], users = {}, script_users(system, config.id)
         for event, setting, hook in (*wanted_programs(system), *programs_of(system, config.id)):
             try:
-                found[name][event] = find_hook(
-                    hook, base=config.path.parent, hook_dir=config.hook_dir, path=path
-                )
+                found[name][event] = find(hook, user=users.get(event))
             except HookNotFound as error:
                 found[name][event] = missing_hook(executable(hook))
                 faults.append(ValidationIssue(("cluster", "system", name, *setting), str(error)))
@@ -226,6 +232,15 @@ def wanted_programs(system: System) -> Iterator[tuple[str, JsonPath, Program]]:
             yield check.hook_key, (*system.place_of(check)[3:], "run"), check.program
 
 
+def script_users(system: System, server: str) -> dict[str, str]:
+    """Return the `user` of each of a server's programs that has one, by the key of its hook."""
+    users = {check.hook_key: check.user for check in system.checks}
+    for at, entry in enumerate(system.keepalived_notify):
+        if not entry.servers or server in entry.servers:
+            users |= {hook_key(at, setting): entry.user for setting in entry.programs}
+    return {key: user for key, user in users.items() if user is not None}
+
+
 def _candidates(
     hook: str, base: Path, hook_dir: Path | None, path: str
 ) -> Iterator[tuple[Path, bool]]:
@@ -253,7 +268,7 @@ def _is_file_name(hook: str) -> bool:
         return False
 
 
-def _refusal(place: Path) -> str | None:
+def _refusal(place: Path, user: str | None = None) -> str | None:
     """Return the reason why a file cannot be run as a hook, or None if it can."""
     try:
         mode = place.stat().st_mode
@@ -269,7 +284,7 @@ def _refusal(place: Path) -> str | None:
         return "is not a regular file"
     if not mode & 0o111:
         return f"is not executable (chmod +x {place})"
-    if not os.access(place, os.X_OK):
+    if user is None and not os.access(place, os.X_OK):
         return (
             f"cannot be executed by user {os.getuid()} (check its mode, {stat.S_IMODE(mode):o},"
             " and whether its file system is mounted noexec)"

@@ -1,4 +1,4 @@
-"""The files with which root lets flip's service control units and open the watchdog device."""
+"""The files with which root lets flip's service do more than its unit allows."""
 
 from __future__ import annotations
 
@@ -51,6 +51,32 @@ TARGET = f"""\
 Description=Units that flip releases before systemd stops them
 RefuseManualStop=yes
 """
+# Undoes the sandbox of flip.service, which a script would inherit whatever its user is. The daemon
+# keeps its own user, so that its files keep their owner. It needs CAP_KILL to end a script that
+# times out, and CAP_DAC_READ_SEARCH to inspect one that only root can read.
+SCRIPT_USERS = """\
+[Service]
+AmbientCapabilities=CAP_SETUID CAP_SETGID CAP_KILL CAP_DAC_READ_SEARCH
+CapabilityBoundingSet=~
+NoNewPrivileges=no
+ProtectSystem=no
+ProtectHome=no
+PrivateTmp=no
+PrivateDevices=no
+ProtectProc=default
+ProtectKernelTunables=no
+ProtectKernelModules=no
+ProtectKernelLogs=no
+ProtectControlGroups=no
+ProtectClock=no
+ProtectHostname=no
+RestrictNamespaces=no
+RestrictSUIDSGID=no
+LockPersonality=no
+RestrictAddressFamilies=
+SystemCallArchitectures=
+SystemCallFilter=
+SystemCallErrorNumber="""
 
 
 class Permissions(NamedTuple):
@@ -58,10 +84,12 @@ class Permissions(NamedTuple):
 
     :ivar units: the allowed verbs, by unit or template.
     :ivar device: the path of the watchdog device, if it may be opened.
+    :ivar script_users: whether programs may run as any user, without the sandbox.
     """
 
     units: Mapping[str, tuple[str, ...]]
     device: str | None = None
+    script_users: bool = False
 
 
 def read(root: Path) -> Permissions:
@@ -72,9 +100,13 @@ def read(root: Path) -> Permissions:
     """
     units = re.search(r"var units = (\{.*?\});", _text(root / POLKIT_RULE), re.DOTALL)
     drop_in = _text(root / SYSTEMD / f"{SERVICES[0]}.d" / DROP_IN)
-    device = re.search(r"^DeviceAllow=(\S+)", drop_in, re.MULTILINE)
+    device = re.search(r"^(?:# )?DeviceAllow=(\S+)", drop_in, re.MULTILINE)
     verbs = json.loads(units[1]) if units else {}
-    return Permissions({name: tuple(verbs[name]) for name in verbs}, device[1] if device else None)
+    return Permissions(
+        {name: tuple(verbs[name]) for name in verbs},
+        device[1] if device else None,
+        "CAP_SETUID" in drop_in,
+    )
 
 
 def files(permissions: Permissions, user: str, unordered: frozenset[str]) -> dict[Path, str]:
@@ -82,7 +114,7 @@ def files(permissions: Permissions, user: str, unordered: frozenset[str]) -> dic
 
     :param unordered: the units that start after flip, so that ordering them would make a cycle.
     """
-    units, device = permissions
+    units, device, script_users = permissions
     found = {}
     if units:
         entries = (f"        {json.dumps(one)}: {json.dumps(units[one])}" for one in sorted(units))
@@ -94,7 +126,7 @@ def files(permissions: Permissions, user: str, unordered: frozenset[str]) -> dic
     if device is not None:
         match = f'KERNEL=="{Path(device).name}", SUBSYSTEM=="misc|watchdog"'
         found[UDEV_RULE] = f'# {HEADER}\n{match}, OWNER="{user}"\n'
-    for service in SERVICES if units or device else ():
+    for service in SERVICES if units or device or script_users else ():
         lines = _service_lines(permissions, sandboxed=service == SERVICES[0])
         found[SYSTEMD / f"{service}.d" / DROP_IN] = "\n".join((f"# {HEADER}", *lines, ""))
     return found
@@ -103,9 +135,14 @@ def files(permissions: Permissions, user: str, unordered: frozenset[str]) -> dic
 def _service_lines(permissions: Permissions, *, sandboxed: bool) -> Iterator[str]:
     if permissions.units:
         yield from ("[Unit]", f"Wants={ORDERING_TARGET}", f"After={ORDERING_TARGET}")
+    if permissions.script_users:
+        yield SCRIPT_USERS
     if permissions.device is not None and sandboxed:
-        yield from ("[Service]", "PrivateDevices=no", "DevicePolicy=closed")
-        yield f"DeviceAllow={permissions.device} rw"
+        allowed = f"DeviceAllow={permissions.device} rw"
+        if permissions.script_users:
+            yield f"# {allowed}"  # only a record for `read`: in effect, it would deny all others
+        else:
+            yield from ("[Service]", "PrivateDevices=no", "DevicePolicy=closed", allowed)
 
 
 def install(root: Path, wanted: Mapping[Path, str]) -> None:

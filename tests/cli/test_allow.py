@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 from pathlib import Path
 
@@ -136,6 +137,44 @@ class AllowTests(UnitsCase):
             text = files[f"systemd/system/{unit}.service.d/{permissions.DROP_IN}"]
             assert_that(text, contains_string(f"{line}=flip-units.target"))
         assert_that(files, is_not(has_key(contains_string("b.service"))))
+
+    def configure_script_user(self):
+        self.configure("a.service")
+        for system in self.description["cluster"]["system"].values():
+            system["check"] = {"run": "true", "user": "root"}
+        self.write()
+
+    def test_configuration_alone_never_grants_script_users(self):
+        self.configure_script_user()
+        self.allow(status=1)
+        assert_that(permissions.read(self.root).script_users, equal_to(False))
+        assert_that(self.allow("--script-users"), has_item(contains_string("as root")))
+        self.allow()
+        assert_that(permissions.read(self.root).script_users, equal_to(True))
+        assert_that(self.allowed(), equal_to(["a.service"]))
+
+    def test_script_users_are_withdrawn_only_when_no_program_needs_them(self):
+        self.configure_script_user()
+        self.allow("--script-users")
+        self.allow("--no-script-users", status=1)
+        assert_that(permissions.read(self.root).script_users, equal_to(True))
+        self.configure("a.service")
+        self.allow("--no-script-users")
+        assert_that(self.files(), empty())
+
+    def test_script_users_undo_the_whole_sandbox_and_keep_the_device(self):
+        self.allow("--watchdog")
+        before = self.files()
+        self.allow("--script-users")
+        unit = (Path(__file__).parents[2] / "etc" / "flip.service").read_text()
+        sandbox = unit[unit.index("# The sandbox") : unit.index("[Install]")]
+        drop_in = self.files()[f"systemd/system/flip.service.d/{permissions.DROP_IN}"]
+        limits, undone = (set(re.findall(r"(?m)^(\w+)=", one)) for one in (sandbox, drop_in))
+        assert_that(limits - undone, empty())
+        assert_that(undone & {"DeviceAllow", "DevicePolicy", "User"}, empty())
+        self.configure("a.service")
+        self.allow("--no-script-users")
+        assert_that(self.files(), equal_to(before))
 
     def test_only_a_fence_gives_access_to_the_device_of_the_file(self):
         self.configure("a.service", exclusive=True)

@@ -1,4 +1,4 @@
-"""``flip allow``: let flip's service control units, and open the watchdog device."""
+"""``flip allow``: let flip's service control units, open the watchdog and change users."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from flip.cli.arguments import add_config, invalid, or_exit
 from flip.cli.help_text import add_command
 from flip.cli.installation import setup
 from flip.cli.installation.private_files import ACCOUNT
-from flip.config import System
+from flip.config import Config
 from flip.config.locations import shown
 from flip.config.sections.units import NAME
 from flip.errors import NotAllowed
@@ -27,6 +27,10 @@ if TYPE_CHECKING:
 
 ROOT = Path("/")
 DEFAULT_DEVICE = "/dev/watchdog"
+SCRIPT_USERS = (
+    "run programs as any user, without a sandbox: whoever has the cluster key can then run commands"
+    " as root on this host"
+)
 PATIENCE = 10.0  # seconds for polkit to notice the new rule
 
 
@@ -37,7 +41,7 @@ def add(subparsers: Any) -> None:
         help="let the service control the configured systemd units",
         description="Let flip's service start and stop exactly the units that this host's node has"
         " in the file or in the committed configuration, and open the watchdog device if a system"
-        " is fenced. With UNIT or --watchdog, add only these and remove nothing; do that before"
+        " is fenced. With UNIT, --watchdog or --script-users, change only these; do that before"
         " the change that needs them. Run it as root on each host.",
         notes=["exit status: 0 the permissions are in effect; 1 some are not; 2 invalid input"],
         examples=["flip allow", "flip allow srv-db.mount postgresql@15-main.service"],
@@ -45,6 +49,11 @@ def add(subparsers: Any) -> None:
     option = parser.add_argument
     option("units", nargs="*", metavar="UNIT", help="a unit; a template allows all its instances")
     option("--watchdog", action="store_true", help="allow the watchdog device")
+    option(
+        "--script-users",
+        action=argparse.BooleanOptionalAction,
+        help=f"allow the setting 'user', or no longer. The service may {SCRIPT_USERS}",
+    )
     option("--dry-run", action="store_true", help="print the changes without making them")
     add_config(parser)
     parser.set_defaults(run=run)
@@ -57,14 +66,42 @@ def run(args: argparse.Namespace) -> int:
             return invalid("allow", f"{shown(name)}: {expected}")
     if os.geteuid() != 0:
         raise NotAllowed("Only root can change what the service may do; use sudo.")
-    adding = bool(args.units or args.watchdog)
-    systems = [] if adding else or_exit(lambda: _local_systems(args.config, args.id))
+    adding = bool(args.units or args.watchdog) or args.script_users is not None
+    reads = not adding or (args.script_users is False and os.path.exists(args.config))
+    configs = or_exit(lambda: _local_configs(args.config, args.id)) if reads else []
+    with_users = _systems_with_users(configs)
+    if with_users and args.script_users is False:
+        raise NotAllowed(f"The system {with_users[0]} still sets 'user'; remove that first.")
+    systems = [one.systems[name] for one in configs for name in one.me.systems if not adding]
     device = None
     if args.watchdog or any(one.fence for one in systems):
         device = or_exit(lambda: device_of(args.config))
     units = [*args.units, *(unit for one in systems for unit in one.units)]
-    allow(units, device, print, keep=adding, dry_run=args.dry_run)
+    after = allow(
+        units, device, print, keep=adding, dry_run=args.dry_run, script_users=args.script_users
+    )
+    if with_users and not after.script_users:  # a change of the configuration never grants it
+        raise NotAllowed(
+            f"The system {with_users[0]} sets 'user', which needs 'flip allow --script-users'. The"
+            f" service may then {SCRIPT_USERS}."
+        )
     return 0
+
+
+def _systems_with_users(configs: Iterable[Config]) -> list[str]:
+    from flip.programs.hooks import script_users
+
+    served = ((one.systems[name], one.id) for one in configs for name in one.me.systems)
+    return [system.name for system, id in served if script_users(system, id)]
+
+
+def allow_script_users(say: Callable[[str], None]) -> None:
+    """Let the service run programs as their `user`, and keep its other permissions.
+
+    :raises NotAllowed: the permission cannot be installed.
+    :raises SystemdUnavailable: systemd does not answer.
+    """
+    allow((), None, say, keep=True, script_users=True)
 
 
 def device_of(path: str) -> str:
@@ -75,8 +112,8 @@ def device_of(path: str) -> str:
     return str(settings.get("watchdog_device", DEFAULT_DEVICE))
 
 
-def _local_systems(path: str, id: str | None) -> list[System]:
-    """Return the systems of all nodes on this host, by the file and by their revisions.
+def _local_configs(path: str, id: str | None) -> list[Config]:
+    """Return the configurations of all nodes on this host, by the file and by their revisions.
 
     :raises ConfigError: the file is invalid, or has no server for this host.
     """
@@ -91,8 +128,7 @@ def _local_systems(path: str, id: str | None) -> list[System]:
     local = [one.id for one in cluster.servers.values() if is_local(one.ip)]
     ids: Iterable[str | None] = [id] if id or not local else local
     configs = [from_document(path, document, one) for one in ids]
-    configs += local_configs(path, document.value)
-    return [config.systems[name] for config in configs for name in config.me.systems]
+    return [*configs, *local_configs(path, document.value)]
 
 
 def allow(
@@ -102,10 +138,12 @@ def allow(
     *,
     keep: bool = False,
     dry_run: bool = False,
-) -> None:
-    """Install the permissions for units and a watchdog device, and report each change.
+    script_users: bool | None = None,
+) -> Permissions:
+    """Install the permissions, report each change, and return them.
 
-    :param keep: whether the existing permissions remain.
+    :param keep: whether the existing permissions for units and the device remain.
+    :param script_users: None leaves this permission as it is.
     :raises NotAllowed: some are not in effect; the others are.
     :raises SystemdUnavailable: systemd does not answer.
     """
@@ -129,7 +167,11 @@ def allow(
         if not permissions.DEVICE.fullmatch(device):
             problems.append(f"{shown(device)} is not below /dev; correct watchdog_device")
             device = None
-    after = permissions.Permissions(verbs, device or (before.device if keep else None))
+    after = permissions.Permissions(
+        verbs,
+        device or (before.device if keep else None),
+        before.script_users if script_users is None else script_users,
+    )
     for line in [*_changes(before, after)] or ["No permission changes."]:
         say(line)
     unordered = resolution.after_flip(systemd, verbs)
@@ -138,10 +180,13 @@ def allow(
     if not dry_run:
         _install(before, after, user, unordered)
         problems += _ineffective(systemd, after)
-        if after.device != before.device and resolution.running(systemd, ["flip.service"]):
-            say("The sandbox changes at the next start; run: systemctl restart flip")
+        if (after.device, after.script_users) != (before.device, before.script_users):
+            for name in resolution.running(systemd, permissions.SERVICES):
+                pattern = name.removesuffix(".service").replace("flip@", "'flip@*'")
+                say(f"The sandbox changes at the next start; run: systemctl restart {pattern}")
     if problems:
         raise NotAllowed("; ".join(problems) + ".")
+    return after
 
 
 def _changes(before: Permissions, after: Permissions) -> Iterator[str]:
@@ -156,6 +201,8 @@ def _described(permissions: Permissions) -> Iterator[tuple[str, str]]:
         yield name, f"{action} {'every instance of ' if '@.' in name else ''}{name}"
     if permissions.device is not None:
         yield permissions.device, f"open {permissions.device}, which can reset this host"
+    if permissions.script_users:
+        yield "--script-users", SCRIPT_USERS
 
 
 def _install(before: Permissions, after: Permissions, user: str, unordered: frozenset[str]) -> None:

@@ -76,6 +76,11 @@ def add(subparsers: Any) -> None:
         help="write the files of the host that printed this; '-' reads it from standard input,"
         " which keeps the key out of the process list and the shell history",
     )
+    option(
+        "--script-users",
+        action="store_true",
+        help="accept an invitation whose scripts run as other users, and allow that on this host",
+    )
     add_directory(parser)
     parser.set_defaults(run=run)
 
@@ -112,6 +117,7 @@ def run(args: argparse.Namespace) -> int:
             settings, key, imported = _received(args)
         config = _validated(file, settings, key)
         _check_interfaces(config, imported is not None)
+        _check_script_users(config, args.script_users)
         find_hooks(config, os.environ.get("PATH", os.defpath))
     except UnusableOption as error:
         return invalid("init", error.details)
@@ -126,8 +132,50 @@ def run(args: argparse.Namespace) -> int:
         print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
         print(command(args.directory, settings, key), flush=True)
     _allow(config)
+    if _has_script_users(config):
+        allow_script_users(config)
     print(f"\n{CUTOVER_ADVICE if imported else start_advice(file)}", file=sys.stderr)
     return 0
+
+
+def _has_script_users(config: Config) -> bool:
+    from flip.programs.hooks import script_users
+
+    return any(script_users(config.systems[name], config.id) for name in config.me.systems)
+
+
+def _check_script_users(config: Config, chosen: bool) -> None:
+    """Require the flag that shows, in the command line, what an invitation would grant."""
+    from flip.cli.installation.allow import SCRIPT_USERS
+
+    if _has_script_users(config) and not chosen:
+        raise UnusableOption(
+            "this configuration runs scripts as other users; add --script-users to accept that."
+            f" The service may then {SCRIPT_USERS}"
+        )
+
+
+def _is_service(config: Config) -> bool:
+    """Return whether root is writing the file of an installed flip.service."""
+    from flip.hooks.units import BOOTED
+
+    is_its_file = config.path.absolute() == paths.SYSTEM_FILE
+    return is_its_file and os.path.isdir(BOOTED) and private_files.service_group() is not None
+
+
+def allow_script_users(config: Config) -> None:
+    """Let the system service run programs as their `user`, or print how to.
+
+    :raises NotAllowed: the permission cannot be installed.
+    """
+    from flip.cli.installation import allow
+
+    say = partial(print, file=sys.stderr)
+    if _is_service(config):
+        say("\nPermissions of flip.service:")
+        allow.allow_script_users(say)
+    else:
+        say("\nOnce flip.service is installed, run as root: flip allow --script-users")
 
 
 def _allow(config: Config) -> None:
@@ -136,7 +184,6 @@ def _allow(config: Config) -> None:
     :raises NotAllowed: some permissions are not in effect.
     """
     from flip.cli.installation import allow, check
-    from flip.hooks.units import BOOTED
 
     systems = [config.systems[name] for name in config.me.systems]
     units = [unit for system in systems for unit in system.units]
@@ -146,8 +193,7 @@ def _allow(config: Config) -> None:
     if len(config.servers) == 2:
         say("\nwarning: both of two nodes can run the units in a partition, or if flip dies or")
         say('stalls; shared storage needs a third node, such as an arbiter, and "exclusive": true.')
-    is_service = config.path.absolute() == paths.SYSTEM_FILE and os.path.isdir(BOOTED)
-    if is_service and private_files.service_group() is not None:
+    if _is_service(config):
         say("\nPermissions of flip.service:")
         fenced = any(system.fence for system in systems)
         allow.allow(units, allow.device_of(str(config.path)) if fenced else None, say, keep=True)
@@ -174,15 +220,24 @@ def earlier_key(key_file: Path, file: Path, text: str) -> str | None:
     return None
 
 
-def command(directory: Path, settings: Settings, key: str, comments: Comments | None = None) -> str:
+def command(
+    directory: Path,
+    settings: Settings,
+    key: str,
+    comments: Comments | None = None,
+    *,
+    script_users: bool = False,
+) -> str:
     """Return the command line for the other hosts.
 
     :param comments: those of an imported configuration.
+    :param script_users: whether the line allows the setting `user`.
     """
     content: dict[str, Any] = {"settings": settings, "key": key}
     if comments:
         content["comments"] = [*comments.items()]
-    words = ["flip", "init", "--from", invitation.write(content)]
+    flags = ["--script-users"] if script_users else []
+    words = ["flip", "init", *flags, "--from", invitation.write(content)]
     if directory.absolute() != paths.SYSTEM_FILE.parent:
         words += ["--directory", str(directory)]
     return shlex.join(words)

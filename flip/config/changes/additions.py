@@ -124,6 +124,9 @@ def _unsupported(parts: PartialDocument, release: AcceptedSettings) -> Iterator[
         for at, written in enumerate(system["data"]):
             if isinstance(written, dict):
                 yield from _unknown((*path, "data", at), written, POINT)
+        for at, entry in enumerate(system.get("keepalived_notify", ())):
+            if "user" in entry:
+                yield Addition((*path, "keepalived_notify", at, "user"))
         if isinstance(system.get("verify"), dict):
             yield Addition((*path, "verify"), "a check here")
         if "provider" in system:

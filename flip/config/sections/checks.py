@@ -14,6 +14,7 @@ from flip.config.declarations import (
     HOOK,
     NAME,
     PATH,
+    SCRIPT_USER,
     TYPES,
     Setting,
     executable,
@@ -33,7 +34,15 @@ KINDS = ("run", "tcp", "http", "link")
 TIMING = ("interval", "timeout", "rise", "fall")
 DELAYS = ("rise_after", "fall_after")  # the timing of a link check
 TLS = ("server_name", "ca_file", "verify")
-HEALTH_ONLY = ("link", "name", "penalty", "rise", "rise_on_start", "role")  # not in `verify`
+HEALTH_ONLY = (
+    "user",
+    "link",
+    "name",
+    "penalty",
+    "rise",
+    "rise_on_start",
+    "role",
+)  # not in `verify`
 MAX_CHECKS = 32  # per system
 MAX_PENALTY = 255
 PENALTY_ROOM = 2048  # bytes of a node's gossiped record that its penalties may take
@@ -68,6 +77,7 @@ CHECK = (
         "Specifies a program to run. The check passes if it exits with status 0.",
         "-",
     ),
+    SCRIPT_USER,
     Setting(
         "tcp",
         {
@@ -300,6 +310,7 @@ def _check(given: Section) -> Check:
         rise_after=value("rise_after") / 1000,
         fall_after=value("fall_after") / 1000,
         rise_on_start=value("rise_on_start"),
+        user=given.get("user"),
     )
 
 
@@ -441,6 +452,8 @@ def _inapplicable(path: JsonPath, given: Section, kind: str) -> Iterator[Validat
             reasons["penalty"] = 'not allowed with "role", because a standby never serves'
         if given.get("role") and given.get("rise_on_start"):
             reasons["rise_on_start"] = 'not allowed with "role", because a role is never assumed'
+    if kind != "run":
+        reasons["user"] = "allowed only in a run check"
     if kind != "http":
         reasons |= dict.fromkeys(("host", *TLS), "allowed only in an http check")
     elif not given["http"].lower().startswith("https:"):

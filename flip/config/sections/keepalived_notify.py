@@ -9,6 +9,7 @@ from flip.config.declarations import (
     ID,
     REQUIRED,
     SCOPE,
+    SCRIPT_USER,
     Setting,
     one_of,
     program,
@@ -73,6 +74,7 @@ ENTRY = (
         " appended to its arguments.",
         "none",
     ),
+    SCRIPT_USER,
 )
 ENTRIES = {
     "type": "array",
@@ -90,6 +92,7 @@ def scripts(system: Section) -> tuple[NotifyScripts, ...]:
             priority={id: int(value) for id, value in entry.get("priority", {}).items()},
             servers=tuple(entry.get("servers", ())),
             programs={name: found for name in PROGRAMS if (found := program(entry, name))},
+            user=entry.get("user"),
         )
         for entry in system.get(SETTING, ())
     )
