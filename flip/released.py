@@ -1368,6 +1368,8 @@ flip.process.spool
     Spool.finish patience=timeout
 flip.programs.call
     failed said=last_line
+flip.programs.child
+    SIGNALS flip.programs.spawning.SIGNALS
 flip.programs.escalation
     Escalation.press escalate
 flip.programs.output

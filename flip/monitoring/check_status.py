@@ -16,7 +16,9 @@ def checks_of(system: SystemStatus) -> list[NamedCheck]:
     if "checks" in system:
         return system["checks"]
     check = system["check"]
-    return [] if check is None else [{"name": "", "kind": "", "penalty": 0, "role": False, **check}]
+    if check is None:
+        return []
+    return [{"name": "", "kind": "", "penalty": 0, "role": False, "changes_in": None, **check}]
 
 
 def title(check: NamedCheck) -> str:

@@ -45,7 +45,7 @@ def read_installed(path: str, host: str | None = None) -> Installed:
     :raises ImportRefused: the file is unreadable or malformed.
     """
     parsed = syntax.parse(path, host)
-    scripts = []
+    scripts: list[Script] = []
     for instance in reading.read(Ledger(), path, host, parsed, on_node=True).instances:
         for owner in (instance, instance.group) if instance.group else (instance,):
             scripts += (
