@@ -47,6 +47,13 @@ def weighted(*weights, **options):
     return halves(f"track_script {{;{entries}}}", top=top, **options)
 
 
+def grouped(lines):
+    """Return halves with a sync group, whose second instance has these lines."""
+    second = halves(lines, name="W", router=2, vips="192.0.2.11")
+    first = halves(top="vrrp_sync_group G {;group {;V;W;};};")
+    return [one + other for one, other in zip(first, second, strict=True)]
+
+
 class ConversionCase(SynchronousTestCase):
     def convert(self, *texts, options=PAIR):
         self.directory = Path(self.mktemp())
@@ -109,6 +116,14 @@ class ElectionTests(ConversionCase):
             assert_that(self.system(*halves(a=a)).get("failback"), equal_to(failback), a)
         self.assert_reported("Unsupported: preempt_delay 5")
 
+    def test_state_master_does_not_preempt_an_equal_priority(self):
+        settings = self.system(*halves("state MASTER", a="priority 100"))
+        assert_that(settings, has_entries(failback="manual"))
+
+    def test_a_sync_group_preempts_only_if_all_its_instances_do(self):
+        for lines, failback in (("nopreempt", "manual"), ("preempt_delay 2", {"after": 2000})):
+            assert_that(self.system(*grouped(lines)), has_entries(failback=failback))
+
     def test_timing_follows_the_fastest_instance(self):
         for seconds, timing in (("1", []), ("0.05", [100, 300]), ("4", [4000, 6000])):
             slow = instance("advert_int 9", name="W", router=2, vips="192.0.2.11")
@@ -131,6 +146,12 @@ class CheckTests(ConversionCase):
         assert_that(check, equal_to({"name": "chk", "run": ["/bin/probe", "-u", "a b"], **timing}))
         assert_that(self.only.settings, has_entries(all_unfit="release"))
         self.assert_reported("Script user (a.conf:2; b.conf:2) These ran as root")
+
+    def test_an_unknown_script_user_is_not_overridden_by_a_later_one(self):
+        top = f"global_defs {{;script_user no_such_user;script_user root;}};{SCRIPT}"
+        files = halves("track_script { chk }", top=top)
+        settings = self.system(*files, options=ImportOptions(NODES, WITNESS, here="a"))
+        assert_that(settings, not_(has_key("check")))
 
     def test_script_user_is_reported(self):
         self.check("/bin/true", "user nagios")
@@ -197,6 +218,35 @@ class CheckTests(ConversionCase):
         self.system(*weighted(-6, -6))
         self.assert_reported("If s0 fails on a, flip prefers b and keepalived a")
 
+    def test_a_dropped_weight_that_delayed_the_failback_is_reported(self):
+        self.system(*weighted(-10))
+        self.assert_reported(
+            "If s0 fails on a while b is the owner, flip prefers a and keepalived b"
+        )
+
+    def test_the_successor_of_a_third_owner_is_predicted(self):
+        lines = "nopreempt;track_script { chk weight -20 }"
+        files = [SCRIPT + instance(f"priority {number};{lines}") for number in (120, 110, 100)]
+        self.system(*files, options=ImportOptions(NODES | {"c": "192.0.2.3"}))
+        self.assert_reported("on a and a third owner is lost, flip prefers a and keepalived b")
+
+    def test_a_weight_on_one_instance_does_not_move_its_sync_group(self):
+        settings = self.system(*grouped("track_interface { eth1 weight -20 }"))
+        assert_that(settings, not_(has_key("check")))
+
+    def test_different_weights_on_the_nodes_are_reported(self):
+        self.system(weighted(-20)[0], weighted(-30)[1])
+        self.assert_reported("the largest of these weights: 30")
+
+    def test_a_node_that_loses_one_of_two_links_releases_both_addresses(self):
+        """Otherwise an owner that is cut off would keep the address on its other link."""
+        settings = self.system(*halves(vips="192.0.2.10;198.51.100.10 dev eth1"))
+        assert_that(settings, has_entries(all_unfit="release"))
+
+    def test_an_untracked_link_between_the_nodes_is_reported(self):
+        self.system(*halves("dont_track_primary"))
+        self.assert_reported("Owner after a failed link", "each is master in keepalived")
+
     def test_weights_are_dropped_if_no_node_preempts(self):
         settings = self.system(*weighted(-20, a="priority 110;nopreempt", b="nopreempt"))
         assert_that(settings, not_(has_key("check")))
@@ -224,6 +274,14 @@ class CheckTests(ConversionCase):
         for node, text in (("a", b"it`s a\n"), ("b", b"$b\n")):
             output = subprocess.check_output(check["run"], env={**os.environ, "FLIP_NODE": node})
             assert_that(output, equal_to(text))
+
+
+class AnnouncementTests(ConversionCase):
+    def test_a_sync_group_with_different_announcements_is_reported(self):
+        self.system(*grouped(""))
+        assert_that(self.report, not_(contains_string("garp_master_refresh")))
+        self.system(*grouped("garp_master_refresh 30"))
+        self.assert_reported("flip announces all their addresses alike")
 
 
 class AddressTests(ConversionCase):

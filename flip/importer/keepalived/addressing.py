@@ -43,7 +43,7 @@ def add_addresses(ledger: Ledger, plan: SystemPlan, system: ImportedSystem) -> N
     system.settings["data"] = data
     nodes = plan.everywhere
     _set(system, "unwatched_links", {node: _unwatched(plan, node) for node in nodes})
-    _set(system, "announce", {node: _announce(own) for node, own in nodes.items()})
+    _set(system, "announce", {node: _announce(ledger, own) for node, own in nodes.items()})
     _set(system, "routes", {node: _routes(ledger, plan, node) for node in nodes})
     _set(system, "rules", {node: _rules(own) for node, own in nodes.items()})
 
@@ -106,7 +106,14 @@ def _unwatched(plan: SystemPlan, node: str) -> list[str]:
     return sorted(used - plan.watched(node))
 
 
-def _announce(instances: Sequence[Instance]) -> dict[str, int]:
+def _announce(ledger: Ledger, instances: Sequence[Instance]) -> dict[str, int]:
+    if any(one.announce != instances[0].announce for one in instances):
+        ledger.difference(
+            "announcements",
+            "These instances of a sync group differ in garp_master_delay or garp_master_refresh."
+            " flip announces all their addresses alike, with the first value of each.",
+            *(one.directive for one in instances),
+        )
     return {name: value for one in reversed(instances) for name, value in one.announce.items()}
 
 

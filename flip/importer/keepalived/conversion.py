@@ -178,7 +178,7 @@ def _system(ledger: Ledger, plan: SystemPlan, lease: int, conversion: Conversion
     penalized = [check for check in checks.values() if "penalty" in check]
     if penalized:
         system.comments["check",] = 'A failed check with a "penalty" only demotes the node.'
-    if len(penalized) < len(checks):
+    if len(penalized) < len(checks) or _has_partial_faults(plan):
         settings["all_unfit"] = "release"
         system.comments["all_unfit",] = (
             'As in keepalived, no node serves while all are unhealthy; "stay" keeps serving.'
@@ -202,6 +202,15 @@ def _system(ledger: Ledger, plan: SystemPlan, lease: int, conversion: Conversion
     )
     _ask_for_confirmation(ledger, plan, ranking)
     return system
+
+
+def _has_partial_faults(plan: SystemPlan) -> bool:
+    """Return whether a node that loses a watched link still has addresses on a working one."""
+    return any(
+        plan.watched(node)
+        and len({it.interface for one in own for it in one.addresses.values()}) > 1
+        for node, own in plan.everywhere.items()
+    )
 
 
 def _order_comment(plan: SystemPlan, ranking: Ranking) -> str:

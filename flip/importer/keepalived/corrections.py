@@ -62,6 +62,12 @@ def why_disabled(program: str, user: str | None, *, secure: bool) -> str | None:
     return None
 
 
+def unknown_account(global_defs: Iterable[Directive]) -> str:
+    """Return a `script_user` that this host lacks, or "". keepalived accepts none after it."""
+    names = (name for one in global_defs if one.keyword == "script_user" for name in one.words[1:2])
+    return next((name for name in names if why_disabled("", name, secure=False)), "")
+
+
 def _is_unsafe(path: Path) -> bool:
     try:
         found = path.stat()

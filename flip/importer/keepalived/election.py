@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
 from ipaddress import ip_address
 from itertools import combinations, product
 from typing import Any
@@ -31,29 +32,27 @@ class Ranking:
 
     def __init__(self, ledger: Ledger, plan: SystemPlan, weights: Weights) -> None:
         self._ledger, self._plan, self._weights = ledger, plan, weights
-        self._elections = {node: own[0].election for node, own in plan.everywhere.items()}
         self._known = sorted(plan.instances, key=self._rank, reverse=True)
         self._refuse_crossed_group()
         self.order = [*self._known, *plan.assumed]
         if len(self._known) == 1 and plan.assumed:
             (node,) = self._known
-            election = self._elections[node]
+            election = plan.instances[node][0].election
             if not election.master and election.priority <= DEFAULT_PRIORITY:
                 self.order = [*plan.assumed, node]
 
-    def priority(self, node: str, failed: Sequence[str] = ()) -> int:
-        """Return the effective priority of a node with a file while these checks fail."""
-        priority = self._elections[node].priority
-        if priority == OWNER:
-            return OWNER
-        for name, trackers in self._weights.items():
-            if tracker := trackers.get(node):
-                priority += tracker.bonus - (abs(tracker.weight) if name in failed else 0)
-        return min(max(priority, 1), OWNER - 1)
+    def priorities(self, node: str, failed: Sequence[str] = ()) -> list[int]:
+        """Return the effective priority of each instance of a node while these checks fail."""
+        down = [self._weights[name][node].check for name in failed if node in self._weights[name]]
+        return [_priority(instance, down) for instance in self._plan.instances[node]]
 
-    def _rank(self, node: str) -> tuple[int, bytes]:
+    def priority(self, node: str, failed: Sequence[str] = ()) -> int:
+        """Return the lowest of `priorities`, whose timer a group waits for."""
+        return min(self.priorities(node, failed))
+
+    def _rank(self, node: str) -> tuple[list[int], bytes]:
         """Return the sort key of a node; among equals, VRRP elects the higher address."""
-        return self.priority(node), ip_address(self._plan.addresses[node]).packed
+        return sorted(self.priorities(node)), ip_address(self._plan.addresses[node]).packed
 
     def _refuse_crossed_group(self) -> None:
         for one, other in combinations(self._plan.instances.values(), 2):
@@ -64,8 +63,7 @@ class Ranking:
 
     def failback(self) -> Any:
         """Return the `failback` setting, and predict where it differs from preemption."""
-        plan, difference = self._plan, self._ledger.difference
-        delays = [self._delay(*pair) for pair in combinations(self.order, 2)] or [0]
+        plan, difference, delays = self._plan, self._ledger.difference, self._delays()
         delay = delays[0]
         if len({*delays}) > 1:
             difference(
@@ -94,13 +92,25 @@ class Ranking:
         )
         return {"after": round(delay * 1000)}
 
+    def _delays(self) -> list[float | None]:
+        return [self._delay(*pair) for pair in combinations(self.order, 2)] or [0]
+
     def _delay(self, better: str, worse: str) -> float | None:
         """Return the seconds until a node that returns preempts a worse one; None for never."""
-        election = self._elections[better]
-        known = better in self._known and worse in self._known
-        if known and self.priority(better) == self.priority(worse) and not election.master:
-            return None
-        return election.delay
+        if better in self._known and worse in self._known:
+            ours = self.priorities(better)
+            if min(ours) < OWNER and not _exceeds(ours, self.priorities(worse)):
+                return None
+        return self._patience(better)
+
+    def preempts(self, node: str) -> bool:
+        """Return whether a node ever takes the addresses from a working master."""
+        return self._patience(node) is not None
+
+    def _patience(self, node: str) -> float | None:
+        """Return the seconds before a node preempts, or None; a group waits for all members."""
+        delays = [instance.election.delay for instance in self._plan.everywhere[node]]
+        return None if None in delays else max(delay or 0 for delay in delays)
 
     def effective(self) -> list[str]:
         """Return the checks whose weight can move the addresses, and predict the differences."""
@@ -116,10 +126,17 @@ class Ranking:
                 *self._plan.causes,
             )
             return names
-        pairs = [_Pair(self, *pair) for pair in combinations(self._known, 2)]
         cases = [*_failures(names)]
-        names = [name for name in names if any(pair.depends_on(name, cases) for pair in pairs)]
-        mismatches = (pair.mismatch(case) for case in _failures(names) for pair in pairs)
+        pairs = [_Pair.of(self, *pair, cases) for pair in combinations(self._known, 2)]
+        names = [name for name in names if any(pair.depends_on(name) for pair in pairs)]
+        manual = self._delays()[0] is None
+        mismatches = (
+            pair.mismatch(case, owner, names, manual=manual)
+            for returned in (False, True)
+            for case in cases
+            for pair in pairs
+            for owner in (self._owners(pair) if returned else (pair.better,))
+        )
         if example := next(filter(None, mismatches), None):
             self._ledger.difference(AFTER_CHECK, example, *self._plan.causes)
         if names and any(self._delay(pair.better, pair.worse) is None for pair in pairs):
@@ -130,7 +147,7 @@ class Ranking:
                 " are.",
                 *self._plan.causes,
             )
-        if names and (waiting := [id for id in self._known if self._elections[id].delay != 0]):
+        if names and (waiting := [id for id in self._known if self._patience(id) != 0]):
             self._ledger.difference(
                 AFTER_CHECK,
                 f"In flip, {' or '.join(waiting)} takes over at once from an owner with a higher"
@@ -138,6 +155,10 @@ class Ranking:
                 *self._plan.causes,
             )
         return names
+
+    def _owners(self, pair: _Pair) -> tuple[str | None, ...]:
+        """Return the other owners that a pair can start from; None is a third node that fails."""
+        return (pair.worse, None) if len(self.order) > 2 else (pair.worse,)
 
     def penalty(self, name: str) -> int:
         """Return the penalty of a check with a weight."""
@@ -147,9 +168,22 @@ class Ranking:
         """Return the sum of a node's penalties while these checks fail."""
         return sum(self.penalty(name) for name in failed if node in self._weights[name])
 
-    def preempts(self, node: str) -> bool:
-        """Return whether a node ever takes the addresses from a working master."""
-        return self._elections[node].delay is not None
+
+def _priority(instance: Instance, down: Sequence[Mapping[str, Any]]) -> int:
+    """Return the effective priority of an instance while these checks fail."""
+    priority = instance.election.priority
+    if priority == OWNER:
+        return OWNER
+    own = [(tracker.name, tracker.check) for tracker in instance.trackers]
+    shared = instance.group.trackers if instance.group else ()
+    for tracker in (*instance.trackers, *(it for it in shared if (it.name, it.check) not in own)):
+        priority += tracker.bonus - (abs(tracker.weight) if tracker.check in down else 0)
+    return min(max(priority, 1), OWNER - 1)
+
+
+def _exceeds(ours: Sequence[int], theirs: Sequence[int]) -> bool:
+    """Return whether each instance of a group would win its election, as a takeover needs."""
+    return all(one > other for one, other in zip(ours, theirs, strict=True))
 
 
 def _gap(pair: tuple[Instance, Instance]) -> int:
@@ -164,37 +198,63 @@ def _failures(names: Sequence[str]) -> Iterator[Failures]:
 
 @dataclass(frozen=True, slots=True)
 class _Pair:
-    """Two nodes, of which `better` is the owner while both are healthy."""
+    """Two nodes, of which `better` is the owner while both are healthy.
+
+    :ivar leaders: the node with the higher priorities in each case; None if neither has them.
+    """
 
     ranking: Ranking
     better: str
     worse: str
+    leaders: Mapping[Failures, str | None]
 
-    def elected(self, case: Failures) -> str:
-        """Return keepalived's master after these failures. A tie moves nothing."""
-        ours, theirs = map(self.ranking.priority, (self.better, self.worse), case)
-        return self.worse if theirs > ours and self.ranking.preempts(self.worse) else self.better
+    @classmethod
+    def of(cls, ranking: Ranking, better: str, worse: str, cases: Sequence[Failures]) -> _Pair:
+        priorities, leaders = cache(ranking.priorities), dict[Failures, str | None]()
+        for case in cases:
+            ours, theirs = map(priorities, (better, worse), case)
+            leaders[case] = (
+                better if _exceeds(ours, theirs) else worse if _exceeds(theirs, ours) else None
+            )
+        return cls(ranking, better, worse, leaders)
 
-    def depends_on(self, name: str, cases: Sequence[Failures]) -> bool:
-        """Return whether a check decides keepalived's election in any of the cases."""
+    def elected(self, case: Failures, owner: str | None) -> str | None:
+        """Return the master that follows `owner` in keepalived; None if timers decide."""
+        leader = self.leaders[case]
+        preempts = leader is not None and self.ranking.preempts(leader)
+        return leader if preempts or owner is None else owner
+
+    def depends_on(self, name: str) -> bool:
+        """Return whether a check can take the addresses from the better node in keepalived."""
         return any(
-            self.elected((ours, theirs))
-            != self.elected((_without(name, ours), _without(name, theirs)))
-            for ours, theirs in cases
+            self.elected((ours, theirs), self.better)
+            != self.elected((_without(name, ours), _without(name, theirs)), self.better)
+            for ours, theirs in self.leaders
         )
 
-    def mismatch(self, case: Failures) -> str | None:
-        """Describe a case if flip chooses a different owner than keepalived."""
+    def mismatch(
+        self, case: Failures, owner: str | None, checks: Sequence[str], *, manual: bool
+    ) -> str | None:
+        """Describe a case if flip chooses a different successor of `owner` than keepalived.
+
+        :param checks: those that flip runs.
+        :param manual: whether a node that returns waits for the owner.
+        """
         nodes = (self.better, self.worse)
-        ours, theirs = map(self.ranking.penalties, nodes, case)
-        chosen, elected = self.worse if theirs < ours else self.better, self.elected(case)
-        if chosen == elected:
+        noticed = ([name for name in failed if name in checks] for failed in case)
+        ours, theirs = map(self.ranking.penalties, nodes, noticed)
+        stays = manual and owner == self.worse and theirs == ours
+        chosen = self.worse if theirs < ours or stays else self.better
+        elected = self.elected(case, owner)
+        if elected in (chosen, None) or not any(case):
             return None
         failures = " and ".join(
             f"{' and '.join(failed)} {'fails' if len(failed) == 1 else 'fail'} on {node}"
             for node, failed in zip(nodes, case, strict=True)
             if failed
         )
+        if owner != self.better:
+            failures += f" while {owner} is the owner" if owner else " and a third owner is lost"
         return (
             f"If {failures}, flip prefers {chosen} and keepalived {elected}: flip compares only the"
             " penalties, whereas keepalived adds the weights to the priorities."

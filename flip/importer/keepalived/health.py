@@ -103,6 +103,12 @@ def checks(
                 )
             continue
         result[name] = check
+        if len({abs(tracker.weight) for tracker in trackers.values()}) > 1:
+            ledger.difference(
+                "weights that differ between the nodes",
+                f"All nodes share one penalty, the largest of these weights: {check['penalty']}.",
+                *(tracker.directive for tracker in trackers.values()),
+            )
         for tracker in trackers.values():
             penalty = f" with penalty {check['penalty']}" if "penalty" in check else ""
             ledger.converted(tracker.directive, f'"check"{penalty}')

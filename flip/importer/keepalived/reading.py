@@ -170,7 +170,9 @@ class _NodeReader:
         sections = top.take("global_defs")
         for section in sections:
             ledger.not_needed(section, "see its entries")
-        block = Block(ledger, (one for section in sections for one in section.block or ()))
+        lines = [one for section in sections for one in section.block or ()]
+        block = Block(ledger, lines)
+        winners = {"script_user": corrections.unknown_account(lines)} if self._on_node else {}
         for keyword, values in (
             ("router_id", 0),
             ("script_user", 1),
@@ -183,7 +185,7 @@ class _NodeReader:
             ("vrrp_garp_master_refresh", 1),
             ("vrrp_down_timer_adverts", 1),
         ):
-            if found := block.last(keyword, values=values):
+            if found := block.last(keyword, values=values, preferred=winners.get(keyword, "")):
                 self._defaults[keyword] = found
                 ledger.not_needed(found, _GLOBAL_REASONS.get(keyword, "no instance depends on it"))
         self._node.router_id = self._default("router_id")
@@ -321,6 +323,13 @@ class _NodeReader:
             tracked.remove(own)
         if untracked := block.last("dont_track_primary", values=0):
             ledger.converted(untracked, "no link check for the interface")
+            ledger.difference(
+                "owner after a failed link",
+                "If the nodes lose contact with this link, each is master in keepalived, and the"
+                " higher priority wins when it returns. In flip, a node without quorum acquires"
+                " nothing, and returns as it does after a crash.",
+                untracked,
+            )
             addresses = {
                 ip: replace(one, tracked=False) if one.interface == link.interface else one
                 for ip, one in addresses.items()
