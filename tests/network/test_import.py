@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import re
 import shlex
-import signal
-import subprocess
 import time
 from pathlib import Path
 from shutil import rmtree
@@ -19,8 +16,9 @@ from hamcrest import assert_that, contains_string, empty
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip
-from tests.launcher import BIN, Process, node_command
-from tests.network.namespaces import Lan, unavailable
+from tests.launcher import BIN, node_command
+from tests.network.namespaces import unavailable
+from tests.network.site import Site
 from tests.required import require
 from tests.waiting import wait_until
 
@@ -143,60 +141,14 @@ def configuration(setups: dict[str, Setup]) -> str:
     return text
 
 
-class Site:
-    """Hosts that run one of the two programs, and a further host that answers pings."""
-
-    def __init__(self, case: SynchronousTestCase, ids: str, directory: Path) -> None:
-        lan = case.enterContext(Lan(len(ids) + 1))
-        *hosts, self.witness = lan.hosts
-        self.hosts, self.directory = dict(zip(ids, hosts, strict=True)), directory
-        self._case = case
-        self.commands: dict[str, list[str]] = {}
-        self._running: dict[str, Process] = {}
-        for id in ids:
-            self._ip(id, "link add svc up type veth peer name svc-end", "link set svc-end up")
-
-    def _ip(self, id: str, *commands: str) -> str:
-        args = ["ip", "-n", self.hosts[id].namespace, "-o", "-batch", "-"]
-        text = "\n".join(commands)
-        return subprocess.run(args, input=text, text=True, capture_output=True, check=True).stdout
-
-    def act(self, verb: str, id: str) -> None:
-        if verb in ("fail", "recover"):
-            self._ip(id, f"link set svc {'down' if verb == 'fail' else 'up'}")
-        elif verb == "crash":
-            self._crash(id)
-        else:
-            host = self.hosts[id]
-            log = self.directory / f"{host.namespace}.log"
-            self._running[id] = Process(host.command(*self.commands[id]), log, group=True)
-            self._case.addCleanup(self._running[id].close)
-
-    def _crash(self, id: str) -> None:
-        """Kill a node, and leave its host as a reboot would."""
-        process = self._running.pop(id)
-        os.killpg(process.pid, signal.SIGKILL)
-        process.close()
-        for path in self.directory.glob(f"{id}.*pid"):
-            path.unlink()
-        for interface, address in self._addresses(id):
-            if re.search(r"[.:]1\d\d/", address):
-                with contextlib.suppress(subprocess.CalledProcessError):  # its lease may have ended
-                    self._ip(id, f"address del {address} dev {interface}")
-        for line in self._ip(id, "link show type macvlan").splitlines():
-            self._ip(id, f"link del {line.split()[1].partition('@')[0]}")
-
-    def _addresses(self, id: str) -> list[list[str]]:
-        return [line.split()[1:4:2] for line in self._ip(id, "address show").splitlines()]
-
-    def owners(self, setups: dict[str, Setup]) -> dict[str, str]:
-        held = {id: {address for _, address in self._addresses(id)} for id in self.hosts}
-        owners = {}
-        for number, (name, setup) in enumerate(setups.items(), 101):
-            address = setup.address.format(number)
-            address += "" if "/" in address else "/32"
-            owners[name] = "".join(id for id in held if address in held[id]) or "-"
-        return owners
+def owners(site: Site, setups: dict[str, Setup]) -> dict[str, str]:
+    held = {id: {address for _, address in site.addresses(id)} for id in site.hosts}
+    found = {}
+    for number, (name, setup) in enumerate(setups.items(), 101):
+        address = setup.address.format(number)
+        address += "" if "/" in address else "/32"
+        found[name] = "".join(id for id in held if address in held[id]) or "-"
+    return found
 
 
 class SideBySideTests(SynchronousTestCase):
@@ -218,7 +170,7 @@ class SideBySideTests(SynchronousTestCase):
 
     def compare(self, ids, setups, steps, more=""):
         self.file.write_text(configuration(setups) + more)
-        self.old, self.new = (Site(self, ids, self.directory) for _ in range(2))
+        self.old, self.new = (self.enterContext(Site(ids, self.directory)) for _ in range(2))
         self.setups = setups
         for id in ids:
             pids = [f"--{kind}={self.directory}/{id}.{kind}" for kind in ("pid", "vrrp_pid")]
@@ -286,7 +238,7 @@ class SideBySideTests(SynchronousTestCase):
                     ("keepalived", self.old, old),
                     ("flip", self.new, new),
                 )
-                for name, owner in site.owners(self.setups).items()
+                for name, owner in owners(site, self.setups).items()
                 if owner != expected[name]
             }
             if found:
