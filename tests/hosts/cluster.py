@@ -33,11 +33,11 @@ def report(text):
 class ClusterCase(SynchronousTestCase):
     """A test with its own network and hosts."""
 
-    def boot(self, count, packages=()):
+    def boot(self, count, packages=(), trees=()):
         """Boot fresh hosts, which find the package in /mnt."""
         self.network = Network(self, packages)
         shutil.copy(built_package(), self.network.shared / "flip-ha.deb")
-        self.hosts = self.network.boot(count)
+        self.hosts = self.network.boot(count, trees)
         self.addCleanup(self.save_journals)
 
     def save_journals(self):

@@ -11,6 +11,7 @@ from tests.waiting import wait_until
 ROOT = Path(__file__).resolve().parent.parent.parent
 BASE = Path(os.environ.get("HOSTS_BASE") or ROOT / "build" / "hosts-base").resolve()
 BASE_PACKAGES = "systemd-sysv,dbus,libpam-systemd,polkitd,iproute2,procps,python3"
+RELEASE, NEXT_RELEASE = "bookworm", "trixie"  # Debian 12 and 13
 GATEWAY = "192.0.2.254"  # also the address of the client
 COMMAND_LIMIT = 300  # seconds
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8"}
@@ -29,16 +30,14 @@ exec systemd-nspawn --boot --directory="$DISK/root" --machine="$NAME" --bind="$S
 
 # Runs in private namespaces. The packages are downloaded with this machine's network settings, and
 # their services first start when a host boots.
-ADD_PACKAGES = """
+IN_TREE = """
 cd "$0"
 mount -t proc none proc
 for file in etc/hosts etc/resolv.conf; do touch $file; mount --bind -o ro /$file $file; done
 printf '#!/bin/sh\\nexit 101\\n' > usr/sbin/policy-rc.d
 chmod +x usr/sbin/policy-rc.d
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8 TMPDIR=/tmp
-chroot . apt-get -qq update
-chroot . apt-get -qq install --no-install-recommends "$@"
-chroot . apt-get clean
+chroot . sh -ec "$1"
 rm usr/sbin/policy-rc.d
 """
 
@@ -48,31 +47,43 @@ def output(*command, **options):
     return subprocess.check_output(command, text=True, **options).strip()
 
 
-def build_base():
-    """Create the file tree that all hosts start from, unless it exists."""
-    if BASE.exists():
-        return
-    mirrors = output("apt-get", "indextargets", "--format=$(REPO_URI)", "Codename: bookworm")
-    partial = BASE.with_suffix(".partial")
-    shutil.rmtree(partial, ignore_errors=True)
-    partial.mkdir(parents=True)
-    options = ["--variant=minbase", f"--include={BASE_PACKAGES}"]
-    output("unshare", "--mount", "debootstrap", *options, "bookworm", partial, *mirrors.split()[:1])
-    partial.rename(BASE)
+def build_base(release=RELEASE):
+    """Return the file tree of a Debian release, which is created on first use."""
+    base = BASE if release == RELEASE else BASE.with_name(f"{BASE.name}-{release}")
+    if not base.exists():
+        mirrors = output("apt-get", "indextargets", "--format=$(REPO_URI)", f"Codename: {RELEASE}")
+        partial = base.with_suffix(".partial")
+        shutil.rmtree(partial, ignore_errors=True)
+        partial.mkdir(parents=True)
+        options = ["--variant=minbase", f"--include={BASE_PACKAGES}", release, partial]
+        output("unshare", "--mount", "debootstrap", *options, *mirrors.split()[:1])
+        partial.rename(base)
+    return base
 
 
-def build_tree(packages):
-    """Return a copy of the base with more packages, which is created on first use."""
-    build_base()
-    tree = BASE.with_name("-".join([BASE.name, *packages]))
+def derive_tree(words, script):
+    """Return a copy of the base in which a script has run, which is created on first use."""
+    tree = build_base().with_name("-".join([BASE.name, *words]))
     if not tree.exists():
         partial = tree.with_suffix(".partial")
         shutil.rmtree(partial, ignore_errors=True)
         output("cp", "-a", BASE, partial)
-        isolated = ["unshare", "--mount", "--pid", "--fork"]
-        output(*isolated, "sh", "-ec", ADD_PACKAGES, partial, *packages)
+        output("unshare", "--mount", "--pid", "--fork", "sh", "-ec", IN_TREE, partial, script)
         partial.rename(tree)
     return tree
+
+
+def build_tree(packages):
+    """Return the base with more packages."""
+    install = f"apt-get -qq install --no-install-recommends {' '.join(packages)}"
+    return derive_tree(packages, f"apt-get -qq update; {install}; apt-get clean")
+
+
+def build_upgradable_tree():
+    """Return the base with everything downloaded that an upgrade to the next release needs."""
+    sources = f"sed -i s/{RELEASE}/{NEXT_RELEASE}/ /etc/apt/sources.list"
+    download = "apt-get -qq update; apt-get -qq --download-only full-upgrade"
+    return derive_tree(["before", NEXT_RELEASE], f"{sources}; {download}")
 
 
 class Network:
@@ -109,9 +120,11 @@ class Network:
         """Return whether the client gets an answer to a ping."""
         return self.spawn("ping", "-c1", "-W1", address, stdout=subprocess.DEVNULL).wait() == 0
 
-    def boot(self, count):
-        """Return fresh, running hosts."""
+    def boot(self, count, trees=()):
+        """Return fresh, running hosts. The first ones start from `trees`."""
         hosts = [Host(self, number) for number in range(1, count + 1)]
+        for host, tree in zip(hosts, trees, strict=False):
+            host.tree = tree
         for host in hosts:
             host.power_on()
         for host in hosts:
@@ -124,6 +137,7 @@ class Host:
 
     def __init__(self, network, number):
         self.network = network
+        self.tree = network.tree
         self.number = number
         self.name = f"web{number}"
         self.address = f"192.0.2.{number}"
@@ -162,7 +176,7 @@ class Host:
         self.cgroup.mkdir()
         environment = {
             "PATH": os.environ["PATH"],
-            "BASE": self.network.tree,
+            "BASE": self.tree,
             "CGROUP": self.cgroup,
             "DISK": self.disk,
             "HIERARCHY": self.hierarchy,
