@@ -16,8 +16,9 @@ ROOT = Path(__file__).parent
 # A build frontend leaves the sources off the path. This module needs only the standard library.
 sys.path.insert(0, str(ROOT))
 find_version = run_path(str(ROOT / "flip" / "version.py"))["find"]
-# The systemd unit and other examples, for users who install a wheel. Paths must be relative.
-EXAMPLES = [file.relative_to(ROOT) for file in (ROOT / "etc").rglob("*") if file.is_file()]
+# The systemd units, examples and manual, for users who install a wheel. Paths must be relative.
+FOUND = (file for name in ("etc", "docs") for file in (ROOT / name).rglob("*"))
+SHARED = [file.relative_to(ROOT) for file in FOUND if file.is_file()]
 # A temporary directory, because build/ in the checkout would keep modules that were since removed.
 BUILD = TemporaryDirectory(prefix="flip-build-")
 
@@ -55,7 +56,7 @@ setup(
         "flip.hooks": ["ip_up", "ip_down", "_units"],
         "flip.web": ["page/*"],
     },
-    data_files=[(f"share/flip/{file.parent}", [str(file)]) for file in sorted(EXAMPLES)],
+    data_files=[(f"share/flip/{file.parent}", [str(file)]) for file in sorted(SHARED)],
     install_requires=[
         "Twisted>=24.3",
         "cryptography>=42",

@@ -62,6 +62,8 @@ class SetupTests(CommandCase):
         self.assert_shared("etc/flip", 0o750)
         for unit in (self.unit, self.unit.with_name("flip@.service")):
             assert_that(unit.read_text(), contains_string(f"ExecStart={self.programs}/"))
+            manual = unit.read_text().partition("Documentation=file:")[2].split()[0]
+            assert Path(manual).is_file()
         assert_that(self.link.readlink(), equal_to(Path(self.programs, "flip")))
         before = self.snapshot()
         assert_that(self.install(), equal_to(0))

@@ -30,6 +30,7 @@ USER = f'u {ACCOUNT} - "flip failover daemon" /var/lib/flip'  # in the format of
 COMMAND_TIMEOUT = 300.0  # seconds; a reload of systemd can take minutes on a busy host
 UNITS = ("flip.service", "flip@.service")
 PLACEHOLDER = "/opt/flip/bin/"  # the directory of the programs in the distributed units
+SHARED_PLACEHOLDER = "/opt/flip/share/flip/"  # and that of the manual
 STAMP = "# Installed by 'flip setup'; change it with 'systemctl edit'. Checksum: "
 HOMES = ("/home", "/root")  # hidden from the service by its sandbox
 
@@ -121,6 +122,7 @@ def _unit(name: str, programs: Path) -> str:
     checkout = Path(flip.__file__).parent.parent
     base = checkout if (checkout / "setup.py").exists() else _shared_files()
     text = (base / "etc" / name).read_text(encoding="utf-8").replace(PLACEHOLDER, f"{programs}/")
+    text = text.replace(SHARED_PLACEHOLDER, f"{base}/")
     return _stamp(text) + text
 
 
