@@ -10,7 +10,7 @@ LOWEST := $(VENV)/lowest
 # HTTP, and the other code that relies on details of a library.
 LOWEST_TESTS ?= tests.web tests.end_to_end.test_http tests.checks tests.wire tests.process \
 	tests.config tests.cli
-HOSTS_TESTS ?= tests.hosts.scenarios tests.hosts.procedures tests.hosts.units tests.hosts.services
+HOSTS_TESTS ?= tests.hosts.scenarios tests.hosts.upgrades tests.hosts.procedures tests.hosts.units tests.hosts.services
 # A command that runs its arguments in a virtual machine with the kernel to test.
 KERNEL_WRAPPER ?=
 COUNT ?= 10000
@@ -19,7 +19,7 @@ FUZZ_SECONDS ?= 600
 PARALLEL ?= 4
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
-.PHONY: help demo test test-slow test-all test-lowest deb test-deb test-hosts test-cutover
+.PHONY: help demo test test-slow test-all test-lowest deb lock test-deb test-hosts test-cutover
 .PHONY: test-kernel test-watchdog
 .PHONY: schedules fuzz quiet models lint types format bench failover clean
 
@@ -48,6 +48,12 @@ test-lowest: $(STAMP)  ## the demo and the HTTP tests with the lowest versions t
 
 deb:             ## the Debian package, in dist/ (apt build-dep ./)
 	$(PYTHON) tools/deb.py dist
+
+lock: $(STAMP)   ## update the libraries that the Debian package bundles
+	$(BIN)/pip install --quiet --disable-pip-version-check uv
+	$(BIN)/uv pip compile --quiet --upgrade --generate-hashes --no-annotate --python-version 3.11 \
+		--python-platform linux --custom-compile-command 'make lock' --extra https setup.py \
+		--output-file debian/requirements.txt
 
 test-deb: $(STAMP) deb  ## lintian, and a node started from the extracted package
 	PYTHONPATH=. $(BIN)/trial --jobs=2 tests.package

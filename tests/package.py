@@ -4,12 +4,23 @@ The module is not named ``test_*``, so trial runs it only when asked to.
 """
 
 import json
+import re
 import subprocess
+from collections import defaultdict
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_item,
+    is_not,
+    only_contains,
+    starts_with,
+)
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli import COMMANDS
@@ -18,8 +29,10 @@ from tests.launcher import Process, node_command
 from tests.ports import free_ports
 from tests.required import require
 from tests.waiting import wait_until
+from tools.bundle import PYTHONS
 
 ROOT = Path(__file__).resolve().parent.parent
+HOME = "usr/lib/flip-ha"
 ENVIRONMENT = {"PATH": "/usr/bin:/bin", "LANG": "C.UTF-8"}  # nothing of the checkout
 
 
@@ -31,10 +44,10 @@ def built_package():
 
 @cache
 def extracted():
-    """Return a directory with the package's files, which is removed at exit."""
+    """Return a directory with the package's files and a runtime, which is removed at exit."""
     directory = TemporaryDirectory(prefix="flip-package-")
     subprocess.run(["dpkg-deb", "--extract", built_package(), directory.name], check=True)
-    Path(directory.name, "usr/bin/python3").symlink_to("/usr/bin/python3")
+    run("/usr/bin/python3", "-IB", f"{directory.name}/{HOME}/maintainer/runtime.py", "update")
     return directory
 
 
@@ -60,9 +73,9 @@ class ContentTests(SynchronousTestCase):
 
     def setUp(self):
         self.root = Path(extracted().name)
-        self.bin = self.root / "usr/lib/flip-ha/bin"
+        self.bin = self.root / HOME / "bin"
         self.python = self.bin / "python3"
-        (self.site,) = self.root.glob("usr/lib/flip-ha/lib/*/site-packages")
+        self.site = (self.root / HOME / "runtimes/library").resolve()
 
     def test_node_serves_without_writing_bytecode_or_a_plugin_cache(self):
         before = {path: path.lstat().st_mtime for path in self.site.rglob("*")}
@@ -97,10 +110,33 @@ class ContentTests(SynchronousTestCase):
         assert_that(after.items() - before.items(), empty())
 
     def test_tls_works_and_no_installer_or_test_suite_is_bundled(self):
-        assert_that(self.python.resolve(), equal_to(Path("/usr/bin/python3").resolve()))
         run(self.python, "-IB", "-c", "import flip.web.tls")
         names = {path.name for path in self.site.rglob("*/")}
         assert_that(names & {"pip", "setuptools", "test", "tests"}, empty())
+
+    def test_every_extension_module_exists_for_every_python(self):
+        versions = defaultdict(set)
+        for module in self.site.rglob("*.cpython-*.so"):
+            name, major, minor = re.match(r"(.*)\.cpython-(\d)(\d+)", str(module)).groups()
+            versions[name].add(f"{major}.{minor}")
+        assert_that(list(versions.values()), only_contains(set(PYTHONS)))
+
+    def test_runtime_uses_no_file_of_the_hosts_python_or_the_replaceable_library(self):
+        program = (
+            "import flip.daemon, ssl, sys\n"
+            "for one in list(sys.modules.values()): print(getattr(one, '__file__', None) or '')"
+        )
+        runtime = self.python.resolve().parents[1]
+        files = run(self.python, "-IB", "-c", program).split()
+        assert_that(files, only_contains(starts_with(f"{runtime}/")))
+
+    def test_bundled_hooks_keep_the_path_that_nodes_have_recorded(self):
+        hooks = self.root / HOME / "lib/python3.11/site-packages/flip/hooks"
+        program = "from flip.programs.hooks import OWN; print(OWN)"
+        assert_that(run(self.python, "-IB", "-c", program), equal_to(f"{hooks}\n"))
+        bundled = {path.name for path in (ROOT / "flip/hooks").glob("*") if path.is_file()}
+        programs = {name for name in bundled if not name.endswith(".py")}
+        assert_that({path.name for path in hooks.iterdir() if path.is_file()}, equal_to(programs))
 
     def test_copyright_file_covers_every_bundled_library(self):
         text = (self.root / "usr/share/doc/flip-ha/copyright").read_text()
@@ -111,11 +147,12 @@ class ContentTests(SynchronousTestCase):
     def test_commands_and_units_name_the_installed_environment(self):
         for name in ("flip", "twistd"):
             lines = (self.bin / name).read_text().splitlines()
-            assert_that(lines[0], equal_to("#!/usr/lib/flip-ha/bin/python3"))
+            assert_that(lines[0], equal_to("#!/usr/lib/flip-ha/bin/python3 -s"))
         for name in ("flip.service", "flip@.service"):
-            text = (self.root / "lib/systemd/system" / name).read_text()
+            text = (self.root / "usr/lib/systemd/system" / name).read_text()
             assert_that(text, contains_string("ExecStart=/usr/lib/flip-ha/bin/"))
-            assert_that(text, is_not(contains_string("/opt/flip/bin")))
+            assert_that(text, is_not(contains_string("/opt/flip")))
+            assert_that(text, contains_string("Documentation=man:flip(1) "))
 
     def test_manual_pages_have_every_command_and_top_level_setting(self):
         require("man")

@@ -1,4 +1,4 @@
-"""Print a paragraph of debian/copyright for each library in a site-packages directory."""
+"""Print a paragraph of debian/copyright for each library in a directory."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def paragraph(library: Distribution) -> str:
     holders = dict.fromkeys(COPYRIGHT_LINE.findall(text)) or [f"the {library.name} authors"]
     lines = [
         "Files:",
-        *(f" */site-packages/{pattern}" for pattern in sorted(patterns)),
+        *(f" */library/{pattern}" for pattern in sorted(patterns)),
         f"Comment: {library.name} {library.version}",
         "Copyright:",
         *(f" {holder}" for holder in holders),

@@ -24,6 +24,10 @@ from flip.programs.call import PROBE, VERIFY_SERVICE, Hook
 from flip.programs.users import launcher
 
 OWN = Path(__file__).resolve().parent.parent / "hooks"  # the bundled hooks
+# A node adopts a resource only if the path of its hook is unchanged. The Debian package moves its
+# code with each upgrade, so it names a permanent path.
+if (OWN / "location").is_symlink():
+    OWN = (OWN / "location").readlink()
 FIRST_LINE = 256  # bytes; Linux reads no more of a `#!` line
 
 _SHELL_SYNTAX = re.compile(r"[|&;<>$`*?(\n]|^\w+=|^!|(^|\s)~")

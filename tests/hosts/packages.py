@@ -1,10 +1,11 @@
-"""Later versions of the package, made by repacking the one in dist/."""
+"""Other versions of the package: earlier ones from Git, and later ones by repacking."""
 
 import re
+import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.hosts.machines import output
+from tests.hosts.machines import ROOT, output
 from tests.package import built_package
 
 LATER = "99.0"
@@ -19,12 +20,24 @@ if os.getppid() == 1 and os.path.exists('/run/hang'):
     time.sleep(600)"""
 
 
+def earlier(commit):
+    """Return the package of a commit, which is built on first use."""
+    directory = ROOT / "build" / f"package-{commit}"
+    if not directory.exists():
+        with TemporaryDirectory() as sources:
+            output("git", "clone", "--quiet", "--no-checkout", ROOT, sources)
+            output("git", "checkout", "--quiet", commit, cwd=sources)
+            output(sys.executable, "tools/deb.py", directory, cwd=sources)
+    (package,) = directory.glob("*.deb")
+    return package
+
+
 def repack(target, defect=""):
     """Write the package with the version `LATER`, and optionally with a defect."""
     with TemporaryDirectory(dir=target.parent) as directory:
         tree = Path(directory, "tree")
         output("dpkg-deb", "--raw-extract", built_package(), tree)
-        (site,) = tree.glob("usr/lib/flip-ha/lib/*/site-packages")
+        site = tree / "usr/lib/flip-ha/library"
         (metadata,) = site.glob("flip-*.dist-info")
         metadata = metadata.rename(site / f"flip-{LATER}.dist-info")
         for file in (tree / "DEBIAN" / "control", metadata / "METADATA"):

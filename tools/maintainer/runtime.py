@@ -1,0 +1,179 @@
+"""``runtime.py update|prune``: maintain the runtimes of the installed Debian package.
+
+A runtime is a directory of hard links to the host's Python, its standard library and the package's
+library, with bytecode. It never changes, so dpkg can replace or delete any of the originals while a
+node runs. bin/python3 leads to the latest one. This script needs only the standard library.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+import sysconfig
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from tempfile import mkdtemp
+
+SITE = "lib/python3/dist-packages"  # where Debian's Python finds libraries, below its prefix
+# Where the first packages had the bundled hooks. Nodes record that path, and would release and
+# reacquire their resources if it changed.
+HOOKS = "lib/python3.11/site-packages/flip/hooks"
+HOOKS_LINK = "flip/hooks/location"  # tells `flip.programs.hooks` that path
+# Loads every extension module, and writes Twisted's plugin cache, which the service cannot write.
+SELF_TEST = """
+import flip.cli, flip.daemon, flip.web.tls, jsonschema, twisted.plugin
+list(twisted.plugin.getPlugins(twisted.plugin.IPlugin))
+"""
+
+
+class Unusable(Exception):
+    """The package does not work with the host's Python."""
+
+
+class Runtimes:
+    """The runtimes of the package in `home`.
+
+    :param processes: the mount point of procfs.
+    """
+
+    def __init__(self, home: Path, processes: Path = Path("/proc")) -> None:
+        self._home = home
+        self._processes = processes
+        self._directory = home / "runtimes"
+
+    def update(self, build: Callable[[Path, Path], Path]) -> None:
+        """Create a runtime, and make it the current one.
+
+        :param build: see `build_runtime`.
+        :raises Unusable: the current runtime stays.
+        """
+        self._directory.mkdir(exist_ok=True)
+        hooks = self._hooks()
+        self._restore_former_library()
+        runtime = Path(mkdtemp(prefix="", dir=self._directory))
+        try:
+            runtime.chmod(0o755)
+            python = build(self._home / "library", runtime)
+            (runtime / SITE / HOOKS_LINK).symlink_to(hooks)
+        except BaseException:
+            shutil.rmtree(runtime)
+            raise
+        # A link to the directory would not do: Python resolves only links to its executable.
+        self._point("python3", python)
+        self._point("library", runtime / SITE)
+
+    def prune(self) -> None:
+        """Delete the runtimes that are not current, and that no process uses."""
+        used = self._paths_in_use()
+        if used is None:
+            return
+        used += str((self._directory / "python3").resolve())
+        for runtime in self._directory.iterdir():
+            if not runtime.is_symlink() and f"{runtime}/" not in used:
+                shutil.rmtree(runtime)
+        if f"{self._home}/lib/" not in used:
+            _keep_only_links(self._home / "lib")
+
+    def _point(self, name: str, target: Path) -> None:
+        new = self._directory / f"{name}.new"
+        new.unlink(missing_ok=True)
+        new.symlink_to(target.relative_to(self._directory))
+        new.replace(self._directory / name)
+
+    def _hooks(self) -> Path:
+        """Return the path under which the nodes of this host know the bundled hooks."""
+        for former in self._directory.glob("former/*/site-packages/flip/hooks"):
+            return self._home / "lib" / former.relative_to(self._directory / "former")
+        link = self._directory / "library" / HOOKS_LINK
+        return link.readlink() if link.is_symlink() else self._home / HOOKS
+
+    def _restore_former_library(self) -> None:
+        """Return the files that preinst has saved to the daemons of a package without runtimes."""
+        former = self._directory / "former"
+        if former.exists():
+            link_tree(former, self._home / "lib")
+
+    def _paths_in_use(self) -> str | None:
+        """Return a text with the paths that processes use; None if that cannot be determined."""
+        texts = []
+        for process in self._processes.glob("[0-9]*"):
+            command = ""
+            try:
+                command = os.fsdecode((process / "cmdline").read_bytes())
+                texts += [command, os.fsdecode((process / "maps").read_bytes())]
+            except PermissionError:  # root lacks CAP_SYS_PTRACE in some containers
+                if command.startswith(f"{self._home}/"):
+                    return None
+            except (FileNotFoundError, ProcessLookupError):
+                continue  # it has exited
+        return "\n".join(texts) if texts else None
+
+
+def build_runtime(library: Path, runtime: Path) -> Path:
+    """Fill a directory with this Python and a library, test it, and return its executable.
+
+    :raises Unusable: the test has failed.
+    """
+    executable, standard = Path(sys.executable).resolve(), Path(sysconfig.get_path("stdlib"))
+    if not any(library.glob(f"*{sysconfig.get_config_var('EXT_SUFFIX')}")):
+        raise Unusable(f"This package does not support {executable.name}. Install a newer one.")
+    python = runtime / "bin" / executable.name
+    python.parent.mkdir()
+    _link(executable, python)
+    link_tree(standard, runtime / "lib" / standard.name, "test", "config-*")
+    link_tree(library, runtime / SITE, "__pycache__")
+    # One process, because the host may be serving.
+    for arguments in (["-m", "compileall", "-q", str(runtime / SITE)], ["-c", SELF_TEST]):
+        ended = subprocess.run([python, "-I", *arguments], capture_output=True, text=True)
+        if ended.returncode:
+            raise Unusable(f"flip fails with {executable.name}:\n{ended.stdout}{ended.stderr}")
+    (runtime / SITE / "twisted/plugins/dropin.cache").chmod(0o644)
+    subprocess.run(["sync", "--file-system", runtime], check=True)
+    return python
+
+
+def link_tree(source: Path, target: Path, *omitted: str) -> None:
+    """Link each file that `target` lacks, except for names that match a pattern."""
+    ignore = shutil.ignore_patterns(*omitted)
+    shutil.copytree(source, target, ignore=ignore, copy_function=_link, dirs_exist_ok=True)
+
+
+def _link(source: str | Path, target: str | Path) -> None:
+    if os.path.lexists(target):
+        return
+    try:
+        os.link(source, target, follow_symlinks=False)
+    except OSError:  # for example, a different file system
+        shutil.copy2(source, target, follow_symlinks=False)
+
+
+def _keep_only_links(tree: Path) -> None:
+    """Delete the restored files. The package itself has only symbolic links in this tree."""
+    for path in sorted(tree.rglob("*"), reverse=True):
+        if path.is_symlink():
+            continue
+        if path.is_file():
+            path.unlink()
+        else:
+            with suppress(OSError):  # it is not empty
+                path.rmdir()
+
+
+def main(command: str) -> None:
+    """Run a command for the package that this script is a part of."""
+    os.umask(0o022)
+    runtimes = Runtimes(Path(__file__).resolve().parent.parent)
+    try:
+        if command == "update":
+            runtimes.update(build_runtime)
+        else:
+            runtimes.prune()
+    except (Unusable, OSError) as error:
+        sys.exit(f"flip-ha: cannot {command} the runtimes. {error}")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
