@@ -6,9 +6,11 @@ import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
+from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.hosts.machines import Network
+from tests.hosts.traffic import Connections, Pings, Removals
 from tests.package import built_package
 from tests.waiting import wait_until
 
@@ -107,6 +109,20 @@ class ClusterCase(SynchronousTestCase):
                 wait_until(lambda host=host: host.attempt("flip health").returncode == 0, "health")
             except AssertionError:
                 self.fail(f"{host} is not healthy:\n{host.attempt('flip status').stdout}")
+
+    def assert_undisturbed(self, action):
+        """Assert that no address moves, no connection breaks and no ping is lost."""
+        before = self.placement(), [host.unit("MainPID") for host in self.hosts]
+        connections = Connections(self.network, self.hosts, VIPS, 100)
+        removals = Removals(self.network, self.hosts)
+        pings = Pings(self.network, VIPS)
+        action()
+        pings.stop()
+        broken, removed = connections.stop(), removals.stop()
+        report(f"{len(removed)} moves, {broken} of 100 connections broken, {pings}")
+        assert_that((removed, broken, pings.lost), equal_to(([], 0, 0)))
+        after = self.placement(), [host.unit("MainPID") for host in self.hosts]
+        assert_that(after, equal_to(before))
 
     def holders(self, vip):
         """Return the hosts that have an address."""

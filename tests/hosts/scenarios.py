@@ -16,7 +16,7 @@ from hamcrest import (
 from tests.hosts import packages
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.machines import GATEWAY, output
-from tests.hosts.traffic import Connections, Pings, Removals
+from tests.hosts.traffic import Pings
 from tests.waiting import wait_until
 
 UPGRADE = "dpkg --install /mnt/later.deb"
@@ -178,20 +178,6 @@ class UpgradeTests(ClusterCase):
         self.set_up_cluster()
         packages.repack(self.network.shared / "later.deb", defect)
         wait_until(lambda: all(len(host.addresses()) == 2 for host in self.hosts), "one VIP each")
-
-    def assert_undisturbed(self, action):
-        """Assert that no address moves, no connection breaks and no ping is lost."""
-        before = self.placement(), [host.unit("MainPID") for host in self.hosts]
-        connections = Connections(self.network, self.hosts, VIPS, 100)
-        removals = Removals(self.network, self.hosts)
-        pings = Pings(self.network, VIPS)
-        action()
-        pings.stop()
-        broken, removed = connections.stop(), removals.stop()
-        report(f"{len(removed)} moves, {broken} of 100 connections broken, {pings}")
-        assert_that((removed, broken, pings.lost), equal_to(([], 0, 0)))
-        after = self.placement(), [host.unit("MainPID") for host in self.hosts]
-        assert_that(after, equal_to(before))
 
     def test_clients_do_not_notice_an_upgrade_of_all_hosts(self):
         self.prepare()

@@ -1,0 +1,200 @@
+"""Upgrades from the first packages and to the next Debian release, and the package's scripts."""
+
+import json
+import shutil
+
+from hamcrest import assert_that, contains_string, equal_to, is_not
+
+from tests.hosts import packages
+from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
+from tests.hosts.machines import NEXT_RELEASE, build_base, build_upgradable_tree
+from tests.hosts.traffic import Pings
+from tests.waiting import wait_until
+
+LATER = "dpkg --install /mnt/later.deb"
+FULL_UPGRADE = (
+    "DEBIAN_FRONTEND=noninteractive apt-get -y --no-download --auto-remove --purge"
+    " -o Dpkg::Options::=--force-confold full-upgrade"
+)
+FORBID = "printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin /usr/sbin/policy-rc.d"
+RUNTIMES = "find /usr/lib/flip-ha/runtimes -mindepth 1 -maxdepth 1 -type d | wc -l"
+# Code to append to the daemon's module: the start takes longer than `flip restart` waits.
+SLOW = "import os, time\nif os.getppid() == 1:\n    time.sleep(45)"
+IDLE = "[Service]\nExecStart=sleep infinity\n"
+
+
+def python_of(host):
+    """Return the name of the interpreter that the host's daemon runs."""
+    return host.run(f"basename $(readlink /proc/{host.unit('MainPID')}/exe)")
+
+
+class PackageCase(ClusterCase):
+    """Clusters whose configuration can use the bundled hooks and the lease watchdog."""
+
+    def configure(self, systems, path="/etc/flip/flip.json"):
+        """Write the same configuration on all hosts."""
+        servers = {host.name: {"ip": host.address, "systems": [*systems]} for host in self.hosts}
+        self.key = getattr(self, "key", None) or self.hosts[0].run("flip keygen")
+        file = {"key": self.key, "servers": servers, "cluster": {"system": systems}}
+        for host in self.hosts:
+            host.write(path, json.dumps(file))
+
+    def serve(self):
+        """Run a cluster in which the bundled hooks give each host one VIP; return its systems."""
+        hooks = {"alive": "ip_up", "down": "ip_down", "config": {"interface": "eth0"}}
+        systems = {"ip": {"type": "sharded", "data": VIPS, **hooks}}
+        self.configure(systems)
+        self.everywhere(ENABLE)
+        self.wait_until_healthy()
+        wait_until(lambda: all(len(host.addresses()) == 2 for host in self.hosts), "one VIP each")
+        return systems
+
+    def add_late_imports(self, systems):
+        """Add systems for which a running daemon imports more modules and starts its watchdog."""
+        address = {"provider": "address", "config": {"interface": "eth0"}, "exclusive": True}
+        self.configure({**systems, "late": {"type": "failover", "data": ["192.0.2.20"], **address}})
+        self.hosts[0].run("flip apply /etc/flip/flip.json")
+        wait_until(lambda: self.holders("192.0.2.20"), "the new system is served")
+        self.wait_until_healthy()
+        for journal in self.everywhere("journalctl -u flip"):
+            assert_that(journal, is_not(contains_string("Traceback")))
+
+
+class DebianReleaseTests(PackageCase):
+    """One package on Debian 12 and 13."""
+
+    def test_nodes_on_both_releases_form_a_cluster(self):
+        self.boot(3, trees=[build_base(NEXT_RELEASE)])
+        self.everywhere(INSTALL)
+        self.add_late_imports(self.serve())
+        pythons = [python_of(host) for host in self.hosts]
+        report(f"{self.everywhere('cat /etc/debian_version')}: {pythons}")
+        assert_that(pythons, equal_to(["python3.13", "python3.11", "python3.11"]))
+
+    def test_release_upgrade_keeps_the_node_serving_and_able_to_fail_over(self):
+        self.boot(3, trees=[build_upgradable_tree()])
+        self.everywhere(INSTALL)
+        self.serve()
+        upgraded, other, _ = self.hosts
+        before = self.placement(), upgraded.unit("MainPID")
+        # Otherwise systemd-networkd, which the upgrade restarts, deletes the VIPs.
+        upgraded.run("sed -i '$a KeepConfiguration=yes' /etc/systemd/network/eth0.network")
+        pings = Pings(self.network, VIPS)
+        process = upgraded.start(FULL_UPGRADE)
+        text, _ = process.communicate()
+        pings.stop()
+        assert_that(process.returncode, equal_to(0), text)
+        report(f"Debian {upgraded.run('cat /etc/debian_version')}, {python_of(upgraded)}; {pings}")
+        assert_that(text, contains_string("web1 was restarted"))
+        upgraded.run("dpkg-query --show --showformat='${Status}' flip-ha | grep 'ok installed'")
+        upgraded.run("test ! -e /usr/bin/python3.11")
+        assert_that(python_of(upgraded), equal_to("python3.13"))
+        assert_that((self.placement(), upgraded.unit("MainPID")), equal_to(before))
+        assert_that((pings.lost, upgraded.run(RUNTIMES)), equal_to((0, "1")))
+        for host in (other, upgraded):
+            host.cut_power()
+            self.wait_for_failover(host)
+            host.power_on()
+            host.wait_until_booted()
+            self.wait_until_healthy()
+
+    def test_node_works_while_the_host_has_no_python(self):
+        self.boot(3)
+        self.everywhere(INSTALL)
+        systems = self.serve()
+        self.everywhere("rm -r /usr/bin/python3* /usr/lib/python3* /usr/lib/flip-ha/library")
+        self.add_late_imports(systems)
+        self.hosts[0].run("systemctl restart flip")
+        self.hosts[1].cut_power()
+        self.wait_for_failover(self.hosts[1])
+
+
+class EarlierPackageTests(PackageCase):
+    """Upgrades from the packages that were a virtual environment."""
+
+    def serve_with(self, commit):
+        self.boot(3)
+        shutil.copy(packages.earlier(commit), self.network.shared / "earlier.deb")
+        self.everywhere("dpkg --install /mnt/earlier.deb")
+        return self.serve()
+
+    def assert_upgrade_and_downgrade_go_unnoticed(self, commit):
+        self.serve_with(commit)
+
+        def upgrade():
+            for host in self.hosts:
+                host.run(INSTALL)
+            self.wait_until_healthy()
+            assert_that(self.everywhere("find /usr/lib/flip-ha/lib -type f"), equal_to([""] * 3))
+            self.everywhere(
+                "test -f /usr/lib/systemd/system/flip.service; systemctl is-enabled flip"
+            )
+            self.hosts[0].run("dpkg --install /mnt/earlier.deb")
+            self.wait_until_healthy()
+            self.hosts[0].run(INSTALL)
+
+        self.assert_undisturbed(upgrade)
+        self.hosts[0].run("dpkg --purge flip-ha")
+        assert_that(self.hosts[0].run("find /etc /run /usr /var -name '*flip*'"), equal_to(""))
+
+    def test_clients_do_not_notice_an_upgrade_from_the_first_package(self):
+        self.assert_upgrade_and_downgrade_go_unnoticed("7c2254b")
+
+    def test_clients_do_not_notice_an_upgrade_from_the_last_virtual_environment(self):
+        self.assert_upgrade_and_downgrade_go_unnoticed("d1187353")
+
+    def test_daemon_that_may_not_be_restarted_keeps_its_own_modules(self):
+        systems = self.serve_with("7c2254b")
+        for text in self.everywhere(f"{FORBID}; {INSTALL}"):
+            assert_that(text, contains_string("forbids restarting"))
+        self.add_late_imports(systems)
+
+
+class ScriptTests(PackageCase):
+    """The maintainer scripts and the units, on one host."""
+
+    def setUp(self):
+        self.boot(1)
+        (self.host,) = self.hosts
+        self.host.run(INSTALL)
+
+    def test_upgrade_finds_a_node_by_its_command_line_and_keeps_its_units_running(self):
+        self.host.write("/etc/systemd/system/idle.service", IDLE)
+        jobs = {"jobs": {"type": "failover", "data": ["job"], "units": ["idle.service"]}}
+        self.configure(jobs, "/etc/other/cluster.json")
+        self.host.write(
+            "/etc/systemd/system/flip.service.d/other.conf",
+            "[Service]\nUser=root\nWorkingDirectory=/etc/other\nExecStart=\n"
+            "ExecStart=/usr/lib/flip-ha/bin/twistd -n flip -c cluster.json --id web1\n",
+        )
+        self.host.run(f"systemctl daemon-reload; {ENABLE}")
+        wait_until(lambda: self.host.attempt("systemctl is-active idle").returncode == 0, "idle")
+        invocation = "systemctl show --property=InvocationID,ActiveState idle"
+        before = self.host.run(invocation)
+        packages.repack(self.network.shared / "later.deb")
+        assert_that(self.host.run(LATER), contains_string(f"runs flip {packages.LATER}"))
+        self.wait_until_healthy()
+        assert_that((self.host.run(invocation), self.host.run(RUNTIMES)), equal_to((before, "1")))
+
+    def test_slow_restart_configures_the_package(self):
+        self.configure({})
+        self.host.run(ENABLE)
+        packages.repack(self.network.shared / "later.deb", SLOW)
+        assert_that(self.host.run(LATER), contains_string("came back late"))
+
+    def test_enabled_unit_is_started_after_a_removal_but_not_after_a_stop(self):
+        self.configure({})
+        self.host.run(f"{ENABLE}; dpkg --remove flip-ha; {INSTALL}; systemctl is-active flip")
+        text = self.host.run("systemctl stop flip; dpkg --install /mnt/flip-ha.deb")
+        assert_that(text, contains_string("flip.service is enabled, but NOT running"))
+        assert_that(self.host.unit("ActiveState"), equal_to("inactive"))
+
+    def test_each_unit_refuses_to_start_beside_the_other(self):
+        self.configure({})
+        for first, second in (("flip", "flip@web1"), ("flip@web1", "flip")):
+            self.host.run(f"systemctl start {first}")
+            result = self.host.attempt(f"systemctl start {second}")
+            assert_that(result.stdout, contains_string("Assertion failed"))
+            assert_that(result.returncode, equal_to(1))
+            self.host.run(f"systemctl is-active {first}; systemctl restart {first}")
+            self.host.run(f"systemctl stop {first}")
