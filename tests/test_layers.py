@@ -94,6 +94,11 @@ LAYERS: dict[str, set[str]] = {
     | {"flip.assembly", "flip.control", "flip.monitoring", "flip.reconfiguration", "flip.web"},
     "flip.tap": {"flip.daemon", "flip.reconfiguration"} | CLUSTER | HOST | OWNERSHIP | CONSENSUS,
     "flip.startup_check": {"flip.process", "flip.reconfiguration", "flip.tap"},
+    "flip.service_check": CLUSTER
+    | HOST
+    | OWNERSHIP
+    | CONSENSUS
+    | {"flip.reconfiguration", "flip.web"},
     "flip.failed_start": CLUSTER | HOST | OWNERSHIP | {"flip.node"},
     "flip.simulation": CLUSTER
     | HOST

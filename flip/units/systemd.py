@@ -1,4 +1,4 @@
-"""Questions to the host's systemd. They block, and change no unit."""
+"""Blocking requests to the host's systemd."""
 
 from __future__ import annotations
 
@@ -62,6 +62,12 @@ class Systemd(NamedTuple):
         if status and not any(phrase in error.lower() for phrase in DENIED):
             raise SystemdUnavailable(first_line(error))
         return not status
+
+    def control(self, verb: str, name: str) -> None:
+        """Start or stop a unit, and wait for the result."""
+        status, _, error = self._run(("systemctl", verb, "--", name))
+        if status:
+            raise SystemdUnavailable(first_line(error))
 
     def as_service(self) -> Systemd:
         """Return a copy for the user of flip.service, if there is one and this process is root."""

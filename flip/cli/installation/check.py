@@ -7,7 +7,7 @@ import json
 import os
 import socket
 import sys
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from socket import AF_INET, AF_INET6
 from typing import TYPE_CHECKING, Any
@@ -19,19 +19,13 @@ from flip.config import Config, Problem, System, load
 from flip.config.identity import is_local
 from flip.config.locations import ValidationIssue
 from flip.config.sections.routes import unknown_sources, unknown_tables
-from flip.errors import (
-    BAD_CONFIGURATION,
-    AddressError,
-    ConfigError,
-    SystemdUnavailable,
-    TlsFileInvalid,
-    TlsFileUnreadable,
-)
-from flip.process import preflight, realtime
+from flip.errors import BAD_CONFIGURATION, AddressError, ConfigError, SystemdUnavailable
+from flip.process import realtime
+from flip.service_check import missing_permissions, tls_warnings, unit_faults
+from flip.units.systemd import Systemd
 
 if TYPE_CHECKING:
     from flip.programs.hooks import Hook
-    from flip.units.findings import UnitFault
 
 
 def add(subparsers: Any) -> None:
@@ -40,7 +34,8 @@ def add(subparsers: Any) -> None:
         "check",
         help="validate a configuration file and its hooks",
         description="Validate a configuration file, and check that the hooks of one node are"
-        " executable.",
+        " executable. As root, with the file of the installed service, also load it and run its"
+        " health checks as that service would.",
         notes=["exit status: 0 valid, possibly with warnings; 2 invalid"],
         examples=["flip check -c etc/flip.json --id flip1"],
     )
@@ -56,7 +51,7 @@ def run(args: argparse.Namespace) -> int:
     try:
         config = load(args.config, id=args.id)
         hooks = find_hooks(config, os.environ.get("PATH", os.defpath))
-        _validate_tls(config)
+        tls_warnings(config)
         _validate_tables(config)
         _validate_units(config)
     except ConfigError as error:
@@ -64,14 +59,14 @@ def run(args: argparse.Namespace) -> int:
             _print_json(args.config, config, {}, error.problems)
         else:
             if config:
-                _print_warnings(config, Page(sys.stderr))
+                _print_warnings(_warnings(config, valid=False), Page(sys.stderr))
             print(error, file=sys.stderr)
         return BAD_CONFIGURATION
     if args.json:
         _print_json(args.config, config, hooks, ())
         return 0
     page = Page()
-    _print_warnings(config, page)
+    _print_warnings(_warnings(config, valid=True), page)
     page.line(Cell(f"{args.config} is valid", "bold green"), f" for {_purpose(config)}")
     return 0
 
@@ -89,8 +84,9 @@ def _purpose(config: Config) -> str:
     )
 
 
-def _warnings(config: Config) -> list[Problem]:
-    return [*config.warnings, *(one.problem for one in _host_warnings(config))]
+def _warnings(config: Config, *, valid: bool) -> list[Problem]:
+    found = [*config.warnings, *(one.problem for one in _host_warnings(config))]
+    return [*found, *_service_warnings(config, found)] if valid else found
 
 
 def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
@@ -106,12 +102,14 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
         yield from _vip_problems(config)
         yield from _exposed_routes(config)
         yield from unknown_sources(config, is_local)
-    yield from _not_permitted(config)
+    yield from missing_permissions(config)
+    if missing := realtime.problem(config.realtime):
+        yield ValidationIssue(("realtime",), f"not permitted here: {missing}")
     yield from _ip_up_problems(config)
     yield from _watchdog_problems(config)
     yield from unit_warnings(config)
     with suppress(ConfigError):  # `run` reports it as an error
-        yield from _validate_tls(config)
+        yield from tls_warnings(config)
 
 
 def _validate_tables(config: Config) -> None:
@@ -130,7 +128,7 @@ def _validate_units(config: Config) -> None:
 
     :raises ConfigError: one is missing, masked or invalid.
     """
-    found = _unit_faults(config, permissions=False)
+    found = unit_faults(config, Systemd(), permissions=False)
     if problems := tuple(issue.problem for issue, fault in found if fault.absent):
         raise ConfigError(str(config.path), problems)
 
@@ -139,54 +137,41 @@ def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each unit that the service may not control, or that is unsafe to use."""
     from flip.reconfiguration.inspection import with_units
     from flip.units.hazards import hazards
-    from flip.units.systemd import Systemd
 
-    yield from (
-        issue for issue, fault in _unit_faults(config, permissions=True) if not fault.absent
-    )
+    systemd = Systemd()
+    if with_units(config):
+        with suppress(SystemdUnavailable):  # the survey reports it
+            systemd = systemd.as_service()
+    found = unit_faults(config, systemd, permissions=True)
+    yield from (issue for issue, fault in found if not fault.absent)
     for name, text in hazards(Systemd(), with_units(config)):
         yield ValidationIssue(("cluster", "system", name, "units"), f"on {config.id}, {text}")
 
 
-def _unit_faults(
-    config: Config, *, permissions: bool
-) -> Iterator[tuple[ValidationIssue, UnitFault]]:
-    from flip.reconfiguration.inspection import with_units
-    from flip.units.survey import survey
-    from flip.units.systemd import Systemd
+def _service_warnings(config: Config, known: Collection[Problem]) -> Iterator[Problem]:
+    """Yield what else the installed service would find, if it uses this file. Needs root."""
+    from flip.units.rehearsal import rehearse, service_of
 
-    systems, systemd = with_units(config), Systemd()
-    if systems and permissions:
-        with suppress(SystemdUnavailable):  # the survey reports it
-            systemd = systemd.as_service()
-    found = survey(systemd, systems, permissions=permissions)
-    for system in systems:
-        for fault in found.faults_of(system):
-            where = ("cluster", "system", system.name, "units")
-            yield ValidationIssue(where, f"on {config.id}, {fault}"), fault
-
-
-def _validate_tls(config: Config) -> list[ValidationIssue]:
-    """Load the TLS files as the daemon does, and return warnings.
-
-    An unreadable file is only a warning: the daemon may run on a different host or as root.
-
-    :raises ConfigError: the content of a file is invalid.
-    """
-    if config.http is None or config.http.tls is None:
-        return []
+    if os.geteuid() != 0 or not is_local(config.me.ip):
+        return
     try:
-        from flip.web.tls import Credentials
-    except ModuleNotFoundError:
-        return [ValidationIssue(("http", "certificate"), "TLS needs: pip install pyOpenSSL")]
+        unit = service_of(config.path, config.id)
+    except SystemdUnavailable:
+        return  # this host has no systemd
+    if unit is None:
+        return
     try:
-        problem = Credentials(config.http.tls).problem()
-    except TlsFileUnreadable as error:
-        return [ValidationIssue(("http", error.setting), f"cannot be read here: {error.details}")]
-    except TlsFileInvalid as error:
-        invalid = ValidationIssue(("http", error.setting), error.details).problem
-        raise ConfigError(str(config.path), (invalid,)) from error
-    return [] if problem is None else [ValidationIssue(("http", "certificate"), problem)]
+        found = rehearse(unit, config.path, config.id if "@" in unit else None)
+    except SystemdUnavailable as error:
+        yield Problem("", f"cannot be tested as {unit}: {error.details}")
+        return
+    inside = f"in {unit} (user {found.user})"
+    for problem in found.problems:
+        if problem not in known:
+            yield Problem(problem.place, f"{inside}: {problem.message}")
+    for system, name, reason in found.failures:
+        message = f"{inside}, the check{f' {name}' if name else ''} fails: {reason}"
+        yield ValidationIssue(("cluster", "system", system, "check"), message).problem
 
 
 def _ip_up_problems(config: Config) -> Iterator[ValidationIssue]:
@@ -267,27 +252,8 @@ def _exposed_routes(config: Config) -> list[ValidationIssue]:
     return [ValidationIssue(("cluster", "system", name), text) for name, text in found]
 
 
-def _not_permitted(config: Config) -> Iterator[ValidationIssue]:
-    """Yield warnings for permissions that this user lacks; the node's user may have them."""
-    from flip.kernel import capabilities
-    from flip.membership import ping
-
-    for name, why in preflight.problems(config.state_dir, config.control).items():
-        yield ValidationIssue((name,), f"cannot be used: {why}")
-    provided = [name for name in config.me.systems if config.systems[name].provider is not None]
-    if provided and (missing := capabilities.problem(capabilities.missing())):
-        where = ("cluster", "system", provided[0], "provider")
-        yield ValidationIssue(where, f"not permitted here: {missing}")
-    if config.witness is not None:
-        families = [AF_INET6 if ":" in one else AF_INET for one in config.witness.addresses]
-        if missing := ping.complaint(families):
-            yield ValidationIssue(("witness",), f"cannot be pinged here: {missing}")
-    if missing := realtime.problem(config.realtime):
-        yield ValidationIssue(("realtime",), f"not permitted here: {missing}")
-
-
-def _print_warnings(config: Config, page: Page) -> None:
-    for warning in _warnings(config):
+def _print_warnings(warnings: list[Problem], page: Page) -> None:
+    for warning in warnings:
         page.line(Cell("warning:", "yellow"), f" {warning}")
 
 
@@ -317,7 +283,7 @@ def _print_json(
                 for system, pair in hooks.items()
             },
             "units": {name: config.systems[name].units for name in config.me.systems},
-            "warnings": [_described(warning) for warning in _warnings(config)],
+            "warnings": [_described(one) for one in _warnings(config, valid=not problems)],
         }
     print(json.dumps(answer, indent=2))
 

@@ -1,0 +1,144 @@
+"""``python -m flip.service_check FILE [ID]``: what a node with this process's rights would find.
+
+It prints a `Rehearsal` as JSON. It opens none of the node's sockets and changes none of its state,
+so the node may be running.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from socket import AF_INET, AF_INET6
+from typing import TYPE_CHECKING, Any
+
+from flip.config import Config
+from flip.config.locations import ValidationIssue
+from flip.errors import CheckFailed, ConfigError, TlsFileInvalid, TlsFileUnreadable
+from flip.process import preflight
+from flip.units.systemd import Systemd
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IReactorTime
+
+    from flip.checks.prober import Prober
+    from flip.units.findings import UnitFault
+    from flip.units.rehearsal import FailedCheck, Rehearsal
+
+
+def missing_permissions(config: Config) -> Iterator[ValidationIssue]:
+    """Yield what a node with this process's rights could not do."""
+    from flip.kernel import capabilities
+    from flip.membership import ping
+
+    for name, why in preflight.problems(config.state_dir, config.control).items():
+        yield ValidationIssue((name,), f"cannot be used: {why}")
+    provided = [name for name in config.me.systems if config.systems[name].provider is not None]
+    if provided and (missing := capabilities.problem(capabilities.missing())):
+        where = ("cluster", "system", provided[0], "provider")
+        yield ValidationIssue(where, f"not permitted here: {missing}")
+    if config.witness is not None:
+        families = [AF_INET6 if ":" in one else AF_INET for one in config.witness.addresses]
+        if missing := ping.complaint(families):
+            yield ValidationIssue(("witness",), f"cannot be pinged here: {missing}")
+
+
+def tls_warnings(config: Config, *, expiry: bool = True) -> list[ValidationIssue]:
+    """Load the TLS files as the daemon does, and return warnings.
+
+    An unreadable file is only a warning: the daemon may run on a different host or as root.
+
+    :param expiry: whether to report the certificate's period of validity.
+    :raises ConfigError: the content of a file is invalid.
+    """
+    if config.http is None or config.http.tls is None:
+        return []
+    try:
+        from flip.web.tls import Credentials
+    except ModuleNotFoundError:
+        return [ValidationIssue(("http", "certificate"), "TLS needs: pip install pyOpenSSL")]
+    try:
+        problem = Credentials(config.http.tls).problem()
+    except TlsFileUnreadable as error:
+        return [ValidationIssue(("http", error.setting), f"cannot be read here: {error.details}")]
+    except TlsFileInvalid as error:
+        invalid = ValidationIssue(("http", error.setting), error.details).problem
+        raise ConfigError(str(config.path), (invalid,)) from error
+    return [ValidationIssue(("http", "certificate"), problem)] if problem and expiry else []
+
+
+def unit_faults(
+    config: Config, systemd: Systemd, *, permissions: bool
+) -> Iterator[tuple[ValidationIssue, UnitFault]]:
+    """Yield what is wrong with the node's units, and optionally with the permissions for them."""
+    from flip.reconfiguration.inspection import with_units
+    from flip.units.survey import survey
+
+    systems = with_units(config)
+    found = survey(systemd, systems, permissions=permissions)
+    for system in systems:
+        for fault in found.faults_of(system):
+            where = ("cluster", "system", system.name, "units")
+            yield ValidationIssue(where, f"on {config.id}, {fault}"), fault
+
+
+async def failed_checks(config: Config, prober: Prober, clock: IReactorTime) -> list[FailedCheck]:
+    """Run the node's health checks at once, as a start does, and return those that fail.
+
+    A role check is left out, since it fails on every standby.
+    """
+    from twisted.internet import defer
+
+    from flip.units.rehearsal import CHECK_LIMIT, FailedCheck
+
+    probes = {
+        (name, check.name): prober.probe(name, check.name).addTimeout(CHECK_LIMIT, clock)
+        for name in config.me.systems
+        for check in config.systems[name].checks
+        if not check.role
+    }
+    failures = []
+    for key, probe in probes.items():
+        try:
+            await probe
+        except CheckFailed as error:
+            failures.append(FailedCheck(*key, error.details))
+        except defer.TimeoutError:
+            failures.append(FailedCheck(*key, f"no result within {CHECK_LIMIT:g} s"))
+    return failures
+
+
+async def examine(reactor: Any, file: str, id: str | None) -> Rehearsal:
+    """Load a file as the daemon does, and test what it needs."""
+    from flip.checks.probes import Probes
+    from flip.consensus.active_config import read
+    from flip.programs.runner import HookRunner
+    from flip.units.rehearsal import Rehearsal, own_user
+
+    try:
+        loaded = read(file, id)
+        config = loaded.config
+        issues = [*missing_permissions(config), *tls_warnings(config, expiry=False)]
+    except ConfigError as error:
+        return Rehearsal(tuple(error.problems), (), own_user())
+    issues += (issue for issue, _ in unit_faults(config, Systemd(), permissions=True))
+    problems = tuple(one.problem for one in issues)
+    prober = Probes(config, reactor, HookRunner(reactor, os.environ), loaded.hooks)
+    return Rehearsal(problems, tuple(await failed_checks(config, prober, reactor)), own_user())
+
+
+async def _main(reactor: Any, file: str, id: str | None = None) -> None:
+    import msgspec
+
+    from flip.checks.resolver import ThreadedResolver
+
+    reactor.installNameResolver(ThreadedResolver(reactor))
+    print(msgspec.json.encode(await examine(reactor, file, id)).decode(), flush=True)
+
+
+if __name__ == "__main__":
+    from twisted.internet.task import react
+
+    from flip.process.reactor import daemon_reactor
+
+    react(_main, sys.argv[1:], daemon_reactor())

@@ -1,0 +1,110 @@
+"""Tests a configuration file as flip's service would run it, by means of `flip.service_check`."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import re
+import sys
+from pathlib import Path
+from subprocess import CompletedProcess
+from typing import NamedTuple
+
+import msgspec
+
+from flip.config import Problem
+from flip.errors import NoExitStatus
+from flip.hooks.units import Unit
+from flip.subprocesses import run_command
+from flip.units import clone
+from flip.units.systemd import Systemd
+
+PROGRAM = ("-P", "-m", "flip.service_check")
+CHECK_LIMIT = 60.0  # seconds for a health check, whatever its timeout
+TIMEOUT = CHECK_LIMIT + 60  # seconds for the whole program
+
+
+class FailedCheck(NamedTuple):
+    """A health check that has failed."""
+
+    system: str
+    name: str
+    reason: str
+
+
+class Rehearsal(NamedTuple):
+    """What the service would find.
+
+    :ivar problems: what would keep it from starting, or from doing what the file says.
+    :ivar user: the name of its user.
+    """
+
+    problems: tuple[Problem, ...]
+    failures: tuple[FailedCheck, ...]
+    user: str
+
+
+def rehearse(unit: str | None, path: Path, id: str | None = None) -> Rehearsal:
+    """Load a file, resolve its programs and run the node's health checks once. Blocks.
+
+    :param unit: the installed service to do that as, which needs root; None for this process.
+    :param id: None if the service must find its ID by itself.
+    :raises SystemdUnavailable: systemd cannot run the test.
+    """
+    arguments = (*PROGRAM, os.path.abspath(path), *filter(None, [id]))
+    if unit is None:
+        try:
+            done = run_command((sys.executable, *arguments), timeout=TIMEOUT)
+        except NoExitStatus as error:
+            return _unable(own_user(), error.details)
+        return _report(done, own_user())
+    systemd = Systemd()
+    properties = f"LoadState,NeedDaemonReload,User,ExecStart,{clone.PROPERTIES}"
+    service = systemd.show([unit], properties)[unit]
+    user = service["User"] or "root"
+    if service["LoadState"] != "loaded":
+        return _unable(user, f"{unit} is {service['LoadState'].replace('-', ' ')}")
+    if service["NeedDaemonReload"] == "yes":
+        return _unable(user, f"{unit} has changed on disk; run 'systemctl daemon-reload'")
+    command = (_interpreter(service), *arguments)
+    return _report(clone.run_in_clone(systemd, service, command, TIMEOUT), user)
+
+
+def service_of(path: Path, id: str) -> str | None:
+    """Return the installed service that runs a node with this file, if there is one.
+
+    :raises SystemdUnavailable: systemd does not answer.
+    """
+    properties = "ExecStart,ActiveState,UnitFileState"
+    own, sole = Systemd().show([f"flip@{id}.service", "flip.service"], properties).values()
+    in_use = own["ActiveState"] != "inactive" or own["UnitFileState"].startswith("enabled")
+    service = own if in_use else sole
+    named = re.search(r" (?:-c |--config[ =])(/.*?)(?= -| ;)", service["ExecStart"])
+    return service.name if named and Path(named[1]).resolve() == path.resolve() else None
+
+
+def own_user() -> str:
+    """Return the name of this process's user, or its ID if it has none."""
+    try:
+        return pwd.getpwuid(os.geteuid()).pw_name
+    except KeyError:
+        return str(os.geteuid())
+
+
+def _interpreter(service: Unit) -> str:
+    """Return the Python of the service's installation, which may not be that of this command."""
+    twistd = re.search(r"(/\S*/)twistd ", service["ExecStart"])
+    python = f"{twistd[1]}python3" if twistd else ""
+    return python if os.path.exists(python) else sys.executable
+
+
+def _report(done: CompletedProcess[str], user: str) -> Rehearsal:
+    try:
+        return msgspec.json.decode(done.stdout, type=Rehearsal)
+    except msgspec.DecodeError:
+        last = done.stderr.strip().rpartition("\n")[2] or "see the system's journal"
+        return _unable(user, f"{done.args[0]} ended with status {done.returncode}: {last}")
+
+
+def _unable(user: str, reason: str) -> Rehearsal:
+    return Rehearsal((Problem("", reason),), (), user)
