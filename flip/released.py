@@ -1049,6 +1049,12 @@ flip.hooks.secondaries
     safe_neighbours flip.adapters.secondaries.safe_neighbours
 flip.hooks.tool
     Tool flip.adapters.hooks.Tool
+flip.importer.keepalived.scripts
+    advise flip.adapters.importer.advise
+flip.importer.keepalived.trackers
+    PROCESS_NAME flip.importer.keepalived.probes.PROCESS_NAME
+flip.importer.keepalived.vocabulary
+    SCRIPT flip.adapters.importer.SCRIPT
 flip.journal.grant_store
     Elsewhere InThread
     GrantStore.__init__ elsewhere=in_thread complain=report_persistent

@@ -22,12 +22,16 @@ class ImportOptions:
     :ivar witness: the addresses of ``--witness``.
     :ivar arbiters: the address of each ``--arbiter``, by ID. ``flip import`` adds them itself.
     :ivar here: the ID of the ``--node`` that is this host.
+    :ivar script_users: whether scripts keep the user that they had.
+    :ivar units: whether scripts that start and stop units become `units`.
     """
 
     nodes: Mapping[str, str] = field(default_factory=dict)
     witness: tuple[str, ...] = ()
     arbiters: Mapping[str, str] = field(default_factory=dict)
     here: str | None = None
+    script_users: bool = False
+    units: bool = False
 
     def witness_problem(self, nodes: int) -> str | None:
         """Return what is wrong with the tiebreaker for this many nodes, not counting arbiters."""
@@ -97,11 +101,15 @@ class ImportedSystem:
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """A program that a node must have, and the line that calls for it."""
+    """A program that a node must have, and the line that calls for it.
+
+    :ivar user: the user that runs it, if not flip's.
+    """
 
     node: str
     name: str
     location: Location
+    user: str | None = None
 
 
 @dataclass(slots=True)

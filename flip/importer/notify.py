@@ -42,12 +42,14 @@ class Scripts:
     :ivar commands: the argument lists, by node ID and directive. It has every node that runs the
         instance or group, with or without scripts.
     :ivar priorities: an instance's priority, by node ID.
+    :ivar users: the users that the commands keep, by node ID and directive.
     """
 
     name: str
     commands: Mapping[str, Mapping[str, Sequence[str]]]
     priorities: Mapping[str, int] = field(default_factory=dict)
     group: bool = False
+    users: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
 
 def settings(parts: Iterable[Scripts], servers: Iterable[str] = ()) -> dict[str, Any]:
@@ -62,13 +64,15 @@ def settings(parts: Iterable[Scripts], servers: Iterable[str] = ()) -> dict[str,
 
 
 def _entries(part: Scripts, all_nodes: set[str]) -> Iterator[dict[str, Any]]:
-    """Yield one entry for each set of nodes that have the same scripts."""
-    by_programs: dict[tuple[tuple[str, tuple[str, ...]], ...], list[str]] = {}
+    """Yield one entry for each user, and each set of nodes that have the same scripts."""
+    by_programs: dict[tuple[str | None, tuple[tuple[str, tuple[str, ...]], ...]], list[str]] = {}
     for node, commands in part.commands.items():
-        programs = tuple((name, tuple(commands[name])) for name in PROGRAMS if commands.get(name))
-        if programs:
-            by_programs.setdefault(programs, []).append(node)
-    for programs, nodes in by_programs.items():
+        own = part.users.get(node, {})
+        users = {name: own.get(name) for name in PROGRAMS if commands.get(name)}
+        for user in dict.fromkeys(users.values()):
+            programs = tuple((name, tuple(commands[name])) for name in users if users[name] == user)
+            by_programs.setdefault((user, programs), []).append(node)
+    for (user, programs), nodes in by_programs.items():
         entry: dict[str, Any] = {"name": part.name}
         if part.group:
             entry["type"] = "group"
@@ -77,4 +81,6 @@ def _entries(part: Scripts, all_nodes: set[str]) -> Iterator[dict[str, Any]]:
         priorities = {node: part.priorities[node] for node in nodes if node in part.priorities}
         if priorities and not part.group and "notify" in dict(programs):
             entry["priority"] = priorities
+        if user is not None:
+            entry["user"] = user
         yield entry | {name: list(words) for name, words in programs}

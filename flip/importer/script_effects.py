@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import os
+import pwd
 import re
 import shlex
 import shutil
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
+from pathlib import Path
 
 from flip.importer import shell
 from flip.importer.shell import SimpleCommand, Statement
 from flip.importer.source import ImportRefused, Location, Obstacle, read_text
 
+ACCOUNT = "flip"  # of the service
 MAX_SOURCES = 16  # a script and those that it calls
 GUARD = '[ -z "${FLIP_NODE-}" ] || exit'  # flip sets the variable, and keepalived does not
 
@@ -72,18 +75,21 @@ class Effects:
     :ivar unread: the programs that this host lacks, or this user cannot read.
     :ivar unknown: the other programs whose effects are unknown.
     :ivar privileged: what will fail in flip's sandbox, each as a clause with its place.
+    :ivar closed: why flip's user cannot run a program, each as a clause.
     """
 
     sources: list[Source] = field(default_factory=list)
     unread: list[str] = field(default_factory=list)
     unknown: list[str] = field(default_factory=list)
     privileged: list[str] = field(default_factory=list)
+    closed: list[str] = field(default_factory=list)
 
     @property
     def only_probes(self) -> bool:
         """Whether it changes nothing on any host. A file does not show that: hosts can differ."""
         files = [source for source in self.sources if source.path]
-        return not (files or self.unread or self.unknown or self.privileged)
+        others = self.unread or self.unknown or self.privileged
+        return not (files or others or causes_failover(self))
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +112,8 @@ class Mention:
         source, statement = self.source, self.statement
         place = source.place(statement)
         if source.path is None:
-            return f"Remove that, let the command exit with status {status}, and give it no weight"
+            weight = ", and remove its weight" if status else ""
+            return f"Replace that with 'exit {status}' in a copy of the file{weight}"
         interpreter = re.match(r"#!.*", source.text)
         if interpreter and not re.search(r"sh\b", interpreter[0]):
             return (
@@ -152,7 +159,8 @@ def _examine(found: Effects, source: Source, statement: Statement, command: Simp
         if _READERS.fullmatch(name) or (is_service and _QUERIES.intersection(words)):
             return
         if is_service or _PRIVILEGED.fullmatch(name):
-            found.privileged.append(f"{place} runs {' '.join(words[:3])}")
+            if not _KEEPALIVED.search(" ".join(words)):  # those are `mentions`
+                found.privileged.append(f"{place} runs {' '.join(words[:3])}")
             if name != "sudo":
                 return
         if (script := shell.inline_script(words)) is not None:
@@ -173,6 +181,8 @@ def _follow(found: Effects, caller: Source, program: str) -> None:
         path = shutil.which(program) if "\0" not in program else None
     elif path is None and caller.path and "/" in program:  # such as $(dirname "$0")/other.sh
         path = os.path.join(os.path.dirname(caller.path), os.path.basename(program))
+    if path and (reason := why_closed(path)):
+        found.closed.append(f"it cannot run {path}, because {reason}")
     if path and os.path.isfile(path) and os.access(path, os.R_OK):
         try:
             _add(found, path, read_text(path))
@@ -180,6 +190,25 @@ def _follow(found: Effects, caller: Source, program: str) -> None:
             found.unknown.append(program)
     else:
         (found.unknown if caller.path else found.unread).append(program)
+
+
+def why_closed(path: str, access: int = os.R_OK | os.X_OK) -> str | None:
+    """Return why the modes on this host keep flip's user from an existing file, or None."""
+    try:
+        uid, gid = pwd.getpwnam(ACCOUNT)[2:4]
+    except KeyError:
+        uid = gid = -1
+    try:
+        real = Path(os.path.realpath(path))
+        for part in (*reversed(real.parents), real):
+            found, wanted = part.stat(), access if part == real else os.X_OK
+            shift = 6 if found.st_uid == uid else 3 if found.st_gid == gid else 0
+            if found.st_mode >> shift & wanted != wanted:
+                subject = "its mode" if part == real else f"the mode of {part}"
+                return f"{subject} is {found.st_mode & 0o777:o}"
+    except (OSError, ValueError):
+        pass
+    return None
 
 
 def mentions(found: Effects) -> Iterator[Mention]:

@@ -131,6 +131,38 @@ class ImportTests(CommandCase):
         assert_that(self.run_line(line), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("/nowhere/probe does not exist"))
 
+    def test_printed_line_refuses_a_check_that_stops_keepalived_on_its_host(self):
+        script = self.path.with_name("check").absolute()
+        self.path.write_text(FILE.replace("SCRIPT", str(script)))
+        self.move_to("192.0.2.99")
+        assert_that(self.convert(), equal_to(0))
+        line = self.out.getvalue()
+        self.move_to("192.0.2.1")
+        script.touch(0o755)
+        for end, status in (("", 2), ("exit 1", 0)):
+            script.write_text(f"#!/bin/sh\nif ! pidof x; then pkill keepalived; {end}\nfi\n")
+            assert_that(self.run_line(line), equal_to(status), self.err.getvalue())
+
+    def test_service_is_not_given_a_script_that_its_user_cannot_run(self):
+        self.patch(import_settings, "service_group", lambda: 1)
+        script = self.path.with_name("check").absolute()
+        script.write_text("#!/bin/sh\n")
+        script.chmod(0o744)
+        self.path.write_text(FILE.replace("SCRIPT", str(script)))
+        self.assert_refused(PAIR, f"{self.path}:3: flip's user cannot run {script}")
+
+    def test_units_are_allowed_on_every_host(self):
+        self.assert_refused(f"{PAIR} --units", "--units converts nothing")
+        scripts = 'notify_master "service web start"\nnotify_backup "service web stop"'
+        text = self.path.read_text().replace("smtp_alert", scripts)
+        self.path.write_text(text.replace("192.0.2.10/24", "192.0.2.10/24\n2001:db8::1"))
+        assert_that(self.convert(f"{PAIR} --units"), equal_to(0), self.err.getvalue())
+        assert_that(self.err.getvalue(), contains_string("run as root: flip allow"))
+        line = self.out.getvalue()
+        self.move_to("192.0.2.2", "ens3")
+        assert_that(self.run_line(line), equal_to(0), self.err.getvalue())
+        assert_that(load(self.file).systems["web"].units, equal_to(("web.service",)))
+
     def test_invalid_options_are_refused(self):
         for options, reason in (
             ("", "--witness IP or --arbiter ID=IP is missing"),

@@ -42,7 +42,7 @@ def halves(lines="", *, top="", a="priority 110", b="priority 100", **options):
 
 def weighted(*weights, **options):
     """Return halves that track one script for each weight."""
-    top = "".join(f"vrrp_script s{n} {{;script /bin/s{n};}};" for n in range(len(weights)))
+    top = "".join(f'vrrp_script s{n} {{;script "pidof s{n}";}};' for n in range(len(weights)))
     entries = "".join(f"s{n} weight {weight};" for n, weight in enumerate(weights))
     return halves(f"track_script {{;{entries}}}", top=top, **options)
 
@@ -145,7 +145,6 @@ class CheckTests(ConversionCase):
         timing = {"interval": 2000, "timeout": 2000, "rise": 1, "fall": 3}
         assert_that(check, equal_to({"name": "chk", "run": ["/bin/probe", "-u", "a b"], **timing}))
         assert_that(self.only.settings, has_entries(all_unfit="release"))
-        self.assert_reported("Script user (a.conf:2; b.conf:2) These ran as root")
 
     def test_an_unknown_script_user_is_not_overridden_by_a_later_one(self):
         top = f"global_defs {{;script_user no_such_user;script_user root;}};{SCRIPT}"
@@ -153,27 +152,12 @@ class CheckTests(ConversionCase):
         settings = self.system(*files, options=ImportOptions(NODES, WITNESS, here="a"))
         assert_that(settings, not_(has_key("check")))
 
-    def test_script_user_is_reported(self):
-        self.check("/bin/true", "user nagios")
-        self.assert_reported("These ran as nagios,")
-
-    def test_killall_becomes_pgrep_which_needs_no_root(self):
-        assert_that(self.check('"killall -0 a.b"'), has_entries(run=["pgrep", "-x", r"a\.b"]))
-        self.assert_reported("ProtectProc=default")
-
     def test_dev_tcp_redirection_becomes_a_tcp_check(self):
         assert_that(self.check('"</dev/tcp/127.0.0.1/80"'), has_entries(tcp="127.0.0.1:80"))
 
     def test_a_pipe_is_reported(self):
         assert_that(self.check('"ps ax | grep x"')["run"], has_item("|"))
         self.assert_reported("Shell syntax")
-
-    def test_script_content_is_scanned_for_privileged_commands(self):
-        script = Path(self.mktemp()).absolute()
-        script.write_text("#!/bin/sh\n# not ps\nkill -0 1 || systemctl stop keepalived\n")
-        self.check(script)
-        self.assert_reported("Scripts that control keepalived", "CAP_KILL")
-        assert_that(self.report, not_(contains_string("ProtectProc")))
 
     def test_a_check_of_keepalived_itself_is_dropped(self):
         top = 'vrrp_script chk {;script "killall -0 keepalived";};'
@@ -210,7 +194,7 @@ class CheckTests(ConversionCase):
 
     def test_a_dropped_weight_can_be_restored(self):
         self.system(*weighted(2))
-        self.assert_reported("never moves the addresses", '"run": ["/bin/s0"]', '"penalty": 2}')
+        self.assert_reported("never moves the addresses", '"run": ["pidof", "s0"]', '"penalty": 2}')
 
     def test_only_real_differences_are_predicted(self):
         self.system(*weighted(-20))

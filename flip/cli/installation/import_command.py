@@ -57,6 +57,11 @@ def add(subparsers: Any) -> None:
         metavar="ID=IP",
         help="an additional node that only votes; can be repeated",
     )
+    option(
+        "--units",
+        action="store_true",
+        help="replace notify scripts that only start and stop systemd units, and allow these units",
+    )
     init.add_port(parser)
     init.add_directory(parser)
     option(
@@ -97,5 +102,7 @@ def run(args: argparse.Namespace) -> int:
         print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
         directory = args.directory if cluster.here else paths.SYSTEM_FILE.parent
         print(init.command(directory, cluster.settings, key, cluster.comments), flush=True)
+    if cluster.here:
+        init.allow_units(cluster.config)
     print(f"\n{init.CUTOVER_ADVICE}", file=sys.stderr)
     return 0

@@ -18,7 +18,8 @@ from flip.cli.installation.init_settings import (
     read_nodes,
 )
 from flip.cli.installation.keygen import new_key
-from flip.config import Config, Problem
+from flip.cli.installation.private_files import service_group
+from flip.config import Config, Problem, paths
 from flip.config.hosts import host
 from flip.config.identity import UnidentifiedHost, identify, is_local
 from flip.config.loading import assemble
@@ -28,7 +29,9 @@ from flip.config.sections.routes import unknown_tables
 from flip.config.settings import PORT
 from flip.errors import ConfigError, HookNotFound, UnusableOption
 from flip.importer import vippy
+from flip.importer.keepalived.scripts import COST
 from flip.importer.model import Conversion, ImportOptions, ReportNote
+from flip.importer.script_effects import why_closed
 from flip.importer.source import FileFormat, ImportRefused, Location, Obstacle, importable_format
 from flip.kernel.fib.table_names import table_number
 from flip.programs.hooks import find_hook
@@ -65,6 +68,13 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
     conversion = CONVERTERS[_format(args.files)](args.files, options)
     if problem := options.witness_problem(len(conversion.nodes)):
         raise ImportRefused.at(None, problem)
+    if options.units and not any("units" in one.settings for one in conversion.systems.values()):
+        raise ImportRefused.at(
+            None,
+            "--units converts nothing: it needs notify scripts that this host can read, that start"
+            " the same units on every master, stop them on every backup and do nothing else, in an"
+            " instance or group whose VIPs share one interface and label; omit it",
+        )
     settings = _settings(conversion, options, PORT if args.port is None else args.port)
     here = _this_host({**conversion.nodes, **options.arbiters})
     id = here or next(iter(conversion.nodes))
@@ -85,7 +95,8 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
 
 def _options(args: argparse.Namespace) -> ImportOptions:
     nodes, arbiters = read_nodes(args.node or ()), read_nodes(args.arbiter or (), "--arbiter")
-    return ImportOptions(nodes, tuple(args.witness or ()), arbiters, _this_host(nodes))
+    witness = tuple(args.witness or ())
+    return ImportOptions(nodes, witness, arbiters, _this_host(nodes), units=args.units)
 
 
 def _this_host(nodes: Mapping[str, str]) -> str | None:
@@ -177,7 +188,9 @@ def _shared_addresses(settings: Mapping[str, Any]) -> Iterator[Obstacle]:
 def _missing_programs(conversion: Conversion, here: str | None, file: Path) -> Iterator[Obstacle]:
     """Yield an obstacle for each program for which ``flip check`` would fail on this host."""
     path = os.environ.get("PATH", os.defpath)
+    is_service = file.absolute() == paths.SYSTEM_FILE and service_group() is not None
     for program in dict.fromkeys(one for one in conversion.programs if one.node == here):
+        closed = why_closed(program.name) if os.path.isabs(program.name) else None
         try:
             find_hook(program.name, base=file.absolute().parent, hook_dir=None, path=path)
         except HookNotFound as error:
@@ -186,3 +199,10 @@ def _missing_programs(conversion: Conversion, here: str | None, file: Path) -> I
                 f"this host, {here}, cannot run {error.details} Install or repair the program, or"
                 " remove its use from the file",
             )
+        else:
+            if closed and is_service and not program.user:
+                yield Obstacle(
+                    program.location,
+                    f"flip's user cannot run {program.name}, because {closed}. Change that, or add"
+                    f" --script-users; {COST}",
+                )

@@ -22,6 +22,7 @@ from flip.config.identity import UnidentifiedHost, identify, is_local
 from flip.config.loading import assemble
 from flip.config.settings import PORT
 from flip.errors import BAD_CONFIGURATION, ConfigError, NotWritten, UnusableOption
+from flip.escaping import escape_line
 
 if TYPE_CHECKING:
     from flip.cli.installation.init_settings import Comments
@@ -116,6 +117,7 @@ def run(args: argparse.Namespace) -> int:
         else:
             settings, key, imported = _received(args)
         config = _validated(file, settings, key)
+        _check_failovers(config)
         _check_interfaces(config, imported is not None)
         _check_script_users(config, args.script_users)
         find_hooks(config, os.environ.get("PATH", os.defpath))
@@ -131,7 +133,7 @@ def run(args: argparse.Namespace) -> int:
     if others and args.invitation is None:
         print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
         print(command(args.directory, settings, key), flush=True)
-    _allow(config)
+    allow_units(config)
     if _has_script_users(config):
         allow_script_users(config)
     print(f"\n{CUTOVER_ADVICE if imported else start_advice(file)}", file=sys.stderr)
@@ -178,7 +180,7 @@ def allow_script_users(config: Config) -> None:
         say("\nOnce flip.service is installed, run as root: flip allow --script-users")
 
 
-def _allow(config: Config) -> None:
+def allow_units(config: Config) -> None:
     """Let the system service control the node's units, or print how to.
 
     :raises NotAllowed: some permissions are not in effect.
@@ -303,6 +305,16 @@ def _check_interfaces(config: Config, imported: bool) -> None:
         raise UnusableOption(
             f"this host has no interface {', '.join(missing)}, only {', '.join(present)}. {remedy}"
         )
+
+
+def _check_failovers(config: Config) -> None:
+    """Refuse a check that relies on keepalived. The import could not read this host's scripts."""
+    from flip.importer.script_effects import lost_failovers
+
+    for check in (one for name in config.me.systems for one in config.systems[name].checks):
+        argv = (check.target, *(check.arguments or ()))
+        if check.kind == "run" and (lost := lost_failovers(argv)):
+            raise UnusableOption("; ".join(escape_line(one.message) for one in lost))
 
 
 def write(config: Config, files: Mapping[Path, str]) -> None:

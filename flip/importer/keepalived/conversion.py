@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
-from flip.importer import notify, syntax
-from flip.importer.keepalived import health, matching, reading, scripts
+from flip.importer import syntax
+from flip.importer.keepalived import health, matching, reading, units
 from flip.importer.keepalived.addressing import add_addresses
 from flip.importer.keepalived.election import Ranking
 from flip.importer.keepalived.ledger import Ledger
 from flip.importer.keepalived.matching import Router, SystemPlan
 from flip.importer.keepalived.nodes import MAX_NODES, Nodes
-from flip.importer.keepalived.reading import Election, Instance, NodeFile
-from flip.importer.model import Conversion, ImportedSystem, ImportOptions, Program, unique_name
+from flip.importer.keepalived.reading import Election, NodeFile
+from flip.importer.keepalived.scripts import ScriptConversion
+from flip.importer.keepalived.units import Service
+from flip.importer.model import Conversion, ImportedSystem, ImportOptions, unique_name
 from flip.importer.source import ImportRefused, Location, Obstacle
 
 DEFAULT_TIMING = {"gossip_interval": 1000, "ping_timeout": 1500}  # flip's, and advert_int 1
@@ -49,12 +51,19 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
     lease = _add_timing(ledger, conversion, elections)
     if realtime := max(file.realtime for file in files):
         conversion.settings["realtime"] = realtime
+    plans: dict[str, SystemPlan] = {}
     for group in groups:
-        plan = _plan(group, nodes, conversion)
+        plan = _plan(group, nodes, plans)
         if any(instance.addresses for instance in plan.model):
-            conversion.systems[plan.name] = _system(ledger, plan, lease, conversion)
+            plans[plan.name] = plan
         else:
             _leave_out(ledger, plan)
+    scripts = ScriptConversion(ledger, options)
+    services = units.exclusive(map(units.service, plans.values()))
+    for plan, service in zip(plans.values(), services, strict=True):
+        system, tracked = _system(ledger, plan, lease, service if options.units else None)
+        conversion.systems[plan.name] = system
+        conversion.programs += scripts.add(plan, system, tracked, service)
     ledger.stop_if_refused()
     _describe_cluster(ledger, len(nodes.addresses) + len(options.arbiters))
     conversion.entries = ledger.entries
@@ -139,18 +148,21 @@ def _add_timing(ledger: Ledger, conversion: Conversion, elections: Sequence[Elec
     return lease * 1000
 
 
-def _plan(routers: Sequence[Router], nodes: Nodes, conversion: Conversion) -> SystemPlan:
+def _plan(routers: Sequence[Router], nodes: Nodes, taken: Mapping[str, SystemPlan]) -> SystemPlan:
     leader = matching.first(routers[0])
     return SystemPlan(
-        unique_name((leader.group or leader).name, conversion.systems),
+        unique_name((leader.group or leader).name, taken),
         {nodes.ids[file]: tuple(router[file] for router in routers) for file in routers[0]},
         tuple(id for id in nodes.addresses if id not in nodes.ids.values()),
         nodes.addresses,
     )
 
 
-def _system(ledger: Ledger, plan: SystemPlan, lease: int, conversion: Conversion) -> ImportedSystem:
-    tracked = health.tracked(ledger, plan)
+def _system(
+    ledger: Ledger, plan: SystemPlan, lease: int, service: Service | None
+) -> tuple[ImportedSystem, dict[str, health.Tracked]]:
+    """Return a system without its notify scripts, and the trackers of each of its checks."""
+    tracked = health.tracked(ledger, plan, service)
     weights = {name: one for name, one in tracked.items() if any(it.weight for it in one.values())}
     ranking = Ranking(ledger, plan, weights)
     settings: dict[str, Any] = {
@@ -165,6 +177,13 @@ def _system(ledger: Ledger, plan: SystemPlan, lease: int, conversion: Conversion
     system.comments["order",] = _order_comment(plan, ranking)
     add_addresses(ledger, plan, system)
     settings["config"]["kernel_lease"] = lease
+    if service:
+        settings["units"] = [*service.units]
+        system.comments["units",] = (
+            "Started before the VIPs. After an edit, run 'flip allow' as root."
+        )
+        if len(settings["data"]) > 1:
+            settings["data"] = [settings["data"]]
     if (failback := ranking.failback()) != "auto":
         settings["failback"] = failback
         system.comments["failback",] = (
@@ -183,25 +202,11 @@ def _system(ledger: Ledger, plan: SystemPlan, lease: int, conversion: Conversion
         system.comments["all_unfit",] = (
             'As in keepalived, no node serves while all are unhealthy; "stay" keeps serving.'
         )
-    if hooks := notify.settings(_notify_scripts(plan), system.servers):
-        settings |= hooks
-        for topic, text in notify.DIFFERENCES:
-            ledger.difference(topic, text)
-    trackers = [tracker for name in checks for tracker in tracked[name].values()]
-    owners = [(node, owner) for node in plan.everywhere for owner in plan.owners(node)]
-    scripts.advise(ledger, trackers, (it for _, one in owners for it in one.commands.values()))
-    for node, owner in owners:
-        ledger.converted(owner.directive, f"system {plan.name}")
-        for one in owner.commands.values():
-            conversion.programs.append(Program(node, one.argv[0], one.directive.location))
-    conversion.programs += (
-        Program(node, tracker.check["run"][0], (tracker.command or tracker).directive.location)
-        for name in checks
-        for node, tracker in tracked[name].items()
-        if "run" in tracker.check
-    )
+    for node in plan.everywhere:
+        for owner in plan.owners(node):
+            ledger.converted(owner.directive, f"system {plan.name}")
     _ask_for_confirmation(ledger, plan, ranking)
-    return system
+    return system, {name: tracked[name] for name in checks}
 
 
 def _has_partial_faults(plan: SystemPlan) -> bool:
@@ -219,25 +224,6 @@ def _order_comment(plan: SystemPlan, ranking: Ranking) -> str:
         for node in ranking.order
     )
     return f"The first healthy node serves. keepalived's priorities, if healthy: {priorities}."
-
-
-def _notify_scripts(plan: SystemPlan) -> Iterator[notify.Scripts]:
-    """Yield the scripts of each instance and group, under the name that each node gave it."""
-    parts: dict[tuple[int, str], dict[str, Instance | reading.Group]] = {}
-    for node in plan.everywhere:
-        for position, owner in enumerate(plan.owners(node)):
-            parts.setdefault((position, owner.name), {})[node] = owner
-    for (position, name), owners in parts.items():
-        commands = {
-            node: {keyword: command.argv for keyword, command in owner.commands.items()}
-            for node, owner in owners.items()
-        }
-        priorities = {
-            node: owner.election.priority
-            for node, owner in owners.items()
-            if isinstance(owner, Instance) and node in plan.instances
-        }
-        yield notify.Scripts(name, commands, priorities, group=position == len(plan.model))
 
 
 def _ask_for_confirmation(ledger: Ledger, plan: SystemPlan, ranking: Ranking) -> None:

@@ -8,23 +8,32 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from flip.importer.keepalived.election import Ranking
+from flip.importer.keepalived.election import AFTER_CHECK, Ranking
 from flip.importer.keepalived.ledger import Ledger
 from flip.importer.keepalived.matching import SystemPlan
-from flip.importer.keepalived.trackers import SHELL, Tracker
+from flip.importer.keepalived.probes import SHELL
+from flip.importer.keepalived.trackers import Tracker, link
+from flip.importer.keepalived.units import Service
 from flip.importer.model import unique_name
 
 Tracked = dict[str, Tracker]  # what the nodes track for one check, by node ID
 
 _KINDS = ("run", "tcp", "link")
+_UNDELAYED = (
+    "flip delays only a link check that is the same on all nodes and is not reversed. To delay the"
+    ' move back, set "failback": {"after": ...}.'
+)
 _LINK_TIMING = {"rise": 1, "fall": 1}
 
 
-def tracked(ledger: Ledger, plan: SystemPlan) -> dict[str, Tracked]:
-    """Match the trackers of the nodes to each other, and name the check that each match becomes."""
+def tracked(ledger: Ledger, plan: SystemPlan, service: Service | None = None) -> dict[str, Tracked]:
+    """Match the trackers of the nodes to each other, and name the check that each match becomes.
+
+    :param service: the system's units.
+    """
     checks: dict[str, Tracked] = {}
     for node in plan.everywhere:
-        own = _own_trackers(ledger, plan, node)
+        own = _own_trackers(ledger, plan, node, service)
         for tracker in own:
             candidates = [
                 one for one in checks.values() if node not in one and _is_compatible(one, tracker)
@@ -38,20 +47,31 @@ def tracked(ledger: Ledger, plan: SystemPlan) -> dict[str, Tracked]:
     return checks
 
 
-def _own_trackers(ledger: Ledger, plan: SystemPlan, node: str) -> list[Tracker]:
+def _own_trackers(
+    ledger: Ledger, plan: SystemPlan, node: str, service: Service | None
+) -> list[Tracker]:
     """Return a node's trackers, without repetitions and those that flip makes pointless."""
     watched = plan.watched(node)
     kept: list[Tracker] = []
-    for tracker in plan.trackers(node):
+    for one in plan.trackers(node):
+        tracker = replace(one, weight=0, reverse=False) if one.stops else one
         run = tracker.check.get("run", ())
         if tracker.check.get("link") in watched and not tracker.reverse:
             ledger.converted(tracker.directive, "flip watches the interfaces of the addresses")
         elif len(run) <= 3 and run[-1:] == ["keepalived"] and run[0].endswith(("pgrep", "pidof")):
             ledger.not_needed(tracker.directive, "it tests only that keepalived runs")
+        elif service and service.is_tested_by(tracker):
+            for line in (tracker.directive, *tracker.lines):
+                ledger.converted(line, '"units", which flip watches on the owner')
         elif any(_without_lines(one) == _without_lines(tracker) for one in kept):
             ledger.converted(tracker.directive, "the system already has this check")
         else:
             kept.append(tracker)
+    for interface, delay in plan.everywhere[node][0].delays.items():
+        if interface in watched and all(interface in plan.watched(it) for it in plan.everywhere):
+            kept.append(link(interface, delay.directive))  # its check delays the provider's watch
+        elif interface in watched:
+            ledger.unsupported(delay.directive, _UNDELAYED)
     return kept
 
 
@@ -85,20 +105,30 @@ def _timing(check: Mapping[str, Any]) -> dict[str, Any]:
 def checks(
     ledger: Ledger, plan: SystemPlan, found: Mapping[str, Tracked], ranking: Ranking
 ) -> dict[str, dict[str, Any]]:
-    """Return the checks of a system by name, without those that never moved an address."""
+    """Return the checks of a system by name, without those that are known to have had no effect."""
     effective = ranking.effective()
     result = {}
     for name, trackers in found.items():
         check = {"name": name, **_probe(ledger, plan, trackers)}
+        check |= _delays(ledger, plan, trackers, check)
         if _first(trackers).weight:
             check["penalty"] = ranking.penalty(name)
-        if "penalty" in check and name not in effective:
+        ineffective = "penalty" in check and name not in effective
+        if ineffective and not all(tracker.only_probes for tracker in trackers.values()):
+            ledger.difference(
+                AFTER_CHECK,
+                "This weight alone does not move the addresses in keepalived, because of the"
+                " priorities or nopreempt. The script may do more than test, so flip runs it, and"
+                " moves the addresses when it fails.",
+                *(tracker.directive for tracker in trackers.values()),
+            )
+        elif ineffective:
             for tracker in trackers.values():
                 ledger.unsupported(
                     tracker.directive,
                     "This weight never moves the addresses, because of the difference between the"
                     " priorities or nopreempt, so flip does not run the check. If a failure should"
-                    ' move them, or the script also repairs the service, add to "check":'
+                    ' move them, add to "check":'
                     f" {json.dumps(check, ensure_ascii=False)}",
                 )
             continue
@@ -115,6 +145,42 @@ def checks(
             for line in tracker.lines:
                 ledger.converted(line, '"check"')
     return result
+
+
+def _delays(
+    ledger: Ledger, plan: SystemPlan, trackers: Tracked, check: Mapping[str, Any]
+) -> dict[str, int]:
+    """Return the debounce of a check, which is the longest of any node."""
+    found = [
+        plan.everywhere[node][0].delays.get(tracker.check.get("link", ""))
+        for node, tracker in trackers.items()
+    ]
+    delays = [delay for delay in found if delay]
+    for delay in delays:
+        if "link" in check:
+            ledger.converted(delay.directive, '"fall_after" and "rise_after"')
+        else:
+            ledger.unsupported(delay.directive, _UNDELAYED)
+    if not delays or "link" not in check:
+        return {}
+    if len({it and (it.down, it.up) for it in found}) > 1:
+        text = "All nodes share one check, so each gets the longest delays of any."
+        ledger.difference("link delays", text, *(delay.directive for delay in delays))
+    longest = {
+        "fall_after": max(it.down for it in delays),
+        "rise_after": max(it.up for it in delays),
+    }
+    return {name: round(seconds * 1000) for name, seconds in longest.items() if seconds}
+
+
+def keep_user(ledger: Ledger, check: dict[str, Any], trackers: Tracked) -> None:
+    """Give a check the user of its script."""
+    commands = {it.command.account: it.command for it in trackers.values() if it.command}
+    if commands and "run" in check:
+        one, *others = commands.values()
+        check["user"] = one.account
+        for other in others:
+            ledger.disagree(other.directive, one.directive, "the user of this script")
 
 
 def _probe(ledger: Ledger, plan: SystemPlan, trackers: Tracked) -> dict[str, Any]:
@@ -141,7 +207,8 @@ def _probe(ledger: Ledger, plan: SystemPlan, trackers: Tracked) -> dict[str, Any
 
 
 def _reversed(tracker: Tracker) -> Tracker:
-    timing = _timing(tracker.check) or _LINK_TIMING
+    timing = _timing(tracker.check) or {**_LINK_TIMING}
+    timing.pop("rise_on_start", None)  # reversed, a script that starts as failed counts as healthy
     run = [SHELL, "-c", '! "$@"', "not", *_argv(tracker.check)]
     swapped = {"rise": timing["fall"], "fall": timing["rise"]}
     return replace(tracker, check={"run": run, **timing, **swapped})

@@ -8,8 +8,9 @@ from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 
 from flip.importer import notify
-from flip.importer.keepalived import corrections, resources, trackers, vocabulary
+from flip.importer.keepalived import corrections, link_delays, resources, trackers, vocabulary
 from flip.importer.keepalived.ledger import Block, Ledger, quoted
+from flip.importer.keepalived.link_delays import LinkDelay
 from flip.importer.keepalived.resources import InstanceLink, VirtualAddress
 from flip.importer.keepalived.routing import RouteReader, VirtualRoute
 from flip.importer.keepalived.trackers import Command, Tracker
@@ -68,6 +69,7 @@ class Instance:
     :ivar routes: its routes and rules, by the name of flip's setting.
     :ivar announce: the value of flip's setting; empty for the default.
     :ivar commands: its notify scripts, by keyword.
+    :ivar delays: those of its node, by interface.
     """
 
     directive: Directive
@@ -82,6 +84,7 @@ class Instance:
     trackers: tuple[Tracker, ...]
     commands: Mapping[str, Command]
     group: Group | None = None
+    delays: Mapping[str, LinkDelay] = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
@@ -145,11 +148,27 @@ class _NodeReader:
                     self._definitions["track_script", script.name] = script
             elif process := trackers.read_process(self._ledger, one):
                 self._definitions["track_process", process.name] = process
+        delays = link_delays.read(self._ledger, top)
         top.finish(vocabulary.TOP)
         for group in groups:
             self._join(group)
         self._node.instances = [*map(self._without_ignored_weights, self._node.instances)]
         self._node.instances = [*map(self._without_group_trackers, self._node.instances)]
+        self._share(delays)
+
+    def _share(self, delays: dict[str, LinkDelay]) -> None:
+        """Give each instance what acts on the whole node: delays, and scripts that stop it."""
+        instances = self._node.instances
+        for one in instances:
+            if delay := delays.get(one.link.interface):
+                election = one.election
+                delays[one.link.interface] = delay.limited(election.interval, election.missed)
+        tracked = [(*it.trackers, *(it.group.trackers if it.group else ())) for it in instances]
+        stopping = {it.name: replace(it, weight=0) for own in tracked for it in own if it.stops}
+        for at, (one, own) in enumerate(zip(instances, tracked, strict=True)):
+            names = {it.name for it in own if it.stops}
+            added = (it for name, it in stopping.items() if name not in names)
+            instances[at] = replace(one, trackers=(*one.trackers, *added), delays=delays)
 
     def _named_blocks(self, top: Block) -> Iterator[Directive]:
         seen: dict[tuple[str, ...], Directive] = {}
@@ -550,14 +569,13 @@ class _NodeReader:
             if line and (command := trackers.read_command(self._ledger, line, user)):
                 if not self._runs(command, line):
                     continue
-                self._ledger.converted(line, '"keepalived_notify"')
                 commands[keyword] = command
         return commands
 
 
 _GLOBAL_REASONS = {
     "router_id": 'the keys of "servers" name the nodes',
-    "script_user": "scripts run as flip's user",
+    "script_user": "only --script-users keeps it",
     "vrrp_strict": "flip does not use VRRP",
     "vrrp_version": "decides only how advert_int is rounded",
     "enable_script_security": "decides only which scripts keepalived runs",

@@ -1,100 +1,228 @@
-"""What the user must know about the programs that flip will run in keepalived's place."""
+"""The programs that flip runs in keepalived's place, their users, and what will fail in them."""
 
 from __future__ import annotations
 
-import os
-import re
-import shlex
-from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from functools import cache
 
+from flip.importer import notify, script_effects
+from flip.importer.keepalived import corrections, health, probes
+from flip.importer.keepalived.election import AFTER_CHECK
 from flip.importer.keepalived.ledger import Ledger
+from flip.importer.keepalived.matching import SystemPlan
+from flip.importer.keepalived.reading import Group, Instance
 from flip.importer.keepalived.trackers import Command, Tracker
-from flip.importer.source import ImportRefused, read_text
+from flip.importer.keepalived.units import Service
+from flip.importer.model import ImportedSystem, ImportOptions, Program
+from flip.importer.script_effects import Effects
 
-_SYSTEM_DIRECTORIES = ("/bin", "/sbin", "/usr/bin", "/usr/sbin")
-_COMMENT = re.compile(r"(?<!\S)#.*")
-_READS_PROCESSES = re.compile(r"(?<![\w.-])(?:pgrep|pidof|ps|killall|pkill)(?![\w.-])")
-_SIGNALS = re.compile(r"(?<![\w.-])(?:killall|pkill|kill)(?![\w.-])")
-_CONTROLS_KEEPALIVED = re.compile(
-    r"\b(?:systemctl|service|killall|pkill|pgrep|pidof|init\.d)\b.{0,80}?\bkeepalived(?![\w/-])"
+COST = (
+    "flip then runs without its sandbox and can become any user, so whoever has the cluster key can"
+    " run commands as root on each node."
 )
 
 
-def advise(ledger: Ledger, trackers: Iterable[Tracker], commands: Iterable[Command]) -> None:
-    """Add the actions and differences for the checks and notify scripts of a system."""
-    programs = [*commands]
-    for tracker in trackers:
-        command, run = tracker.command, tracker.check.get("run")
-        if command and run == [*command.argv]:
-            programs.append(command)
-        elif run:
-            _advise_on_processes(ledger, command or Command(tracker.directive, ()))
+class ScriptConversion:
+    """Adds scripts and their users to systems, and accounts for them in the ledger."""
+
+    def __init__(self, ledger: Ledger, options: ImportOptions) -> None:
+        self._ledger, self._options = ledger, options
+        self._effects = cache(script_effects.effects)
+
+    def add(
+        self,
+        plan: SystemPlan,
+        system: ImportedSystem,
+        tracked: Mapping[str, health.Tracked],
+        service: Service | None,
+    ) -> list[Program]:
+        """Complete a system, and return the programs that its nodes need.
+
+        :param tracked: the trackers of each of its checks.
+        :param service: the units that it has, or could have with ``--units``.
+        """
+        programs = []
+        for check in system.settings.get("check", ()):
+            if self._options.script_users:
+                health.keep_user(self._ledger, check, tracked[check["name"]])
+            for node, tracker in tracked[check["name"]].items():
+                self.review_check(tracker)
+                if run := tracker.check.get("run"):
+                    line = (tracker.command or tracker).directive
+                    programs.append(Program(node, run[0], line.location, check.get("user")))
+        replaced = service.commands if service and self._options.units else frozenset()
+        for node in plan.everywhere:
+            for command in (it for owner in plan.owners(node) for it in owner.commands.values()):
+                if command not in replaced:
+                    self.review_notify(command)
+                    user = command.account if self._options.script_users else None
+                    programs.append(
+                        Program(node, command.argv[0], command.directive.location, user)
+                    )
+        if hooks := notify.settings(self._notify_scripts(plan, replaced), system.servers):
+            system.settings |= hooks
+            for topic, text in notify.DIFFERENCES:
+                self._ledger.difference(topic, text)
+        if service:
+            self._service(service, (it for one in tracked.values() for it in one.values()))
+        return programs
+
+    def _notify_scripts(
+        self, plan: SystemPlan, replaced: Collection[Command]
+    ) -> Iterator[notify.Scripts]:
+        """Yield the scripts of each instance and group, under the name that each node gave it."""
+        parts: dict[tuple[int, str], dict[str, Instance | Group]] = {}
+        for node in plan.everywhere:
+            for position, owner in enumerate(plan.owners(node)):
+                parts.setdefault((position, owner.name), {})[node] = owner
+        for (position, name), owners in parts.items():
+            commands = {
+                node: {
+                    keyword: it.argv for keyword, it in owner.commands.items() if it not in replaced
+                }
+                for node, owner in owners.items()
+            }
+            users = {
+                node: {keyword: it.account for keyword, it in owner.commands.items()}
+                for node, owner in owners.items()
+                if self._options.script_users
+            }
+            priorities = {
+                node: owner.election.priority
+                for node, owner in owners.items()
+                if isinstance(owner, Instance) and node in plan.instances
+            }
+            yield notify.Scripts(name, commands, priorities, position == len(plan.model), users)
+
+    def review_check(self, tracker: Tracker) -> None:
+        """Review a check. Refuse it if it relies on keepalived for the failover."""
+        ledger, command = self._ledger, tracker.command
+        if command is None:
+            if "run" in tracker.check:
+                text = "flip polls with pgrep, because the kernel's process events need root."
+                ledger.difference("process checks", text, tracker.directive)
+            return
+        line = command.directive
+        if caveat := probes.probe(command.argv).caveat:
+            ledger.difference("converted checks", caveat, line)
+        if "run" not in tracker.check:
+            return
+        found = self._effects(tuple(tracker.check["run"]))
+        for obstacle in script_effects.lost_failovers(command.argv) if tracker.stops else ():
+            ledger.refuse(line.location, obstacle.message)
+        if tracker.stops:
             ledger.difference(
-                "process checks",
-                "flip polls with pgrep, because killall -0, pkill -0 and the kernel's process"
-                " events need root.",
-                (command or tracker).directive,
+                AFTER_CHECK,
+                "This script stops keepalived, so its failure moves the addresses of all instances,"
+                " whatever its weight. In flip the node serves again when the check passes;"
+                " keepalived stayed down until it was started.",
+                line,
             )
-        elif command:
-            ledger.difference(
-                "TCP checks",
-                "flip connects by itself. In keepalived, </dev/tcp works only where /bin/sh is"
-                " bash, and elsewhere always fails.",
+        if found.unread:
+            ledger.action(
+                "checks that cannot be read here",
+                "A script that stops keepalived to cause a failover must exit with a status other"
+                " than 0 instead. The printed 'flip init' line and 'flip cutover' read the scripts"
+                " on each node, and refuse one that does not.",
+                line,
+            )
+        self._review(command, found, notifies=False)
+
+    def review_notify(self, command: Command) -> None:
+        """Review a notify script. Refuse it if it would start keepalived beside flip."""
+        self._ledger.converted(command.directive, '"keepalived_notify"')
+        found = self._effects(command.argv)
+        for one in script_effects.mentions(found):
+            place = one.source.place(one.statement)
+            if one.verb == "starts" and one.guard is None:
+                problem = f"{place} starts keepalived, which would claim the VIPs beside flip"
+                self._ledger.refuse(command.directive.location, f"{problem}. {one.remedy(0)}")
+            elif one.verb == "stops":
+                self._ledger.action(
+                    "notify scripts that stop keepalived",
+                    f"Under flip, {place} moves no address. If it should, add a check that fails"
+                    " in that case.",
+                    command.directive,
+                )
+        self._review(command, found, notifies=True)
+
+    def _review(self, command: Command, found: Effects, *, notifies: bool) -> None:
+        ledger, line = self._ledger, command.directive
+        for one in script_effects.mentions(found):
+            if one.verb == "tests":
+                ledger.action(
+                    "scripts that test keepalived",
+                    f"keepalived will not be running; adapt {one.source.place(one.statement)}.",
+                    line,
+                )
+        if self._options.script_users:
+            self._confirm_user(command)
+        elif reasons := [*found.closed, *found.privileged]:
+            self._recommend_users(command, f"This will fail as flip's user: {_few(reasons)}.")
+        elif programs := [*found.unread, *found.unknown]:
+            test = "" if notifies else " 'flip cutover --check' tries every check as flip's user."
+            self._recommend_users(
+                command, f"The import cannot tell what {_few(programs)} needs.{test}", known=False
+            )
+
+    def _recommend_users(self, command: Command, reason: str, *, known: bool = True) -> None:
+        self._ledger.action(
+            "scripts that need their user" if known else "scripts that may need their user",
+            f"{reason} {'Change that, or' if known else 'If it needs privileges,'} import with"
+            f" --script-users to keep it running as {command.account}.",
+            command.directive,
+        )
+        self._ledger.action("the cost of --script-users", COST)
+
+    def _confirm_user(self, command: Command) -> None:
+        self._ledger.action("the cost of --script-users", COST)
+        if command.user is None and self._options.here is None:
+            self._ledger.action(
+                "confirm the script user",
+                f"These get the user {command.account}, going by this host. keepalived uses"
+                f" {corrections.DEFAULT_ACCOUNT} if a node has that account, and otherwise root.",
                 command.directive,
             )
-    for command in programs:
-        _advise_on_content(ledger, command)
-        _advise_on_user(ledger, command)
 
+    def _service(self, service: Service, checks: Iterable[Tracker]) -> None:
+        """Review the units of a system, or recommend them.
 
-def _advise_on_processes(ledger: Ledger, command: Command) -> None:
-    ledger.action(
-        "process list",
-        "flip.service hides the processes of other users, so these would find none. On each node,"
-        " run 'systemctl edit flip' and add ProtectProc=default below [Service].",
-        command.directive,
-    )
-
-
-def _advise_on_content(ledger: Ledger, command: Command) -> None:
-    text = "\n".join(_texts(command))
-    if _CONTROLS_KEEPALIVED.search(text):
-        ledger.action(
-            "scripts that control keepalived",
-            "This appears to stop or test keepalived, which will not be running. Remove that part:"
-            " a check without a penalty moves the addresses by exiting with a status other than 0.",
-            command.directive,
+        :param checks: those that the system keeps.
+        """
+        names = ", ".join(service.units)
+        lines = sorted((one.directive for one in service.commands), key=lambda it: it.location)
+        if not self._options.units:
+            self._ledger.action(
+                "scripts that only start and stop units",
+                f"Import with --units, and flip runs {names} on the owner, in its sandbox."
+                " Otherwise these scripts need --script-users.",
+                *lines,
+            )
+            return
+        for line in lines:
+            self._ledger.converted(line, '"units"')
+        self._ledger.action(
+            "units",
+            f"On every node, keep {names} from starting at boot. Units start before the VIPs are"
+            " added, so they must listen on all addresses. The cutover can restart them.",
+            *lines,
         )
-    if _READS_PROCESSES.search(text):
-        _advise_on_processes(ledger, command)
-    if _SIGNALS.search(text):
-        ledger.action(
-            "signals",
-            "flip's user cannot signal the processes of other users, so even kill -0 and killall -0"
-            " fail. Test with 'pgrep -x NAME' or 'systemctl is-active NAME' instead, or add"
-            " CAP_KILL to CapabilityBoundingSet= and AmbientCapabilities= in the unit.",
-            command.directive,
+        self._ledger.difference(
+            "units",
+            "flip stops the units whenever it releases the VIPs, restarts one that fails, and fails"
+            " over at the third failure.",
+            *lines,
         )
+        for tracker in checks:
+            if "link" not in tracker.check:
+                self._ledger.action(
+                    "checks beside units",
+                    f"A check also runs on the standbys. If it tests {names}, move it to"
+                    ' "verify"; see docs/guides/services.md.',
+                    (tracker.command or tracker).directive,
+                )
 
 
-def _texts(command: Command) -> Iterator[str]:
-    """Yield a command line, and the code of the user's script if this host has it."""
-    yield shlex.join(command.argv)
-    for word in command.argv[:2]:  # the first may be an interpreter
-        if os.path.isabs(word) and os.path.dirname(word) not in _SYSTEM_DIRECTORIES:
-            with suppress(ImportRefused):
-                yield _COMMENT.sub("", read_text(word))
-                return
-
-
-def _advise_on_user(ledger: Ledger, command: Command) -> None:
-    user = command.user or "root (or as keepalived_script, if that account exists)"
-    ledger.action(
-        "script user",
-        f"These ran as {user}, and will run as the user flip. In flip.service they also cannot use"
-        " sudo, read home directories, or write outside /var/lib/flip, /run/flip and a private"
-        " /tmp. Try each with 'runuser -u flip -- COMMAND'. If one needs more, extend the sandbox"
-        " as docs/operations/security.md shows, or use flip@ID.service, in which sudo works.",
-        command.directive,
-    )
+def _few(items: Sequence[str]) -> str:
+    first, *rest = dict.fromkeys(items)
+    return f"{first} (and {len(rest)} more)" if rest else first

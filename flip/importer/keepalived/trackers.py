@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-import os
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
+from flip.importer import script_effects
 from flip.importer.keepalived import corrections, vocabulary
 from flip.importer.keepalived.ledger import Block, Ledger, quoted
+from flip.importer.keepalived.probes import SHELL, literal, pgrep, probe
 from flip.importer.source import ImportRefused
 from flip.importer.syntax import Directive
 
 MAX_WEIGHT = 254
-PROCESS_NAME = 15  # characters that the kernel keeps
-SHELL = "/bin/sh"
-
-_TCP = re.compile(r"<\s*/dev/tcp/([\w.-]+)/([0-9]{1,5})\s*")
-_REGEX_SYNTAX = re.compile(r"[][\\.^$*+?(){}|]")
 _UNUSED = "no check results from it"
 
 
@@ -48,6 +43,8 @@ class Tracker:
     :ivar weight: 0 if a failure means FAULT.
     :ivar reverse: whether being up counts as the failure.
     :ivar lines: the directives that the check replaces.
+    :ivar stops: whether its script causes a failover by stopping keepalived.
+    :ivar only_probes: whether it is known to have no effect besides its result.
     """
 
     name: str
@@ -57,6 +54,8 @@ class Tracker:
     reverse: bool = False
     lines: tuple[Directive, ...] = ()
     command: Command | None = None
+    stops: bool = False
+    only_probes: bool = True
 
     @property
     def bonus(self) -> int:
@@ -110,7 +109,8 @@ def read_script(ledger: Ledger, directive: Directive, user: str | None) -> Track
     timeout, timeout_line = block.number("timeout", 0, 86400, whole=False)
     rise, rise_line = block.number("rise", 1, 1000)
     fall, fall_line = block.number("fall", 1, 1000)
-    block.finish(vocabulary.SCRIPT)
+    init_fail = block.last("init_fail", values=0)
+    block.finish({})
     for seconds, line in ((interval, interval_line), (timeout, timeout_line)):
         if line and seconds and seconds % 1:
             ledger.difference(
@@ -119,45 +119,30 @@ def read_script(ledger: Ledger, directive: Directive, user: str | None) -> Track
                 " uses at least 1 s.",
                 line,
             )
-    lines = (directive, script, weight, interval_line, timeout_line, rise_line, fall_line)
+    timing = (interval_line, timeout_line, rise_line, fall_line, init_fail)
     if account:
-        ledger.not_needed(account, "checks run as flip's user")
+        ledger.not_needed(account, "only --script-users keeps it")
     if script is None:
         ledger.refuse(directive.location, "this vrrp_script has no script; add one or remove it")
         return None
     command = read_command(ledger, script, ":".join(account.words[1:3]) if account else user)
     if command is None:
         return None
-    check = _probe(command) | {
+    check = {
+        **probe(command.argv).settings,
         "interval": max(100, round((interval or 1) * 1000)),
         "timeout": max(100, round((timeout or interval or 1) * 1000)),
         "rise": int(rise or 1),
         "fall": int(fall or 1),
     }
+    if init_fail:
+        check["rise_on_start"] = True
     tracker = Tracker(directive.words[1], directive, check, command=command)
-    return _defined(ledger, tracker, weight, lines)
-
-
-def _probe(command: Command) -> dict[str, Any]:
-    """Return a check that tests what a script does, if possible without its privileges."""
-    program, *arguments = command.argv
-    match [os.path.basename(program), *arguments]:
-        case ["sh", "-c", text] if tcp := _TCP.fullmatch(text):
-            return {"tcp": f"{tcp[1]}:{tcp[2]}"}
-        case ["killall", "-0", name] if name[:1] != "-" and "/" not in name:
-            return {"run": _pgrep(name)}
-        case ["pkill", "-0", *rest]:
-            return {"run": ["pgrep", *rest]}
-    return {"run": [*command.argv]}
-
-
-def _pgrep(name: str) -> list[str]:
-    return ["pgrep", "-x", _literal(name[:PROCESS_NAME])]
-
-
-def _literal(text: str) -> str:
-    """Return the POSIX extended regular expression that matches a text."""
-    return _REGEX_SYNTAX.sub(r"\\\g<0>", text)
+    if "run" in check:
+        found = script_effects.effects(check["run"])
+        stops = script_effects.causes_failover(found)
+        tracker = replace(tracker, stops=stops, only_probes=found.only_probes)
+    return _defined(ledger, tracker, weight, (directive, script, weight, *timing))
 
 
 def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
@@ -172,11 +157,11 @@ def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
         ledger.refuse(directive.location, "this block has no process; add one or remove it")
         return None
     name, *parameters = process.words[1:]
-    run = _pgrep(name)
+    run = pgrep(name)
     if full or parameters or match:
         mode = match.words[-1] if match else ""
         end = {"partial": "", "initial": "( |$)"}.get(mode, "$" if parameters or match else "( |$)")
-        run = ["pgrep", "-f", f"^{_literal(' '.join(process.words[1:]))}{end}"]
+        run = ["pgrep", "-f", f"^{literal(' '.join(process.words[1:]))}{end}"]
     if forbidden:  # only status 1 means that no process matches
         run = [SHELL, "-c", '"$@"; test $? = 1', "absent", *run]
     tracker = Tracker(directive.words[1], directive, {"run": run, "rise": 1, "fall": 1})

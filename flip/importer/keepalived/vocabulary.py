@@ -59,10 +59,6 @@ TOP: Vocabulary = {
         "flip manages only what moves. Put these into the host's network configuration before"
         " the cutover, because keepalived removes them when it stops.",
     ),
-    **_unsupported(
-        "interface_up_down_delays",
-        'flip reacts to a link at once. To delay the move back, set "failback": {"after": ...}.',
-    ),
 }
 
 GLOBAL: Vocabulary = {
@@ -171,8 +167,6 @@ INSTANCE: Vocabulary = {
         " one that the host's network configuration creates.",
     ),
 }
-
-SCRIPT: Vocabulary = _not_needed("init_fail", "a node acquires nothing before the first result")
 
 PROCESS: Vocabulary = {
     **_unsupported(

@@ -1,0 +1,232 @@
+"""Tests for the conversion of check and notify scripts, their users, and link delays."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import tempfile
+from dataclasses import replace
+from pathlib import Path
+
+from hamcrest import assert_that, contains_string, equal_to, has_entries, has_key, not_
+
+from flip.importer.keepalived import corrections
+from flip.importer.keepalived.probes import probe
+from tests.importer.test_keepalived import PAIR, ConversionCase, halves, instance
+
+USERS, UNITS = replace(PAIR, script_users=True), replace(PAIR, units=True)
+START_STOP = 'notify_master "systemctl start web";notify_backup "/bin/systemctl stop web"'
+SECOND = {"name": "W", "router": 2, "vips": "192.0.2.11"}
+
+
+def tracking(script, lines="", more="", **options):
+    top = f'vrrp_script chk {{;script "{script}";{lines};}};'
+    return halves(f"track_script {{ chk }};{more}", top=top, **options)
+
+
+class ScriptCase(ConversionCase):
+    def script(self, body, mode=0o755):
+        """Return the path of a script in a directory that every user can enter."""
+        path = Path(tempfile.mkdtemp(), "script")
+        self.addCleanup(shutil.rmtree, path.parent)
+        path.parent.chmod(0o755)
+        path.write_text(f"#!/bin/sh\n{body}\n")
+        path.chmod(mode)
+        return path
+
+    def assert_not_reported(self, text):
+        assert_that(self.report, not_(contains_string(text)))
+
+
+class StoppingTests(ScriptCase):
+    """Checks with side effects. The priorities differ by 10."""
+
+    WEIGHTS = ("", "weight 2", "weight -50")
+    FAILING = "pidof web || { systemctl stop keepalived; exit 1; }"
+
+    def test_script_that_stops_keepalived_and_succeeds_is_refused_with_the_edit(self):
+        path = self.script("pidof web || service web start\npidof web || killall keepalived")
+        for weight in self.WEIGHTS:
+            message = self.refusal(*tracking(path, weight))
+            assert_that(message, contains_string(f"a.conf:2: {path}:3 stops keepalived"))
+            assert_that(message, contains_string("|| exit 1; killall keepalived; }"))
+
+    def test_script_that_stops_keepalived_and_fails_is_mandatory(self):
+        for weight in self.WEIGHTS:
+            settings = self.system(*tracking(self.script(self.FAILING), weight))
+            assert_that(settings["check"][0], not_(has_key("penalty")))
+            self.assert_not_reported("--script-users")
+
+    def test_it_applies_to_all_instances(self):
+        files = tracking(self.script(self.FAILING), "weight 2")
+        systems = self.convert(*(one + instance(**SECOND) for one in files)).systems
+        assert_that(systems["W"].settings["check"], equal_to(systems["V"].settings["check"]))
+
+    def test_ineffective_weight_drops_no_script(self):
+        for script in (self.script("pidof web"), "/nowhere/check", "systemctl restart web"):
+            (check,) = self.system(*tracking(script, "weight 2"))["check"]
+            assert_that(check, has_entries(penalty=2))
+            self.assert_reported("The script may do more than test")
+            self.assert_not_reported("never moves")
+
+    def test_unreadable_check_is_left_to_the_nodes(self):
+        self.system(*tracking("/nowhere/check"))
+        self.assert_reported("Checks that cannot be read here (a.conf:2; b.conf:2)")
+
+    def test_notify_script_must_not_start_keepalived(self):
+        message = self.refusal(*halves('notify_fault "systemctl restart keepalived"'))
+        assert_that(message, contains_string("a.conf:8: the command starts keepalived"))
+        self.system(*halves('notify_fault "systemctl stop keepalived"'))
+        self.assert_reported("Notify scripts that stop keepalived")
+
+
+class IdiomTests(ScriptCase):
+    def test_signal_0_becomes_pgrep(self):
+        for argv, run in (
+            (["/usr/bin/killall", "-q", "-s", "0", "a.b"], ["-x", r"a\.b"]),
+            (["killall", "--signal=0", "-u", "www", "/opt/a"], ["-U", "www", "-x", "a"]),
+            (["killall", "-0", "-r", "^a.*"], ["^a.*"]),
+            (["/bin/bash", "-c", "killall -0 'a b' >/dev/null 2>&1"], ["-x", "a b"]),
+            (["pkill", "-x", "--signal", "0", "a"], ["-x", "a"]),
+            (["pkill", "-0", "-f", "a b"], ["-f", "[a] b"]),
+            (["sh", "-c", "kill -0 $(cat /run/no/a.pid)"], ["-F", "/run/no/a.pid"]),
+        ):
+            assert_that(probe(argv).settings, equal_to({"run": ["pgrep", *run]}), argv)
+
+    def test_other_commands_are_unchanged(self):
+        for argv in (
+            ["killall", "a"],
+            ["killall", "-HUP", "a"],
+            ["killall", "-0", "a", ">", "/dev/null"],
+            ["pkill", "a"],
+            ["sh", "-c", "killall -0 a || b"],
+            ["sh", "-c", "killall -0 $A"],
+            ["sh", "-c", "kill -0 $(cat /tmp/a.pid)"],
+            ["pidof", "a"],
+            ["systemctl", "is-active", "--quiet", "a"],
+        ):
+            assert_that(probe(argv).settings, equal_to({"run": argv}))
+
+    def test_pgrep_finds_the_processes_that_killall_would(self):
+        name = f"a+{os.getpid():07}.b-with-a-long-name"
+        program = Path(self.mktemp()).absolute().with_name(name)
+        program.symlink_to(shutil.which("cat"))
+        with subprocess.Popen([program], stdin=subprocess.PIPE):
+            for names, status in (([name], 0), ([name[:8]], 1), ([name, "no.such"], 1)):
+                run = probe(["killall", "-0", *names]).settings["run"]
+                assert_that(subprocess.call(run, stdout=subprocess.DEVNULL), equal_to(status))
+
+
+class UserTests(ScriptCase):
+    def test_flag_is_recommended_only_for_scripts_that_need_it(self):
+        for script in ("killall -0 web", "systemctl is-active web", self.script("pidof web")):
+            (check,) = self.system(*tracking(script))["check"]
+            assert_that(check, not_(has_key("user")))
+            self.assert_not_reported("--script-users")
+        path = self.script("killall -0 web")
+        self.system(*tracking(path, "user nagios"))
+        self.assert_reported(f"{path}:2 runs killall -0 web", "running as nagios", "cluster key")
+
+    def test_script_that_only_its_owner_can_run_is_reported(self):
+        for mode in (0o700, 0o744):
+            path = self.script("true", mode)
+            self.system(*halves(f"notify {path}"))
+            self.assert_reported(f"it cannot run {path}, because its mode is {mode:o}")
+
+    def test_each_script_keeps_its_user_and_group(self):
+        files = tracking("/c", "user u g", "notify_master /m v;notify_fault /f;notify_stop /s")
+        top = "global_defs {;script_user w h;};"
+        settings = self.system(*(top + one for one in files), options=USERS)
+        assert_that(settings["check"][0], has_entries(user="u:g"))
+        entries = [
+            {"name": "V", "user": "v", "notify_master": ["/m"]},
+            {"name": "V", "user": "w:h", "notify_fault": ["/f"], "notify_stop": ["/s"]},
+        ]
+        assert_that(settings["keepalived_notify"], equal_to(entries))
+        self.assert_reported("whoever has the cluster key")
+
+    def test_default_user_is_a_guess_outside_the_cluster(self):
+        self.patch(corrections, "DEFAULT_ACCOUNT", "no-such-account")
+        assert_that(
+            self.system(*tracking("/c"), options=USERS)["check"][0]["user"], equal_to("root")
+        )
+        self.assert_reported("Confirm the script user")
+
+    def test_nodes_must_agree_on_the_user_of_a_check(self):
+        message = self.refusal(tracking("/c", "user u")[0], tracking("/c")[1], options=USERS)
+        assert_that(message, contains_string("on the user of this script"))
+
+
+class UnitTests(ScriptCase):
+    CASE = """[ -e /sys/class/net/flip-cutover ] && exit 0
+        STATE=$3
+        case "$STATE" in
+          "MASTER") logger up; systemctl start db.mount; /etc/init.d/web restart; exit 0;;
+          BACKUP|FAULT)
+            service web stop
+            systemctl stop db.mount
+            ;;
+          *) echo "unknown state"; exit 1 ;;
+        esac"""
+
+    def test_flag_is_recommended_but_not_the_default(self):
+        assert_that(self.system(*halves(START_STOP)), not_(has_key("units")))
+        self.assert_reported("Import with --units, and flip runs web.service")
+
+    def test_units_replace_their_scripts_and_group_the_vips(self):
+        files = halves(f"{START_STOP};notify /bin/n", vips="192.0.2.10;192.0.2.11")
+        settings = self.system(*files, options=UNITS)
+        data = [["192.0.2.10", "192.0.2.11"]]
+        assert_that(settings, has_entries(units=["web.service"], data=data))
+        assert_that({*settings["keepalived_notify"][0]}, equal_to({"name", "priority", "notify"}))
+
+    def test_script_is_followed_for_each_state(self):
+        settings = self.system(*halves(f"notify {self.script(self.CASE)}"), options=UNITS)
+        assert_that(settings, has_entries(units=["db.mount", "web.service"]))
+        assert_that(settings, not_(has_key("keepalived_notify")))
+
+    def test_scripts_that_may_do_anything_else_remain(self):
+        changes = ("rm /x", "date >/x", "true || exit", "if true; then true; fi")
+        edited = (self.script(self.CASE.replace("logger up", new)) for new in changes)
+        for files in (
+            *(halves(f"notify {path}") for path in edited),
+            halves('notify_master "systemctl start web"'),
+            halves(f'{START_STOP};notify_fault "systemctl start web"'),
+            halves(START_STOP.replace("web", "$UNIT")),
+            halves(START_STOP, vips="192.0.2.10;10.0.0.1 dev eth1"),
+            [instance(START_STOP), instance(START_STOP.replace("web", "db"))],
+            [instance(START_STOP) + instance(START_STOP, **SECOND)],
+        ):
+            settings = self.convert(*files, options=UNITS).systems["V"].settings
+            assert_that(settings, not_(has_key("units")), files[0])
+            assert_that(settings, has_key("keepalived_notify"))
+
+    def test_check_of_the_unit_is_dropped_because_standbys_would_fail_it(self):
+        for script in ("killall -0 web", "systemctl is-active -q web.service"):
+            settings = self.system(*tracking(script, "weight 20", START_STOP), options=UNITS)
+            assert_that(settings, not_(has_key("check")))
+        settings = self.system(*tracking("pidof db", "", START_STOP), options=UNITS)
+        assert_that(settings, has_key("check"))
+        self.assert_reported("A check also runs on the standbys")
+
+
+class DelayTests(ConversionCase):
+    def test_init_fail_becomes_rise_on_start(self):
+        (check,) = self.system(*tracking("/c", "init_fail;rise 3"))["check"]
+        assert_that(check, has_entries(rise=3, rise_on_start=True))
+
+    def test_delays_debounce_links_and_are_limited_on_the_own_interface(self):
+        top = "interface_up_down_delays {;eth0 9 0.5;eth1 9;eth2 1;};"
+        checks = [
+            {"name": "eth1", "link": "eth1", "fall_after": 9000},
+            {"name": "eth0", "link": "eth0", "fall_after": 1996, "rise_after": 500},
+        ]
+        settings = self.system(*halves("track_interface { eth1 }", top=top))
+        assert_that(settings["check"], equal_to(checks))
+        self.assert_reported("not needed eth2 1")
+
+    def test_delay_of_interfaces_that_differ_is_unsupported(self):
+        files = (f"interface_up_down_delays {{;{it} 1;}};" + instance(interface=it) for it in "xy")
+        assert_that(self.system(*files), not_(has_key("check")))
+        self.assert_reported("Unsupported: x 1, y 1")
