@@ -11,6 +11,7 @@ VIP = "192.168.0.1"
 HOOKS = {"alive": "ip_up", "down": "ip_down", "type": "failover", "data": [VIP]}
 PROVIDER = {"provider": "address", "type": "failover", "config": {"interface": "lo"}, "data": [VIP]}
 URL = {"http": "https://127.0.0.1/"}
+SCRIPT = {"name": "V", "notify_master": ["true"]}
 MAC = {"virtual_mac": "00:00:5e:00:01:33"}
 
 
@@ -26,6 +27,7 @@ OLD = (
 NEW = (  # the location within the system, and the system
     *((name, HOOKS | {name: ["true"]}) for name in ("alive", "down", "verify", "notify")),
     ("on_acquire", HOOKS | {"on_acquire": "true"}),
+    ("keepalived_notify", PROVIDER | {"keepalived_notify": [SCRIPT]}),
     ("order", HOOKS | {"order": ["flip"]}),
     ("check", HOOKS | {"check": [URL | {"name": "web"}]}),
     ("check.run", HOOKS | {"check": {"run": ["true"]}}),
@@ -54,6 +56,9 @@ LATEST = (
     ("check.fall_after", HOOKS | {"check": {"link": "lo", "fall_after": 500}}),
     ("check.rise_after", HOOKS | {"check": {"link": "lo", "rise_after": 500}}),
     ("check.rise_on_start", HOOKS | {"check": URL | {"rise_on_start": True}}),
+    ("check.user", HOOKS | {"check": {"run": "true", "user": "root"}}),
+    ("check[0].user", HOOKS | {"check": [{"name": "web", "run": "true", "user": "root"}]}),
+    ("keepalived_notify[0].user", PROVIDER | {"keepalived_notify": [SCRIPT | {"user": "root"}]}),
     ("config.peer_probes", provider(peer_probes=False)),
     ("config.label", provider(label=False)),
 )
