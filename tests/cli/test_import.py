@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import socket
 from pathlib import Path
 
 from hamcrest import assert_that, contains_string, empty, equal_to, not_, starts_with
 
-from flip.cli.installation import import_settings, init
+from flip.cli.installation import allow, import_settings, init
 from flip.config import identity, load, paths
+from flip.errors import HookNotFound
+from flip.programs import hooks
 from tests.cli.case import CommandCase
+from tests.importer.test_keepalived import instance
 
 NODES = "--node web1=192.0.2.1 --node web2=192.0.2.2"
 PAIR = f"{NODES} --witness 192.0.2.254"
@@ -40,8 +44,8 @@ vrrp_instance web {
 """
 
 
-class ImportTests(CommandCase):
-    """The command, on hosts with a scripted network."""
+class ImportCase(CommandCase):
+    """Hosts with a scripted network."""
 
     def setUp(self):
         super().setUp()
@@ -78,6 +82,8 @@ class ImportTests(CommandCase):
         assert_that(self.files(), equal_to(before))
         assert_that(self.out.getvalue(), empty())
 
+
+class ImportTests(ImportCase):
     def test_import_writes_a_valid_file_a_key_and_a_report_without_the_password(self):
         assert_that(self.convert(), equal_to(0), self.err.getvalue())
         files = self.files()
@@ -189,3 +195,81 @@ class ImportTests(CommandCase):
         assert_that(self.flip("import", str(self.path), *PAIR.split()), equal_to(0))
         assert "\x1b" not in self.err.getvalue() + "".join(self.files().values())
         assert_that(self.run_line("flip check"), equal_to(0))
+
+
+class ScriptUserTests(ImportCase):
+    """`--script-users` of `flip import` and `flip init`, as root on hosts with flip.service."""
+
+    OPTIONS = f"{PAIR} --script-users"
+
+    def setUp(self):
+        super().setUp()
+        self.allowed = []  # the addresses of the hosts that have lifted the sandbox
+        self.patch(os, "geteuid", lambda: 0)
+        self.patch(hooks, "launcher", self.launcher)
+        self.patch(init, "_is_service", lambda config: True)
+        self.patch(allow, "allow_script_users", lambda say: self.allowed.append(self.address))
+        text = self.path.read_text().replace("smtp_alert", "notify_master /bin/true mail adm")
+        self.path.write_text(f"global_defs {{\nscript_user root\n}}{text}")
+
+    def launcher(self, user, program):
+        if user == "daemon":
+            raise HookNotFound(f"{program} cannot be executed by {user}.")
+        return ()
+
+    def users(self):
+        return sorted(hooks.script_users(load(self.file).systems["web"], "web1").values())
+
+    def test_scripts_lose_their_users_by_default(self):
+        assert_that(self.convert(), equal_to(0), self.err.getvalue())
+        assert_that((self.users(), self.allowed), equal_to(([], [])))
+        assert_that(self.out.getvalue(), starts_with("flip init --from "))
+
+    def test_flag_keeps_the_users_and_allows_them_on_every_host(self):
+        assert_that(self.convert(self.OPTIONS), equal_to(0), self.err.getvalue())
+        assert_that(self.files()["import-report.txt"], contains_string("cluster key"))
+        line = self.out.getvalue()
+        assert_that(line, starts_with("flip init --script-users --from "))
+        self.move_to("192.0.2.2", "ens3")
+        assert_that(self.run_line(line), equal_to(0), self.err.getvalue())
+        assert_that(self.users(), equal_to(["mail:adm", "root"]))
+        assert_that(self.allowed, equal_to(["192.0.2.1", "192.0.2.2"]))
+
+    def test_invitation_alone_does_not_lift_the_sandbox(self):
+        self.convert(self.OPTIONS)
+        line = self.out.getvalue().replace(" --script-users", "")
+        self.move_to("192.0.2.2", "ens3")
+        assert_that(self.run_line(line), equal_to(2))
+        assert_that(self.err.getvalue(), contains_string("add --script-users"))
+        assert_that((self.files(), self.allowed), equal_to(({}, ["192.0.2.1"])))
+
+    def test_hosts_that_run_no_script_keep_their_sandbox(self):
+        self.move_to("192.0.2.99")
+        self.convert(f"{NODES} --arbiter third=192.0.2.3 --script-users")
+        line = self.out.getvalue()
+        self.move_to("192.0.2.3")
+        assert_that(self.run_line(line), equal_to(0), self.err.getvalue())
+        self.move_to("192.0.2.1")
+        assert_that(self.convert(f"{self.OPTIONS} --dry-run"), equal_to(0))
+        self.path.write_text(instance().replace(";", "\n"))
+        assert_that(self.convert(self.OPTIONS), equal_to(0), self.err.getvalue())
+        assert_that(self.err.getvalue(), contains_string("keeps its sandbox"))
+        assert_that(self.out.getvalue(), starts_with("flip init --from "))
+        assert_that(self.allowed, empty())
+
+    def test_host_without_the_service_is_told_what_to_run(self):
+        self.patch(init, "_is_service", lambda config: False)
+        assert_that(self.convert(self.OPTIONS), equal_to(0))
+        assert_that(self.err.getvalue(), contains_string("as root: flip allow --script-users"))
+        assert_that(self.allowed, empty())
+
+    def test_script_is_tried_as_its_own_user(self):
+        self.patch(import_settings, "service_group", lambda: 1)
+        script = self.path.with_name("check").absolute()
+        script.write_text("#!/bin/sh\n")
+        script.chmod(0o700)
+        text = self.path.read_text().replace("/bin/true --quiet", str(script))
+        self.path.write_text(text.replace("mail adm", "daemon"))
+        self.assert_refused(self.OPTIONS, "cannot be executed by daemon")
+        self.path.write_text(text)
+        assert_that(self.convert(self.OPTIONS), equal_to(0), self.err.getvalue())

@@ -144,7 +144,7 @@ class UserTests(ScriptCase):
             {"name": "V", "user": "w:h", "notify_fault": ["/f"], "notify_stop": ["/s"]},
         ]
         assert_that(settings["keepalived_notify"], equal_to(entries))
-        self.assert_reported("whoever has the cluster key")
+        self.assert_reported("anyone who has the cluster key")
 
     def test_default_user_is_a_guess_outside_the_cluster(self):
         self.patch(corrections, "DEFAULT_ACCOUNT", "no-such-account")

@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 ROOT = Path("/")
 DEFAULT_DEVICE = "/dev/watchdog"
 SCRIPT_USERS = (
-    "run programs as any user, without a sandbox: whoever has the cluster key can then run commands"
-    " as root on this host"
+    "run programs as any user, without a sandbox: anyone who has the cluster key can then run"
+    " commands as root on this host"
 )
 PATIENCE = 10.0  # seconds for polkit to notice the new rule
 

@@ -62,6 +62,12 @@ def add(subparsers: Any) -> None:
         action="store_true",
         help="replace notify scripts that only start and stop systemd units, and allow these units",
     )
+    option(
+        "--script-users",
+        action="store_true",
+        help="run scripts as the user that they had, root included; this lifts the sandbox, so that"
+        " anyone who has the cluster key can run commands as root on the nodes",
+    )
     init.add_port(parser)
     init.add_directory(parser)
     option(
@@ -98,11 +104,15 @@ def run(args: argparse.Namespace) -> int:
     role = f"this host as node {cluster.here}" if cluster.here else "other hosts, not this one"
     print(f"{file} and {KEY_FILE} configure {role}.", file=sys.stderr)
     print(f"{report_file} repeats this, and accounts for every directive.", file=sys.stderr)
+    users = any(program.user for program in cluster.conversion.programs)
+    if args.script_users and not users:
+        print("No script needs --script-users, so flip keeps its sandbox.", file=sys.stderr)
     if others := [id for id in cluster.settings["servers"] if id != cluster.here]:
         print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
         directory = args.directory if cluster.here else paths.SYSTEM_FILE.parent
-        print(init.command(directory, cluster.settings, key, cluster.comments), flush=True)
+        line = init.command(directory, cluster.settings, key, cluster.comments, script_users=users)
+        print(line, flush=True)
     if cluster.here:
-        init.allow_units(cluster.config)
+        init.allow_service(cluster.config)
     print(f"\n{init.CUTOVER_ADVICE}", file=sys.stderr)
     return 0

@@ -96,7 +96,7 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
 def _options(args: argparse.Namespace) -> ImportOptions:
     nodes, arbiters = read_nodes(args.node or ()), read_nodes(args.arbiter or (), "--arbiter")
     witness = tuple(args.witness or ())
-    return ImportOptions(nodes, witness, arbiters, _this_host(nodes), units=args.units)
+    return ImportOptions(nodes, witness, arbiters, _this_host(nodes), args.script_users, args.units)
 
 
 def _this_host(nodes: Mapping[str, str]) -> str | None:
@@ -187,12 +187,15 @@ def _shared_addresses(settings: Mapping[str, Any]) -> Iterator[Obstacle]:
 
 def _missing_programs(conversion: Conversion, here: str | None, file: Path) -> Iterator[Obstacle]:
     """Yield an obstacle for each program for which ``flip check`` would fail on this host."""
-    path = os.environ.get("PATH", os.defpath)
+    path, base = os.environ.get("PATH", os.defpath), file.absolute().parent
     is_service = file.absolute() == paths.SYSTEM_FILE and service_group() is not None
     for program in dict.fromkeys(one for one in conversion.programs if one.node == here):
         closed = why_closed(program.name) if os.path.isabs(program.name) else None
+        user = program.user if os.geteuid() == 0 else None  # only root can try another user
+        if closed and program.user != user:
+            continue
         try:
-            find_hook(program.name, base=file.absolute().parent, hook_dir=None, path=path)
+            find_hook(program.name, base=base, hook_dir=None, path=path, user=user)
         except HookNotFound as error:
             yield Obstacle(
                 program.location,

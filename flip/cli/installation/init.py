@@ -133,9 +133,7 @@ def run(args: argparse.Namespace) -> int:
     if others and args.invitation is None:
         print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
         print(command(args.directory, settings, key), flush=True)
-    allow_units(config)
-    if _has_script_users(config):
-        allow_script_users(config)
+    allow_service(config)
     print(f"\n{CUTOVER_ADVICE if imported else start_advice(file)}", file=sys.stderr)
     return 0
 
@@ -165,6 +163,16 @@ def _is_service(config: Config) -> bool:
     return is_its_file and os.path.isdir(BOOTED) and private_files.service_group() is not None
 
 
+def allow_service(config: Config) -> None:
+    """Give the system service the permissions that a new node needs, or print how to.
+
+    :raises NotAllowed: some permissions are not in effect.
+    """
+    if _has_script_users(config):
+        allow_script_users(config)
+    _allow(config)
+
+
 def allow_script_users(config: Config) -> None:
     """Let the system service run programs as their `user`, or print how to.
 
@@ -180,7 +188,7 @@ def allow_script_users(config: Config) -> None:
         say("\nOnce flip.service is installed, run as root: flip allow --script-users")
 
 
-def allow_units(config: Config) -> None:
+def _allow(config: Config) -> None:
     """Let the system service control the node's units, or print how to.
 
     :raises NotAllowed: some permissions are not in effect.

@@ -17,8 +17,8 @@ from flip.importer.model import ImportedSystem, ImportOptions, Program
 from flip.importer.script_effects import Effects
 
 COST = (
-    "flip then runs without its sandbox and can become any user, so whoever has the cluster key can"
-    " run commands as root on each node."
+    "flip then runs without its sandbox and can become any user, so anyone who has the cluster key"
+    " can run commands as root on each node."
 )
 
 
