@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 HOME = "/usr/lib/flip-ha"
+FLIP = f"{HOME}/bin/flip"  # PATH may lead to an installation with pip
 UNITS = ("flip.service", "flip@*.service")
 POLICY = "/usr/sbin/policy-rc.d"
 FORBIDDEN = 101  # exit status of `POLICY`
@@ -37,7 +38,8 @@ class Daemon(NamedTuple):
     def options(self) -> list[str]:
         """The options with which a command of flip selects this node."""
         parser = argparse.ArgumentParser(add_help=False)
-        parser.add_argument("-c", "--config")
+        nearby = self.directory / "flip.json"
+        parser.add_argument("-c", "--config", default=nearby if nearby.exists() else None)
         parser.add_argument("--id", default=self.environ.get("FLIP_ID"))
         words = self.argv[self.argv.index("flip") + 1 :] if "flip" in self.argv else []
         given = parser.parse_known_args(words)[0]
@@ -97,7 +99,7 @@ class Host:
 
     def status(self, options: list[str]) -> dict[str, Any]:
         """Return the status of a node; it is empty if the node does not answer."""
-        return dict(json.loads(_output("flip", "status", "--json", *options) or "{}"))
+        return dict(json.loads(_output(FLIP, "status", "--json", *options) or "{}"))
 
 
 def _output(*command: str) -> str:
@@ -141,7 +143,7 @@ def _restart(host: Host, unit: str, options: list[str], *, starting: bool) -> bo
     if starting and _wait(host, lambda: replaced() or bool(host.status(options))) and replaced():
         return True
     before = host.status(options)
-    result = host.call("flip", "restart", *options)
+    result = host.call(FLIP, "restart", *options)
     if result == UNSUPPORTED:
         host.say(f"restarting {unit} with a handover instead.")
         result = host.call("systemctl", "restart", unit)

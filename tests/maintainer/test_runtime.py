@@ -1,0 +1,143 @@
+"""The runtimes that keep a node's files in place while dpkg replaces the originals."""
+
+import errno
+import os
+import re
+from pathlib import Path
+
+from hamcrest import assert_that, calling, equal_to, has_items, raises
+from twisted.trial.unittest import SynchronousTestCase
+
+from tools.bundle import LOCK, PYTHONS, locked
+from tools.maintainer.runtime import (
+    HOOKS,
+    HOOKS_LINK,
+    SITE,
+    Runtimes,
+    Unusable,
+    build_runtime,
+    link_tree,
+)
+
+ROOT = Path(__file__).resolve().parents[2]
+MODULE = "flip/daemon.py"
+
+
+def install(path, text=""):
+    """Replace a file as dpkg does."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.unlink(missing_ok=True)
+    path.write_text(text)
+
+
+def build(library, runtime):
+    link_tree(library, runtime / SITE)
+    install(runtime / "bin/python3.11")
+    return runtime / "bin/python3.11"
+
+
+class RuntimeTests(SynchronousTestCase):
+    def setUp(self):
+        directory = Path(self.mktemp()).resolve()
+        self.home, self.processes = directory / "flip-ha", directory / "proc"
+        self.runtimes = Runtimes(self.home, self.processes)
+        install(self.home / "library/flip/hooks/ip_up")
+        self.start(1, "/sbin/init")
+
+    def start(self, pid, command, maps=""):
+        install(self.processes / str(pid) / "cmdline", command)
+        install(self.processes / str(pid) / "maps", maps)
+
+    def upgrade(self, version=""):
+        """Install a version, and return its runtime."""
+        install(self.home / "library" / MODULE, version)
+        self.runtimes.update(build)
+        return self.current()
+
+    def current(self):
+        return (self.home / "runtimes/python3").resolve().parents[1]
+
+    def existing(self):
+        return {path for path in (self.home / "runtimes").iterdir() if not path.is_symlink()}
+
+    def test_upgrade_leaves_the_earlier_runtime_unchanged(self):
+        texts = [(one / SITE / MODULE) for one in (self.upgrade("1"), self.upgrade("2"))]
+        assert_that([path.read_text() for path in texts], equal_to(["1", "2"]))
+        assert_that((self.home / "runtimes/library" / MODULE).read_text(), equal_to("2"))
+
+    def test_every_user_can_enter_a_runtime(self):
+        assert_that(self.upgrade().stat().st_mode & 0o777, equal_to(0o755))
+
+    def test_files_are_copied_between_file_systems(self):
+        def refuse(*paths, **options):
+            raise OSError(errno.EXDEV, "Invalid cross-device link")
+
+        self.patch(os, "link", refuse)
+        assert_that((self.upgrade("1") / SITE / MODULE).read_text(), equal_to("1"))
+
+    def test_python_without_extension_modules_leaves_the_current_runtime(self):
+        first = self.upgrade()
+        update = calling(self.runtimes.update).with_args(build_runtime)
+        assert_that(update, raises(Unusable, "does not support python"))
+        assert_that((self.current(), self.existing()), equal_to((first, {first})))
+
+    def test_only_the_current_runtime_and_those_in_use_are_kept(self):
+        mapped, named, _, current = (self.upgrade() for _ in range(4))
+        self.start(2, f"{self.home}/bin/python3", f"0-1 r-xp {mapped}/bin/python3.11")
+        self.start(3, f"python3\0{named}/{SITE}/flip/guard")
+        (self.processes / "4").mkdir()  # it is exiting
+        self.runtimes.prune()
+        assert_that(self.existing(), equal_to({mapped, named, current}))
+
+    def test_nothing_is_deleted_without_procfs(self):
+        both = {self.upgrade(), self.upgrade()}
+        Runtimes(self.home, self.processes / "missing").prune()
+        assert_that(self.existing(), equal_to(both))
+
+    def test_nothing_is_deleted_if_a_daemon_cannot_be_inspected(self):
+        both = {self.upgrade(), self.upgrade()}
+        self.start(2, f"{self.home}/bin/python3")
+        read = Path.read_bytes
+
+        def deny_maps(path):
+            if path == self.processes / "2/maps":
+                raise PermissionError
+            return read(path)
+
+        self.patch(Path, "read_bytes", deny_maps)
+        self.runtimes.prune()
+        assert_that(self.existing(), equal_to(both))
+
+    def test_daemon_of_a_virtual_environment_has_its_modules_until_it_exits(self):
+        module = f"python3.11/site-packages/{MODULE}"
+        install(self.home / "runtimes/former" / module, "old")
+        restored, packaged = self.home / "lib" / module, self.home / HOOKS / "ip_up"
+        packaged.parent.mkdir(parents=True)
+        packaged.symlink_to("elsewhere")
+        self.start(2, "python3", f"0-1 r-xp {self.home}/lib/_core.so (deleted)")
+        self.upgrade("new")
+        self.runtimes.prune()
+        assert_that(restored.read_text(), equal_to("old"))
+        self.start(2, "python3")
+        self.runtimes.prune()
+        assert_that((restored.exists(), packaged.is_symlink()), equal_to((False, True)))
+
+    def test_hooks_keep_the_path_of_a_virtual_environment_through_later_upgrades(self):
+        hooks = "python3.13/site-packages/flip/hooks"
+        install(self.home / "runtimes/former" / hooks / "ip_up")
+        self.upgrade()
+        self.runtimes.prune()
+        location = (self.upgrade() / SITE / HOOKS_LINK).readlink()
+        assert_that(location, equal_to(self.home / "lib" / hooks))
+
+
+class DeclarationTests(SynchronousTestCase):
+    def test_every_supported_python_triggers_a_new_runtime(self):
+        words = (ROOT / "debian/flip-ha.triggers").read_text().split()
+        assert_that(words, has_items(*(f"/usr/bin/python{one}" for one in ("3", *PYTHONS))))
+
+    def test_every_requirement_is_locked(self):
+        text = (ROOT / "setup.py").read_text()
+        lists = re.findall(r'(?:install_requires=|"https": )\[(.*?)\]', text, re.S)
+        names = [name.lower().replace("_", "-") for name in re.findall(r'"([\w-]+)', str(lists))]
+        assert_that(list(locked()), has_items("twisted", *names), f"run 'make lock' for {LOCK}")
