@@ -53,7 +53,7 @@ class PackageCase(ClusterCase):
         """Add systems for which a running daemon imports more modules and starts its watchdog."""
         address = {"provider": "address", "config": {"interface": "eth0"}, "exclusive": True}
         self.configure({**systems, "late": {"type": "failover", "data": ["192.0.2.20"], **address}})
-        self.hosts[0].run("flip apply /etc/flip/flip.json")
+        self.hosts[0].run("flip apply --yes /etc/flip/flip.json")
         wait_until(lambda: self.holders("192.0.2.20"), "the new system is served")
         self.wait_until_healthy()
         for journal in self.everywhere("journalctl -u flip"):
