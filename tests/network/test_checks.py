@@ -80,3 +80,49 @@ class LinkTests(SynchronousTestCase):
         self.assertEqual(check["reason"], link_problem("up0", None))
         for id in cluster.hosts:
             self.assertNotIn(TRACEBACK, cluster.logged(id))
+
+    def test_vips_outlast_a_flap_of_their_interface_until_the_delay_is_removed(self) -> None:
+        """Setting an interface down also removes its IPv6 addresses, which must come back."""
+        vips = {"10.78.0.7/24", "fd00:78::7/64"}
+        check = {"link": "up0", "fall_after": 600_000}
+        cluster = LanCluster(**FAST | {"ping_timeout": 3000})
+        self.addCleanup(cluster.close)
+        system = {"provider": "address", "type": "failover", "order": ["flip", "flip1"]}
+        system |= {"config": {"interface": "up0"}, "data": sorted(vips), "check": check}
+        cluster.configuration["cluster"]["system"]["vip"] = system
+        for id in DEFAULT_VIP:
+            cluster.servers[id]["systems"] = ["ip", "vip"]
+        cluster.__enter__()
+        for id in DEFAULT_VIP:
+            cluster.hosts[id].run("ip", "link", "add", "up0", "up", "type", "veth", "peer", "far0")
+            cluster.hosts[id].run("ip", "link", "set", "far0", "up")
+
+        def await_vips(id: str) -> None:
+            cluster.wait(lambda: vips <= {*cluster.hosts[id].addresses("up0")}, 30, f"VIPs on {id}")
+
+        def set_link(name: str, state: str) -> None:
+            def noticed() -> bool:
+                (found,) = cluster.status("flip")["systems"]["vip"]["checks"]
+                return (found["changes_in"] is None) == (state == "up")
+
+            cluster.hosts["flip"].run("ip", "link", "set", name, state)
+            cluster.wait(noticed, 30, f"the check notices that {name} is {state}")
+
+        await_vips("flip")
+        cluster.wait(lambda: not cluster.status("flip1")["systems"]["vip"]["held"], 30, "one owner")
+        before = len(cluster.logged("flip"))
+        for name in ("far0", "up0"):
+            set_link(name, "down")
+            self.assertIsNone(cluster.status("flip")["systems"]["vip"]["ineligible"])
+            set_link(name, "up")
+            await_vips("flip")
+            self.assertFalse(vips & {*cluster.hosts["flip1"].addresses("up0")})
+        self.assertNotIn("to unhealthy", cluster.logged("flip")[before:])
+        set_link("far0", "down")
+        del check["fall_after"]
+        path, socket = cluster.write("changed.json"), cluster.root / "flip1" / "control"
+        applied = cluster.flip("apply", "--force", "--yes", "--socket", str(socket), str(path))
+        self.assertEqual(applied.returncode, 0, applied.stderr)
+        await_vips("flip1")
+        for id in cluster.hosts:
+            self.assertNotIn(TRACEBACK, cluster.logged(id))
