@@ -9,7 +9,12 @@ from dataclasses import dataclass
 
 from flip.importer.source import MAX_SIZE, ImportRefused, Location, Obstacle, read_text
 from flip.importer.source_includes import IncludeFinder
-from flip.importer.syntax_mistakes import NAME, line_mistakes, refuse_merge_markers
+from flip.importer.syntax_mistakes import (
+    NAME,
+    line_mistakes,
+    refuse_merge_markers,
+    without_passwords,
+)
 
 MAX_LINE = 1024  # characters without the comment; keepalived's buffer has this size
 MAX_FILES = 256  # a file counts each time that it is included
@@ -164,7 +169,9 @@ class Preprocessor:
             yield from self._sequence(
                 iter([(start, text[: last.start()] + first), *others]), depth + 1
             )
-        elif mistakes := list(line_mistakes(text, self._is_defined)):
+            return
+        text = without_passwords(text)
+        if mistakes := list(line_mistakes(text, self._is_defined)):
             for mistake in mistakes:
                 self._refuse(location, mistake)
         elif include := _INCLUDE.fullmatch(text):
@@ -182,7 +189,7 @@ class Preprocessor:
             self.hosts[host] = None
         if (host == self._host) != bool(condition["negated"]):
             return rest
-        keyword = re.split(r"[ \t=]", rest)[0]
+        keyword = re.split(r"[ \t=]", without_passwords(rest))[0]
         text = f"@{condition['negated']}{host} {keyword}".strip()
         self.consumed[ConsumedLine(location, text, "applies to other hosts", skipped=True)] = None
         return ""

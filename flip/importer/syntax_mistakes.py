@@ -20,6 +20,11 @@ _MERGE_MARKER = re.compile(r"^(?:<{7}|>{7}|\|{7})(?: |$)", re.MULTILINE)
 _TEMPLATE = re.compile(r"\{\{[^}]{0,80}\}{0,2}|\{%[^%]{0,80}(?:%\})?|<%[-= \t][^%]{0,80}(?:%>)?")
 _CONTAINER_TOOL = re.compile(r"\b(?:docker|podman|nerdctl|crictl|kubectl)\b")
 _GO_TEMPLATE = re.compile(r"\{\{-? ?(?:(?:\w+ )*\(?\.|end\b|else\b)")
+_AWK = re.compile(r"\b[gmn]?awk\b")
+# A variable with optional filters, as opposed to a statement of awk.
+_TEMPLATE_VALUE = re.compile(
+    r"\{\{-? *(?!(?:print|printf|exit|next|getline)\b)[A-Za-z_.][\w.\[\]'\"]* *(?:\||-?\}\})"
+)
 _VARIABLE = re.compile(rf"\$\{{?({NAME})")
 _PLACEHOLDER = re.compile(
     r"(?<![^ \t\"])(?:"
@@ -31,7 +36,14 @@ _SCRIPT = re.compile(rf"""(?<![^ \t{{}}])({SCRIPT_KEYWORD})[ \t]+["']?([^ \t"']*
 _QUOTED = re.compile(r'"[^"]*"')
 _LOOKALIKE = re.compile(r"[^\S \t\f\v]|[\u200b\ufeff\u2018\u2019\u201c\u201d\uff03\uff5b\uff5d]")
 # Their values are never imported, and may look like anything.
-_FREE_TEXT = re.compile(r"auth_pass|smtp_\w+|notification_email\w*|regex|path|digest|password")
+_FREE_TEXT = re.compile(r"smtp_\w+|notification_email\w*|regex|path|digest")
+# A password ends with its line, or with the brace that closes a block. Scripts are left alone.
+_PASSWORD = re.compile(
+    rf'"[^"]*"?|(?<![^ \t{{}}])(?:{SCRIPT_KEYWORD})[ \t](?:"[^"]*"?|[^{{}}"])*'
+    r"|(?P<keyword>(?<![^ \t{}])(?i:auth[_-]?pass(?:word)?)|(?:^|(?<=\{))[ \t]*password)(?![\w-])"
+    r'(?P<value>(?:"[^"]*"?|[^"}]|\}(?=[^ \t]))*)'
+)
+_PASSWORD_PART = re.compile(r'(?:"[^"]*"?|[^"{} \t])(?:"[^"]*"?|[^"{}])*')
 
 
 def refuse_merge_markers(text: str, path: str) -> None:
@@ -47,11 +59,29 @@ def refuse_merge_markers(text: str, path: str) -> None:
         )
 
 
+def without_passwords(text: str) -> str:
+    """Replace the passwords in a line of keepalived.conf, so that no later step can show them.
+
+    Braces outside double quotes are kept, because keepalived reads them as blocks even there.
+    """
+
+    def masked(match: re.Match[str]) -> str:
+        if match["keyword"] is None:
+            return match[0]
+        return f"{match['keyword']} {_PASSWORD_PART.sub('...', match['value']).lstrip()}"
+
+    return _PASSWORD.sub(masked, text)
+
+
 def template_mistakes(text: str) -> Iterator[str]:
     """Describe the Jinja, Go and ERB template tags in a line."""
     takes_go_templates = _CONTAINER_TOOL.search(text)  # as in `docker inspect -f {{.State}}`
+    awk = _AWK.search(text)
     for tag in _TEMPLATE.finditer(text):
-        if not (takes_go_templates and _GO_TEMPLATE.match(tag[0])):
+        if takes_go_templates and _GO_TEMPLATE.match(tag[0]):
+            continue
+        nested_blocks = awk and awk.end() < tag.start() and tag[0].startswith("{{")
+        if not nested_blocks or _TEMPLATE_VALUE.match(tag[0]):
             yield f"{tag[0]} is an unfilled template; {_RENDER}"
 
 

@@ -10,6 +10,7 @@ from flip.importer.source import MAX_NESTING, UNDECODABLE, ImportRefused, Locati
 from flip.importer.syntax_mistakes import refuse_merge_markers, template_mistakes
 
 MAX_VALUES = 50_000
+SECRET = "secret"  # the key whose value is neither examined nor kept
 
 _TOKEN = re.compile(
     r"""(?P<ignored>\s+|(?://|\#).*|/\*(?s:.*?)\*/)"""
@@ -118,7 +119,11 @@ class _Parser:
                 )
             if not self._accept(":"):
                 raise self._unexpected("a colon")
-            members[key] = self._value(token.location, depth)
+            if key == SECRET and self._next.kind == "string":
+                self._take()
+                members[key] = Located(token.location, None)
+            else:
+                members[key] = self._value(token.location, depth)
         return members
 
     def _items(self, closing: str) -> Iterator[None]:
@@ -139,7 +144,9 @@ class _Parser:
         location = self._next.location
         # The offending text is not shown, because it may be the secret.
         found = "the file ends" if self._next.kind == "end" else "syntax error"
-        templates = template_mistakes(self._lines[location.line - 1])
+        line = self._lines[location.line - 1]
+        near_secret = SECRET in line or SECRET in self._lines[max(location.line - 2, 0)]
+        templates = template_mistakes("" if near_secret else line)
         return ImportRefused.at(location, next(templates, f"{found}; expected {expected}"))
 
 

@@ -118,6 +118,11 @@ class UnfinishedFileTests(SyntaxTestCase):
             for line in (f"b {tag}", f'script "/bin/check {tag}"'):
                 self.assert_refused(f"a\n{line}", f"keepalived.conf:2: {tag} is an unfilled")
 
+    def test_unfilled_template_tag_in_a_call_of_awk_is_refused(self):
+        for tag in ("{{ file }}", "{{file|quote}}", "<%= @file %>"):
+            text = f"script \"awk '{{{{print}}}}' {tag}\""
+            self.assert_refused(text, f"keepalived.conf:1: {tag} is an unfilled")
+
     def test_placeholder_words_are_refused(self):
         for word in ("XXX.XXX.XXX.XXX", "10.0.0.x", "XXXX", "<your VIP>", "%VIP%", "__VIP__"):
             self.assert_refused(f"a {{ {word}/24 }}", f"keepalived.conf:1: {word} is a placeholder")
@@ -150,6 +155,10 @@ class UnfinishedFileTests(SyntaxTestCase):
             'script "docker inspect -f {{.State.Running}} web"',
             "authentication { auth_pass pa$word }",
             "auth_pass xxxx",
+            "auth_pass a<% b",
+            'auth_pass "{{a{%"',
+            "script \"/usr/bin/awk '/up/ {{print}}' /run/state\"",
+            "script \"/bin/sh -c 'ss | gawk \\'{{if ($2 > 1) exit 1}}\\''\"",
             "notification_email { xxx@example.com }",
         ):
             assert_that(parse(self.write(line)).directives, has_length(1))
