@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum
 
+from flip.config.hosts import host
 from flip.config.parsing.encoding import UndecodableFile, decode
 from flip.errors import FlipError
 from flip.escaping import escape_line
@@ -58,6 +59,13 @@ class ImportRefused(FlipError):
 
     def __str__(self) -> str:
         return "\n  ".join(("Nothing was imported.", *map(str, self.obstacles)))
+
+
+def interface_mistake(name: str) -> str | None:
+    """Return what is wrong if a file has an IP address in place of an interface name."""
+    if host(name) is None:
+        return None
+    return f"{name} is an IP address; write the name of its interface, such as eth0"
 
 
 def read_text(path: str) -> str:

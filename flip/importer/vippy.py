@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv4Interface, ip_address
+from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 from typing import NamedTuple
 
 from flip.importer.model import (
@@ -16,10 +16,11 @@ from flip.importer.model import (
     ReportEntry,
     ReportNote,
 )
-from flip.importer.source import ImportRefused, Location, Obstacle
+from flip.importer.source import ImportRefused, Location, Obstacle, interface_mistake
 from flip.importer.vippy_syntax import Located, parse_literal
 
 _DURATIONS = {"interval": "gossip_interval", "stale": "ping_timeout", "mature": "failback"}
+_DEFAULTS = {"interval": 1, "stale": 3, "mature": 5}  # vippy's, in seconds
 _SHORTEST, _LONGEST = 100, 86_400_000  # milliseconds
 _SHORTEST_LEASE = 3000  # milliseconds
 _LOG_LEVELS = {
@@ -57,9 +58,19 @@ _NUMBERS = ("version", "interval", "stale", "mature")
 class VippyAddress:
     """A VIP, with all the keys of its object."""
 
-    address: IPv4Interface
+    address: IPv4Interface | IPv6Interface
     interface: str | None
     keys: dict[str, Located]
+
+    @property
+    def ip(self) -> str:
+        """The address without a prefix length."""
+        return str(self.address.ip)
+
+    @property
+    def member(self) -> str:
+        """The address as `data` lists it."""
+        return str(self.address).removesuffix(f"/{self.address.max_prefixlen}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,9 +110,9 @@ class _Point(NamedTuple):
     preferred: str | None = None
 
     @classmethod
-    def of(cls, vips: Sequence[VippyAddress], interfaces: Mapping[IPv4Address, str]) -> _Point:
-        members = [str(vip.address).removesuffix("/32") for vip in vips]
-        return cls(members, interfaces.get(vips[0].address.ip))
+    def of(cls, vips: Sequence[VippyAddress], interfaces: Mapping[str, str]) -> _Point:
+        members = [vip.member for vip in vips]
+        return cls(members, interfaces.get(vips[0].ip))
 
     def written(self) -> object:
         """Return the shortest form that `data` accepts."""
@@ -126,8 +137,8 @@ def convert(paths: Sequence[str], options: ImportOptions) -> Conversion:
     result = Conversion("vippy", nodes=_nodes(newest, options))
     interfaces = _interfaces(files)
     result.systems = _systems(newest, interfaces)
-    for key in filter(newest.numbers.__contains__, _DURATIONS):
-        setting, comment = _DURATIONS[key], f"vippy's {key}, in milliseconds."
+    for key, setting in _DURATIONS.items():
+        comment = f"vippy's {'' if key in newest.numbers else 'default '}{key}, in milliseconds."
         if setting == "failback":
             for system in result.systems.values():
                 system.settings[setting] = {"after": _milliseconds(newest, key)}
@@ -180,18 +191,18 @@ def _as_address(name: str) -> str:
         return ""
 
 
-def _interfaces(files: Sequence[VippyFile]) -> dict[IPv4Address, str]:
+def _interfaces(files: Sequence[VippyFile]) -> dict[str, str]:
     """Return the interface of each address for which all files name the same one.
 
     Each node may use its own, but no file says which node it is for.
     """
-    named: dict[IPv4Address, set[str | None]] = {}
+    named: dict[str, set[str | None]] = {}
     for vip in (vip for file in files for group in file.groups for vip in group.addresses):
-        named.setdefault(vip.address.ip, set()).add(vip.interface)
+        named.setdefault(vip.ip, set()).add(vip.interface)
     return {ip: name for ip, (name, *others) in named.items() if name and not others}
 
 
-def _systems(file: VippyFile, interfaces: Mapping[IPv4Address, str]) -> dict[str, ImportedSystem]:
+def _systems(file: VippyFile, interfaces: Mapping[str, str]) -> dict[str, ImportedSystem]:
     systems = {}
     spread = []
     for number, group in enumerate(file.groups, 1):
@@ -220,7 +231,7 @@ def _system(type: str, points: Sequence[_Point], file: VippyFile, comment: str) 
         config["interface"] = common
         points = [point._replace(interface=None) for point in points]
     # An address outlives a killed node only until about the time that its peers take over.
-    stale = _milliseconds(file, "stale") if "stale" in file.numbers else 0
+    stale = _milliseconds(file, "stale")
     config["kernel_lease"] = max(_SHORTEST_LEASE, math.ceil(stale / 1000) * 1000)
     data = [point.written() for point in points]
     settings = {"provider": "address", "type": type, "config": config, "data": data}
@@ -228,7 +239,7 @@ def _system(type: str, points: Sequence[_Point], file: VippyFile, comment: str) 
 
 
 def _milliseconds(file: VippyFile, key: str) -> int:
-    return round(min(max(file.numbers[key] * 1000, _SHORTEST), _LONGEST))
+    return round(min(max(file.numbers.get(key, _DEFAULTS[key]) * 1000, _SHORTEST), _LONGEST))
 
 
 def _log_level(file: VippyFile) -> str | None:
@@ -301,9 +312,9 @@ def _unconverted(key: str, found: Located) -> ReportEntry:
     return ReportEntry(found.location, key, Disposition.NOT_NEEDED, detail)
 
 
-def _actions(file: VippyFile, interfaces: Mapping[IPv4Address, str]) -> Iterator[ReportNote]:
+def _actions(file: VippyFile, interfaces: Mapping[str, str]) -> Iterator[ReportNote]:
     vips = (vip for group in file.groups for vip in group.addresses)
-    if detected := [vip.keys["ip"].location for vip in vips if vip.address.ip not in interfaces]:
+    if detected := [vip.keys["ip"].location for vip in vips if vip.ip not in interfaces]:
         yield ReportNote(
             "interface",
             "The files name no interface for these addresses, or different ones. Each host will "
@@ -405,9 +416,9 @@ class _Reader:
             return None
         ip, interface = item.value["ip"], item.value.get("interface", self._absent)
         try:
-            address = IPv4Interface(str(ip.value))
+            address = ip_interface(str(ip.value))
         except ValueError:
-            self._refuse(ip, "ip must be an IPv4 address, such as 192.0.2.10/24; correct it")
+            self._refuse(ip, "ip must be an IP address, such as 192.0.2.10/24; correct it")
             return None
         if str(address.ip) in self._first_seen:
             line = self._first_seen[str(address.ip)].line
@@ -416,6 +427,8 @@ class _Reader:
         if not isinstance(interface.value, str | None):
             self._refuse(interface, "interface must be a name in quotes")
             return None
+        if mistake := interface_mistake(interface.value or ""):
+            self._refuse(interface, mistake)
         return VippyAddress(address, interface.value or None, item.value)
 
     def _refuse(self, where: Located, message: str) -> None:

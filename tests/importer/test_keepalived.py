@@ -472,3 +472,15 @@ class ReportTests(ConversionCase):
             ("global_defs {;}", "a.conf: has no vrrp_instance"),
         ):
             assert_that(self.refusal(text), contains_string(message))
+
+
+class InterfaceNameTests(ConversionCase):
+    def test_ip_address_is_refused_wherever_an_interface_is_named(self):
+        for text in (
+            instance(interface="10.0.0.1"),
+            instance(vips="192.0.2.10 dev 10.0.0.1"),
+            instance("track_interface {;10.0.0.1;}"),
+            instance("virtual_routes {;10.1.0.0/16 dev 10.0.0.1;}"),
+            instance("virtual_rules {;iif 10.0.0.1 table 7;}"),
+        ):
+            assert_that(self.refusal(text), contains_string("10.0.0.1 is an IP address"))

@@ -78,6 +78,18 @@ class ConversionTests(VippyTestCase):
         )
         assert_that(repr(result), is_not(contains_string("hidden")))
 
+    def test_omitted_timers_get_the_defaults_of_vippy(self):
+        for keys in ({}, {"interval": 0, "stale": 0, "mature": 0}):
+            result = convert([self.file([[vip(8)]], **keys)], OPTIONS)
+            assert_that(result.settings, equal_to({"gossip_interval": 1000, "ping_timeout": 3000}))
+            assert_that(result.systems["vips"].settings, has_entries(failback={"after": 5000}))
+
+    def test_ipv6_addresses_keep_their_prefix_length(self):
+        written = ("2001:DB8::1/64", "2001:db8::2/32", "2001:db8::3", "10.0.0.8/32")
+        result = convert([self.file([[{"ip": ip}] for ip in written])], OPTIONS)
+        expected = ["2001:db8::1/64", "2001:db8::2/32", "2001:db8::3", "10.0.0.8"]
+        assert_that(result.systems["vips"].settings["data"], equal_to(expected))
+
     def test_every_key_is_accounted_for(self):
         lines = {outcome: [] for outcome in Disposition}
         for entry in convert([self.write(EVERYTHING)], OPTIONS).entries:
@@ -160,7 +172,8 @@ class RefusalTests(VippyTestCase):
             ([vip(8)], {}, "expected a group"),
             ([["red"]], {}, "expected a group"),
             ([[vip(8), "red"]], {}, "expected an address"),
-            ([[vip("x")]], {}, "ip must be an IPv4 address"),
+            ([[vip("x")]], {}, "ip must be an IP address"),
+            ([[vip(8, "10.0.0.1")]], {}, "10.0.0.1 is an IP address"),
             ([[vip(8, 0)]], {}, "interface must be"),
             ([[vip(8)], [vip(8)]], {}, "10.0.0.8 is already listed"),
             ([[vip(8)]], {"nodes": [1]}, "expected a host name"),

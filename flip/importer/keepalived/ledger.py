@@ -8,7 +8,7 @@ from collections.abc import Container, Iterable, Iterator
 from flip.config.locations import closest, shown
 from flip.importer.keepalived.vocabulary import KEYWORDS, Vocabulary
 from flip.importer.model import Disposition, ReportEntry, ReportNote
-from flip.importer.source import ImportRefused, Location, Obstacle
+from flip.importer.source import ImportRefused, Location, Obstacle, interface_mistake
 from flip.importer.syntax import Directive
 
 MAX_OBSTACLES = 50  # after which reading stops
@@ -95,6 +95,12 @@ class Ledger:
         """
         if self._obstacles:
             raise ImportRefused(self._obstacles)
+
+    def interface(self, directive: Directive, word: str) -> str:
+        """Return a word of a directive that names an interface; refuse it if it is an address."""
+        if mistake := interface_mistake(word):
+            self.refuse(directive.location, mistake)
+        return word
 
     def number(
         self, directive: Directive, word: str, least: float, most: float, *, whole: bool = True

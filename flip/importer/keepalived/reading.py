@@ -414,7 +414,7 @@ class _NodeReader:
         if named:
             ledger.converted(named, '"interface"')
         link = InstanceLink(
-            named.words[1] if named else "eth0",
+            ledger.interface(named, named.words[1]) if named else "eth0",
             int(router or 0),
             ip_version=corrections.ip_version(instance.block or ()),
         )

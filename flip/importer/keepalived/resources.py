@@ -94,7 +94,7 @@ def _address(ledger: Ledger, item: Directive, link: InstanceLink) -> VirtualAddr
         return None
     ip = ip_address(parsed.packed)
     device = options.pop("dev", None)
-    interface = link.real(device or link.interface)
+    interface = link.real(ledger.interface(item, device) if device else link.interface)
     primary = interface == link.interface and ip.version == link.ip_version
     on_macvlan = link.macvlan is not None and (primary or device == link.macvlan)
     requested = options.pop("use_vmac", None) is not None and device is not None

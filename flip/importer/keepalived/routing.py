@@ -79,7 +79,7 @@ class RouteReader:
     def _words(self, item: Directive, setting: str, link: InstanceLink) -> Iterator[str]:
         for before, word in pairwise(("", *item.words)):
             if before in _DEVICES:
-                yield link.real(word)
+                yield link.real(self._ledger.interface(item, word))
             elif before == "protocol":
                 self._ledger.difference(
                     "protocol of routes and rules",

@@ -196,7 +196,7 @@ def read_tracked(ledger: Ledger, block: Block, definitions: Definitions) -> Iter
         for item in block.items(keyword):
             tracker = definitions.get((keyword, item.keyword))
             if keyword == "track_interface":
-                tracker = link(item.keyword, item)
+                tracker = link(ledger.interface(item, item.keyword), item)
             if tracker is None:
                 ledger.unsupported(
                     item,
