@@ -10,7 +10,7 @@ import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.sections.address_settings import UNDETECTED
@@ -28,9 +28,9 @@ def routes_and_rules(system: Section, config: Mapping[str, Any]) -> tuple[RouteO
     """
     if not any(config.get(setting) for setting in READERS):
         return ()
-    interfaces = _interfaces(system, config)
+    addresses = _addresses(system, config)
     return tuple(
-        _parse_entry(setting, text, config, interfaces)
+        _parse_entry(setting, text, config, addresses)
         for setting in READERS
         for text in config.get(setting, ())
     )
@@ -45,7 +45,7 @@ def former(config: str) -> Iterator[RouteOrRule]:
     for setting in READERS:
         for text in read.get(setting, ()):
             with suppress(ValueError):  # a newer version may have stored unknown keywords
-                yield _parse_entry(setting, text, read, {})._replace(addresses=frozenset())
+                yield _parse_entry(setting, text, read, _SystemAddresses({}, frozenset(), False))
 
 
 def outliving(entries: Sequence[RouteOrRule]) -> Iterator[int]:
@@ -131,12 +131,12 @@ def faults(
     """
     if not any(config.get(setting) for setting in READERS):
         return
-    interfaces, first = _interfaces(system, config), dict[tuple[Any, ...], JsonPath]()
+    addresses, first = _addresses(system, config), dict[tuple[Any, ...], JsonPath]()
     for setting in READERS:
         for at, text in enumerate(config.get(setting, ())):
             path = (*places[setting], at)
             try:
-                words = _parse_entry(setting, text, config, interfaces).words
+                words = _parse_entry(setting, text, config, addresses).words
             except ValueError as error:
                 yield ValidationIssue(path, f"{shown(text)}: {error}")
                 continue
@@ -147,8 +147,20 @@ def faults(
                     yield ValidationIssue(path, f"{shown(text)}: {message}; set a different metric")
 
 
-def _interfaces(system: Section, config: Mapping[str, Any]) -> dict[str, str]:
-    """Return the interface of each valid address in a system, by address."""
+class _SystemAddresses(NamedTuple):
+    """The valid addresses of a system, in the forms that all its routes and rules share.
+
+    :ivar interfaces: the interface of each address.
+    :ivar pairs: see `RouteOrRule.addresses`.
+    :ivar detected: whether the interface of any address is left to detection.
+    """
+
+    interfaces: Mapping[str, str]
+    pairs: frozenset[tuple[str, str]]
+    detected: bool
+
+
+def _addresses(system: Section, config: Mapping[str, Any]) -> _SystemAddresses:
     interfaces = {}
     for _, written in written_points(system):
         own = written.get("config", {}) if isinstance(written, Mapping) else {}
@@ -157,24 +169,25 @@ def _interfaces(system: Section, config: Mapping[str, Any]) -> dict[str, str]:
             ip = normal(member.partition("/")[0])
             if ip is not None and isinstance(interface, str):
                 interfaces[ip] = interface
-    return interfaces
+    pairs = frozenset((interface, ip) for ip, interface in interfaces.items())
+    return _SystemAddresses(interfaces, pairs, UNDETECTED in interfaces.values())
 
 
 def _parse_entry(
-    setting: str, text: str, config: Mapping[str, Any], interfaces: Mapping[str, str]
+    setting: str, text: str, config: Mapping[str, Any], addresses: _SystemAddresses
 ) -> RouteOrRule:
-    words = READERS[setting](text)
+    words, interfaces = READERS[setting](text), addresses.interfaces
     ends = (words[word] for word in ("from", "to") if word in words)
     named = (words.get("src"),) if setting == "routes" else map(_single, ends)
     owner = next((ip for ip in named if ip in interfaces), None)
-    belongs = [(owner, interfaces[owner])] if owner is not None else interfaces.items()
+    belongs = addresses.pairs if owner is None else frozenset({(interfaces[owner], owner)})
     if setting == "routes" and "dev" not in words:
-        detected = UNDETECTED if UNDETECTED in interfaces.values() else None
+        detected = UNDETECTED if addresses.detected else None
         interface = config.get("interface", detected) if owner is None else interfaces[owner]
         if not isinstance(interface, str):
             raise ValueError("the interface is missing; add dev NAME")
         words["dev"] = interface
-    return RouteOrRule(setting, words, frozenset((interface, ip) for ip, interface in belongs))
+    return RouteOrRule(setting, words, belongs)
 
 
 def _single(network: str) -> str | None:

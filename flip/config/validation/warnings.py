@@ -9,6 +9,7 @@ import stat
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
+from functools import cache
 from ipaddress import ip_address
 from itertools import islice
 from pathlib import Path
@@ -155,11 +156,11 @@ def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
             for at, id in enumerate(system.data)
             if id in system.special
         ]
-        reported: set[str] = set()
+        known = {*host.interfaces}  # and those that have been reported
         for settings, where in places:
             interface = settings.get("interface")
-            if isinstance(interface, str) and interface not in (*host.interfaces, *reported):
-                reported.add(interface)
+            if isinstance(interface, str) and interface not in known:
+                known.add(interface)
                 message = _no_interface(interface, host)
                 if system.provider is not None:
                     message += ". This node is ineligible for the system until the interface exists"
@@ -168,9 +169,11 @@ def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 def routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of routes and rules that name an interface which does not exist on this host."""
+    # Most entries share one set of addresses, which may be large.
+    used = cache(lambda addresses: {interface for interface, _ in addresses})
     for path, one in local_entries(config):
         for name in filter(None, map(one.words.get, ("dev", "iif", "oif"))):
-            if name not in (*host.interfaces, *(interface for interface, _ in one.addresses)):
+            if name not in host.interfaces and name not in used(one.addresses):
                 yield ValidationIssue(path, _no_interface(name, host))
 
 

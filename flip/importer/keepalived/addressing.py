@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from ipaddress import ip_address, ip_network
+from itertools import islice
 from typing import Any
 
 from flip.importer.keepalived.ledger import Ledger
@@ -124,13 +125,13 @@ def _rules(instances: Sequence[Instance]) -> list[str]:
 def _routes(ledger: Ledger, plan: SystemPlan, node: str) -> list[str]:
     instances = plan.everywhere[node]
     vips = {ip: address for one in instances for ip, address in one.addresses.items()}
-    texts = []
+    texts, subnets = [], _VipSubnets(vips.values())
     for route in (route for one in instances for route in one.routes["routes"]):
         text = route.text
         if node in plan.assumed and "src" in route.words and route.words["src"] not in vips:
             text = _with_own_source(ledger, plan, node, route)
         if "via" in route.words and "dev" not in route.words:
-            text += _device(ledger, route, [*vips.values()])
+            text += _device(ledger, route, subnets)
         texts.append(text)
     return [*dict.fromkeys(texts)]
 
@@ -151,14 +152,36 @@ def _with_own_source(ledger: Ledger, plan: SystemPlan, node: str, route: Virtual
     return " ".join(words)
 
 
-def _device(ledger: Ledger, route: VirtualRoute, vips: Sequence[VirtualAddress]) -> str:
+class _VipSubnets:
+    """The subnets of a system's addresses, indexed because each route asks for them.
+
+    :ivar interfaces: those of all the addresses.
+    """
+
+    def __init__(self, vips: Iterable[VirtualAddress]) -> None:
+        self.interfaces: set[str] = set()
+        self._by_prefix: dict[int, dict[object, set[str]]] = {}
+        for one in vips:
+            self.interfaces.add(one.interface)
+            if one.prefix:
+                networks = self._by_prefix.setdefault(one.prefix, {})
+                network = ip_network((one.ip, one.prefix), strict=False)
+                networks.setdefault(network, set()).add(one.interface)
+
+    def reaching(self, ip: str) -> set[str]:
+        """Return up to two interfaces per prefix length whose subnet contains an address."""
+        address = ip_address(ip)
+        return {
+            interface
+            for prefix, networks in self._by_prefix.items()
+            if prefix <= address.max_prefixlen
+            for interface in islice(networks.get(ip_network((ip, prefix), strict=False), ()), 2)
+        }
+
+
+def _device(ledger: Ledger, route: VirtualRoute, subnets: _VipSubnets) -> str:
     """Return what to append to a route whose interface keepalived leaves to the kernel."""
-    gateway = ip_address(str(route.words["via"]))
-    near = {
-        one.interface
-        for one in vips
-        if one.prefix and gateway in ip_network((one.ip, one.prefix), strict=False)
-    }
+    near = subnets.reaching(str(route.words["via"]))
     if len(near) != 1:
         ledger.action(
             "confirm the route",
@@ -167,4 +190,4 @@ def _device(ledger: Ledger, route: VirtualRoute, vips: Sequence[VirtualAddress])
             route.directive,
         )
         return ""
-    return "" if near == {one.interface for one in vips} else f" dev {near.pop()}"
+    return "" if near == subnets.interfaces else f" dev {near.pop()}"

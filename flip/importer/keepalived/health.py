@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
+from flip.config.sections.checks import MAX_CHECKS
 from flip.importer.keepalived.election import AFTER_CHECK, Ranking
 from flip.importer.keepalived.ledger import Ledger
 from flip.importer.keepalived.matching import SystemPlan
@@ -17,6 +18,8 @@ from flip.importer.keepalived.units import Service
 from flip.importer.model import unique_name
 
 Tracked = dict[str, Tracker]  # what the nodes track for one check, by node ID
+
+MAX_TRACKERS = 2 * MAX_CHECKS  # per system and node, some of which may need no check
 
 _KINDS = ("run", "tcp", "link")
 _UNDELAYED = (
@@ -65,8 +68,15 @@ def _own_trackers(
                 ledger.converted(line, '"units", which flip watches on the owner')
         elif any(_without_lines(one) == _without_lines(tracker) for one in kept):
             ledger.converted(tracker.directive, "the system already has this check")
-        else:
+        elif len(kept) < MAX_TRACKERS:
             kept.append(tracker)
+        else:
+            ledger.refuse(
+                tracker.directive.location,
+                f"more than {MAX_TRACKERS} scripts, processes and interfaces are tracked for the"
+                f" same addresses, and flip runs at most {MAX_CHECKS} checks; track fewer",
+            )
+            ledger.stop_if_refused()
     for interface, delay in plan.everywhere[node][0].delays.items():
         if interface in watched and all(interface in plan.watched(it) for it in plan.everywhere):
             kept.append(link(interface, delay.directive))  # its check delays the provider's watch

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from ipaddress import ip_address
 
 from flip.importer import notify
@@ -26,7 +27,7 @@ _MAC = re.compile(r"(?:[0-9a-fA-F]{1,2}:){4}[0-9a-fA-F]{1,2}(?::[0-9a-fA-F]{1,2}
 _OFF = ("off", "false", "no")
 
 
-@dataclass(frozen=True, slots=True, eq=False)
+@dataclass(frozen=True, eq=False)
 class Group:
     """A `vrrp_sync_group`.
 
@@ -39,6 +40,14 @@ class Group:
     trackers: tuple[Tracker, ...]
     commands: Mapping[str, Command]
     member_weights: bool
+
+    @cached_property
+    def checks(self) -> Mapping[str, list[object]]:
+        """The checks of its trackers, by name."""
+        found: dict[str, list[object]] = {}
+        for tracker in self.trackers:
+            found.setdefault(tracker.name, []).append(tracker.check)
+        return found
 
 
 @dataclass(frozen=True, slots=True)
@@ -310,12 +319,13 @@ class _NodeReader:
 
     def _without_group_trackers(self, instance: Instance) -> Instance:
         """Drop the weights that the group's entry for the same tracker replaces."""
-        shared = [(it.name, it.check) for it in instance.group.trackers] if instance.group else []
-        replaced = [it for it in instance.trackers if it.weight and (it.name, it.check) in shared]
-        for tracker in replaced:
-            self._ledger.not_needed(tracker.directive, "the entry of the sync group replaces it")
-        kept = tuple(it for it in instance.trackers if it not in replaced)
-        return replace(instance, trackers=kept)
+        kept, shared = [], instance.group.checks if instance.group else {}
+        for it in instance.trackers:
+            if it.weight and it.check in shared.get(it.name, ()):
+                self._ledger.not_needed(it.directive, "the entry of the sync group replaces it")
+            else:
+                kept.append(it)
+        return replace(instance, trackers=tuple(kept))
 
     def _instance(self, directive: Directive) -> Instance:
         ledger = self._ledger
