@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 LONGEST_LINE = 4096  # characters that are read of a line
@@ -15,10 +15,16 @@ _SUBSTITUTION = rf"\${_PARENTHESES}|`[^`]*+`"
 _QUOTED = rf"""\\.|'[^']*+'|"(?:\\.|{_SUBSTITUTION}|[^"])*+"|{_SUBSTITUTION}"""
 _STATEMENT = re.compile(
     r"\s*+(?P<keywords>(?:(?:if|then|elif|else|fi|while|until|do|done|esac|[{}!])(?![^\s;])\s*+"
-    r"|case\s++\S++\s++in\b\s*+|[\w*|\"'-]++\)\s*+|(?:function\s++)?[\w-]++\s*+\(\)\s*+)*+)"
+    r"|case\s++\S++\s++in\b\s*+|[\w*|\"'-]++\)\s*+|\((?!\()\s*+"
+    r"|(?:function\s++)?[\w-]++\s*+\(\)\s*+|function\s++[\w-]++\s*+)*+)"
     rf"(?P<text>(?:{_QUOTED}|[<>]&|&>|\|(?!\|)|(?<=\S)#|[^;&|#])*+)"
     r"(?P<end>;;|&&|\|\||[;&]|#.*|$)"
 )
+_SUBSHELL_END = re.compile(rf"((?:{_QUOTED}|{_PARENTHESES}|[^)])*+)\)(.*)")
+_HERE_DOCUMENT = re.compile(rf"""(?:{_QUOTED}|<<<|[^<#]|<(?!<))*+<<-?\s*+["'\\]?([A-Za-z_]\w*)""")
+_RUNS_INPUT = re.compile(rf"(?<![\w.-])(?:{'|'.join(SHELLS)}|su|sudo)\s")
+_VARIABLE = re.compile(r"\$(?:\{(\w+)\}|([0-9]|[A-Za-z_]\w*))")
+_FUNCTION = re.compile(r"function ([\w-]++)|(?<![\w-])([\w-]++) ?\(\)")
 _WORD = re.compile(rf"\||[0-9&]?>[>&]?|(?:{_QUOTED}|[^\s|>])++")
 _QUOTES = re.compile(r"""\\(.)|'([^']*)'|"((?:\\.|[^"\\])*+)["]""")
 _SUBSTITUTIONS = re.compile(rf"'[^']*+'|({_SUBSTITUTION})")
@@ -47,7 +53,8 @@ class SimpleCommand:
 class Statement:
     """A pipeline.
 
-    :ivar keywords: the reserved words in front of it, with the subject and patterns of a `case`.
+    :ivar keywords: the reserved words in front of it, with the subject and patterns of a `case`,
+        the parentheses of a subshell, and the name of a function that begins here.
     :ivar text: as written; empty after a lone `fi`.
     :ivar end: the operator behind it; ";" at the end of a line.
     """
@@ -57,11 +64,16 @@ class Statement:
     text: str
     end: str
 
+    @property
+    def is_piped(self) -> bool:
+        """Whether it has several commands, so that only the last gives it an exit status."""
+        return "|" in _WORD.findall(self.text)
+
     def commands(self) -> Iterator[SimpleCommand]:
         """Yield its commands, followed by those in its command substitutions."""
         words: list[str] = []
         outputs: list[str] = []
-        tokens = iter([*_WORD.findall(self.text), "|"])
+        tokens = iter(_WORD.findall(self.text))
         for token in tokens:
             if token == "|":
                 yield SimpleCommand(tuple(words), tuple(outputs))
@@ -71,6 +83,7 @@ class Statement:
                     outputs.append(target)
             elif words or not ASSIGNMENT.match(token):
                 words.append(unquoted(token))
+        yield SimpleCommand(tuple(words), tuple(outputs))
         for found in filter(None, _SUBSTITUTIONS.findall(self.text)):
             if not found.startswith("$(("):
                 for inner in statements(found.removeprefix("$")[1:-1]):
@@ -82,20 +95,53 @@ def unquoted(word: str) -> str:
     return _QUOTES.sub(lambda found: found[found.lastindex or 0], word)
 
 
-def statements(script: str) -> list[Statement]:
-    """Split a script into its statements, without comments."""
-    result, pending = [], ""
-    for number, line in enumerate(script.split("\n"), 1):
+def expanded(word: str, variables: Mapping[str, str]) -> str:
+    """Replace the known variables in a word. The others remain."""
+    result = _VARIABLE.sub(lambda found: variables.get(found[1] or found[2], found[0]), word)
+    return result if len(result) <= LONGEST_LINE else "$"
+
+
+def _lines(script: str) -> Iterator[tuple[int, str]]:
+    """Yield the numbered lines, with continuations joined, and without the input of programs."""
+    lines, pending = script.split("\n"), ""
+    last = {line.strip(): number for number, line in enumerate(lines, 1)}
+    delimiter = None
+    for number, line in enumerate(lines, 1):
+        if delimiter is not None:
+            delimiter = None if line.strip() == delimiter else delimiter
+            continue
         line, pending = (pending + line)[:LONGEST_LINE], ""
-        if line.endswith(("\\", " |")) and not line.lstrip().startswith("#"):
+        continues = line.endswith("\\") or re.search(r"(?<!\|)\|$", line.rstrip())
+        if continues and not line.lstrip().startswith("#"):
             pending = line.removesuffix("\\")
             continue
+        document = _HERE_DOCUMENT.match(line)
+        if document and last.get(document[1], 0) > number and not _RUNS_INPUT.search(line):
+            delimiter = document[1]
+        yield number, line
+
+
+def statements(script: str) -> list[Statement]:
+    """Split a script into its statements, without comments."""
+    result = []
+    for number, line in _lines(script):
         for found in _STATEMENT.finditer(line):
             end = found["end"] if found["end"].strip(";&|") == "" and found["end"] else ";"
-            keywords, text = tuple(found["keywords"].split()), found["text"].strip()
+            keywords = tuple(re.findall(r"\((?!\))|\S+", found["keywords"]))
+            text = found["text"].strip()
+            while closed := _SUBSHELL_END.fullmatch(text):
+                result.append(Statement(number, keywords, closed[1].strip(), ";"))
+                keywords, text = (")",), closed[2].strip()
             if keywords or text or end == ";;":
                 result.append(Statement(number, keywords, text, end))
     return result
+
+
+def functions(code: Sequence[Statement]) -> Iterator[str]:
+    """Yield the names of the functions that a script defines."""
+    for statement in code:
+        for found in _FUNCTION.finditer(" ".join(statement.keywords)):
+            yield found[1] or found[2]
 
 
 def inline_script(argv: Sequence[str]) -> str | None:

@@ -74,9 +74,13 @@ class StoppingTests(ScriptCase):
         self.system(*tracking("/nowhere/check"))
         self.assert_reported("Checks that cannot be read here (a.conf:2; b.conf:2)")
 
+    def test_check_must_not_start_keepalived(self):
+        path = self.script("pidof web && systemctl start keepalived")
+        assert_that(self.refusal(*tracking(path)), contains_string("|| exit 0; systemctl start"))
+
     def test_notify_script_must_not_start_keepalived(self):
         message = self.refusal(*halves('notify_fault "systemctl restart keepalived"'))
-        assert_that(message, contains_string("a.conf:8: the command starts keepalived"))
+        assert_that(message, contains_string("a.conf:8: the command restarts keepalived"))
         self.system(*halves('notify_fault "systemctl stop keepalived"'))
         self.assert_reported("Notify scripts that stop keepalived")
 
@@ -187,7 +191,7 @@ class UnitTests(ScriptCase):
         assert_that(settings, not_(has_key("keepalived_notify")))
 
     def test_scripts_that_may_do_anything_else_remain(self):
-        changes = ("rm /x", "date >/x", "true || exit", "if true; then true; fi")
+        changes = ("rm /x", "date >/x", "true || exit", "if true; then true; fi", ";; STOP ) rm /x")
         edited = (self.script(self.CASE.replace("logger up", new)) for new in changes)
         for files in (
             *(halves(f"notify {path}") for path in edited),

@@ -1,14 +1,17 @@
 """Tests for the reading of users' scripts."""
 
 import subprocess
+import tempfile
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_length
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
+from flip.importer import script_effects
 from flip.importer.script_effects import effects, lost_failovers
 from tests.importer.files import FileTestCase
 
+PRIVATE = "but flip has temporary directories of its own"
 RESTART_FIRST = """
 A=`ps -C nginx --no-header | wc -l`
 if [ $A -eq 0 ];then
@@ -46,6 +49,15 @@ class FailoverTests(ScriptCase):
             '[ -z "$FLIP_NODE" ] || exit 0; pkill keepalived',
             "sh -c 'pidof x || pkill keepalived'",
             '"$(dirname "$0")/other.sh"',
+            f"D={self.directory}\nLIB=$D/other.sh\n. $LIB",
+            "cd /etc/keepalived; sh other.sh",
+            'STOP="systemctl stop keepalived"\npidof x || $STOP',
+            "ps ax | grep keepalive|\n cut -c1-7|\n xargs kill",
+            "sed -i s/100/50/ keepalived.conf; systemctl reload keepalived",
+            "pidof x && /usr/sbin/keepalived -D",
+            "sudo sh <<EOF\nsystemctl stop keepalived\nEOF",
+            "cat <<EOF\nx\nEOF\npkill keepalived",
+            "echo $((1 << n))\npkill keepalived",
             '#!/usr/bin/python3\nsubprocess.call(["systemctl", "stop", "keepalived"])',
         ):
             assert_that(lost_failovers(self.script(body)), has_length(1), body)
@@ -62,9 +74,43 @@ class FailoverTests(ScriptCase):
             'echo "stop keepalived; now" >> /var/log/keepalived.log',
             "systemctl stop nginx > /etc/keepalived/out",
             "killall -0 keepalived",
+            "if ! pidof x; then killall keepalived; exit -1; fi",
+            "systemctl start nginx 2>&1 | logger -t keepalived",
+            "LOG=/var/log/keepalived\nsystemctl stop nginx >>$LOG",
+            "mail root <<'EOF'\nPlease start keepalived\nEOF",
+            '{ [ -z "${FLIP_NODE-}" ] || exit 0; systemctl start keepalived; }',
             '#!/usr/bin/python3\nif "FLIP_NODE" in environ: sys.exit(1)\nrun("pkill keepalived")',
         ):
             assert_that(lost_failovers(self.script(body)), empty(), body)
+
+    def test_failure_must_reach_flip_through_calls_and_subshells(self):
+        """The shell itself says which callers pass the status on."""
+        stop = "true stop keepalived; exit 1"
+        (other,) = self.script(stop.replace("true", "/bin/true"), "other.sh")
+        for call in (f"sh {other}", f"(/bin/{stop})", f"sh -c '/bin/{stop}'"):
+            for form in (
+                "CALL",
+                "CALL &",
+                "CALL\nexit 0",
+                "CALL\necho done",
+                "CALL | cat",
+                "CALL || true",
+                "CALL || exit\ntrue",
+                "CALL || exit 1\ntrue",
+                "CALL || { echo down; exit 1; }\ntrue",
+                "CALL; exit $?; true",
+                "CALL; echo down; exit 2",
+                "if ! CALL; then exit 1; fi; true",
+                "if ! CALL; then echo down; fi",
+                "if true; then\n CALL\nfi",
+                "if true; then\n CALL\nfi\ntrue",
+                "( CALL )",
+                "( CALL ); true",
+                f". {other}; CALL || exit 1",
+            ):
+                argv = ["/bin/sh", *self.script(body := form.replace("CALL", call))]
+                status = subprocess.run(argv, capture_output=True, check=False).returncode
+                assert_that(bool(lost_failovers(argv)), equal_to(status == 0), body)
 
     def test_proposed_edit_fails_under_flip_and_still_stops_keepalived(self):
         stop = "systemctl stop keepalived"
@@ -91,15 +137,33 @@ class PrivilegeTests(ScriptCase):
             ("date >>/var/log/x 2>&1", "writes to /var/log/x"),
             ('N="$(docker ps | wc -l)"', "runs docker ps"),
             ("cat /root/.token", "uses /root/.token"),
+            ("test -f ~/.ready", "uses ~/.ready"),
+            ("pidof x || (killall -0 x)", "runs killall -0 x"),
+            ("CTL=/bin/systemctl; $CTL start x", "runs /bin/systemctl start x"),
+            ("LOG=/var/log/x; date >>$LOG", "writes to /var/log/x"),
+            ("netstat -lntp | grep nginx", "runs netstat -lntp"),
+            ("sudo -n pidof x", "runs sudo -n pidof"),
+            ("[ ! -f /tmp/down ]", f"uses /tmp/down, {PRIVATE}"),
+            ("mysql --socket=/tmp/mysql.sock", f"uses /tmp/mysql.sock, {PRIVATE}"),
+            ("echo $3 >/var/tmp/state", f"uses /var/tmp/state, {PRIVATE}"),
         ):
             argv = self.script(body)
             assert_that(effects(argv).privileged, has_item(f"{argv[0]}:2 {clause}"))
+
+    def test_file_that_only_root_can_read_is_found(self):
+        self.patch(script_effects, "_PRIVATE", ())
+        with tempfile.NamedTemporaryFile() as secret:
+            for body, problems in (("grep x F", 1), ("read x <F", 1), ("[ -e F ]", 0)):
+                argv = self.script(body.replace("F", secret.name))
+                assert_that(effects(argv).privileged, has_length(problems), body)
 
     def test_probes_need_no_privileges(self):
         found = effects(
             self.script(
                 'n=$(ps -C x | wc -l)\nif [ "$n" -gt 1 ] && systemctl -q is-active x; then\n'
-                ' curl -s localhost &>/dev/null || echo "kill > $((n + 1))" >&2\nfi'
+                ' curl -s localhost &>/dev/null || echo "kill > $((n + 1))" >&2\nfi\n'
+                'fail() { echo "see /tmp/x"; exit 1; }\nfunction up {\n ss -ltn\n}\n'
+                "ip -4 addr show eth0 | grep -q x || fail; (up)"
             )
         )
         assert_that(found.privileged + found.unknown + found.unread, empty())

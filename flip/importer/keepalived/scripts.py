@@ -108,7 +108,7 @@ class ScriptConversion:
         if "run" not in tracker.check:
             return
         found = self._effects(tuple(tracker.check["run"]))
-        for obstacle in script_effects.lost_failovers(command.argv) if tracker.stops else ():
+        for obstacle in script_effects.lost_failovers(command.argv):
             ledger.refuse(line.location, obstacle.message)
         if tracker.stops:
             ledger.difference(
@@ -134,8 +134,8 @@ class ScriptConversion:
         found = self._effects(command.argv)
         for one in script_effects.mentions(found):
             place = one.source.place(one.statement)
-            if one.verb == "starts" and one.guard is None:
-                problem = f"{place} starts keepalived, which would claim the VIPs beside flip"
+            if one.verb in ("starts", "restarts") and one.guard is None:
+                problem = f"{place} {one.verb} keepalived, which would claim the VIPs beside flip"
                 self._ledger.refuse(command.directive.location, f"{problem}. {one.remedy(0)}")
             elif one.verb == "stops":
                 self._ledger.action(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
@@ -20,7 +20,6 @@ STATES = ("MASTER", "BACKUP", "FAULT", "STOP")
 
 _VERBS = {"start": "start", "restart": "start", "stop": "stop"}
 _FLAGS = ("-q", "--quiet", "--no-block")
-_VARIABLE = re.compile(r"\$(?:\{(\w+)\}|([0-9]|[A-Za-z_]\w*))")
 _CUTOVER_GUARD = re.compile(r"^\[ -e /sys/class/net/flip-cutover \] && exit 0$", re.MULTILINE)
 
 Step = tuple[str, str]  # "start" or "stop", and a unit
@@ -126,11 +125,11 @@ def _interpret(script: str, argv: Sequence[str]) -> list[Step] | None:
         keywords = iter(statement.keywords)
         for keyword in keywords:
             if keyword == "case" and subject is None:
-                subject, matched = _expanded(shell.unquoted(next(keywords)), variables), False
+                subject, matched = shell.expanded(shell.unquoted(next(keywords)), variables), False
                 next(keywords)
             elif keyword == "esac":
                 subject, active = None, True
-            elif keyword.endswith(")") and subject is not None and "$" not in subject:
+            elif keyword[1:].endswith(")") and subject is not None and "$" not in subject:
                 patterns = shell.unquoted(keyword[:-1]).split("|")
                 active = not matched and any(fnmatchcase(subject, one) for one in patterns)
                 matched |= active
@@ -153,18 +152,12 @@ def _execute(statement: shell.Statement, variables: dict[str, str]) -> list[Step
         return None
     if not command.words:
         if assignment := shell.ASSIGNMENT.fullmatch(statement.text):
-            variables[assignment[1]] = _expanded(shell.unquoted(assignment[2]), variables)
+            variables[assignment[1]] = shell.expanded(shell.unquoted(assignment[2]), variables)
         return []
     if command.name in ("echo", "logger", "set", "true", ":"):
         return []
-    words = [_expanded(word, variables) for word in command.words]
+    words = [shell.expanded(word, variables) for word in command.words]
     return _control(words[1:] if command.name == "exec" else words)
-
-
-def _expanded(word: str, variables: Mapping[str, str]) -> str:
-    """Replace the known variables. The others remain, and make a unit's name invalid."""
-    expanded = _VARIABLE.sub(lambda found: variables.get(found[1] or found[2], found[0]), word)
-    return expanded if len(expanded) <= shell.LONGEST_LINE else "$"
 
 
 def exclusive(services: Iterable[Service | None]) -> list[Service | None]:
