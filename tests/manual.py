@@ -59,3 +59,7 @@ PATCH_HOST = Procedure(
     "Patch or reboot a host",
     ("health", "plan --down web1", "flip drain", "status", "flip undrain", "health"),
 )
+
+MIGRATION = "guides/migration.md"
+IMPORT = Procedure(MIGRATION, "Import", ("flip import",))
+CUT_OVER = Procedure(MIGRATION, "Cut over", ("flip cutover --from",))
