@@ -23,15 +23,17 @@ _NOT_EXECUTABLE = 3  # an exit status that setpriv does not have
 def launcher(user: str, program: Path) -> tuple[str, ...]:
     """Return the words that precede a program to run it as a user. Blocks, to try them.
 
-    :param user: "NAME" or "NAME:GROUP". The program has no other group, and no capabilities
-        unless the user is root.
+    :param user: "NAME" or "NAME:GROUP". The program has that user's home directory, no other
+        group, and no capabilities unless the user is root.
     :raises HookNotFound: the program cannot be run as that user.
     """
-    uid, gid = _ids(user)
+    account, gid = _account(user)
     setpriv = shutil.which("setpriv", path=DEFAULT_PATH)
     if setpriv is None:
         raise HookNotFound(f"Running {program} as {user} needs setpriv; install util-linux.")
-    words = (setpriv, f"--reuid={uid}", f"--regid={gid}", f"--groups={gid}", "--inh-caps=-all")
+    names = (f"HOME={account.pw_dir}", f"USER={account.pw_name}", f"LOGNAME={account.pw_name}")
+    ids = (f"--reuid={account.pw_uid}", f"--regid={gid}", f"--groups={gid}")
+    words = ("/usr/bin/env", *names, setpriv, *ids, "--inh-caps=-all")
     test = f'[ -x "$0" ] || exit {_NOT_EXECUTABLE}'
     try:
         tried = run_command((*words, "/bin/sh", "-c", test, str(program)), timeout=TIMEOUT)
@@ -50,14 +52,14 @@ def launcher(user: str, program: Path) -> tuple[str, ...]:
     return words
 
 
-def _ids(user: str) -> tuple[int, int]:
+def _account(user: str) -> tuple[pwd.struct_passwd, int]:
     name, _, group = user.partition(":")
     try:
         account = pwd.getpwnam(name)
     except KeyError:
         raise HookNotFound(f"This host has no user {name}; create it, or change `user`.") from None
     try:
-        return account.pw_uid, grp.getgrnam(group).gr_gid if group else account.pw_gid
+        return account, grp.getgrnam(group).gr_gid if group else account.pw_gid
     except KeyError:
         raise HookNotFound(
             f"This host has no group {group}; create it, or change `user`."

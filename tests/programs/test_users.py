@@ -64,6 +64,11 @@ class ScriptUserTests(SynchronousTestCase):
         unrestricted = subprocess.check_output([self.script], text=True).split()[-1]
         assert_that(self.identity(self.find("root")), equal_to(["0", "0", unrestricted]))
 
+    def test_program_has_the_home_and_the_name_of_its_user(self):
+        self.script.write_text("#!/bin/sh\necho $HOME $USER $LOGNAME\n")
+        expected = [self.nobody.pw_dir, "nobody", "nobody"]
+        assert_that(self.identity(self.find("nobody")), equal_to(expected))
+
     def test_recorded_program_keeps_its_user(self):
         hook = self.find("nobody")._replace(arguments=("MASTER",))
         assert_that(Hook.of_record(hook.recorded).argv, equal_to(hook.argv))
