@@ -315,10 +315,13 @@ class AddressTests(ConversionCase):
 
     def test_differences_between_nodes_become_server_overrides(self):
         settings = self.system(
-            instance("virtual_routes { default src 192.0.2.1 }", vips="192.0.2.10;10.0.0.1 dev lo"),
+            instance(
+                "virtual_routes { default dev eth0 src 192.0.2.1 }",
+                vips="192.0.2.10;10.0.0.1 dev lo",
+            ),
             instance(vips="10.0.0.1 dev lo;192.0.2.10", interface="ens3"),
         )
-        own = {"interface": "eth0", "routes": ["default src 192.0.2.1"]}
+        own = {"interface": "eth0", "routes": ["default dev eth0 src 192.0.2.1"]}
         assert_that(self.only.overrides, equal_to({"a": own, "b": {"interface": "ens3"}}))
         assert_that(settings["data"], has_item({"id": "10.0.0.1", "config": {"interface": "lo"}}))
 

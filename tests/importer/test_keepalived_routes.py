@@ -4,11 +4,56 @@ from hamcrest import assert_that, contains_string, equal_to, has_entries, has_ke
 
 from tests.importer.test_keepalived import ConversionCase, instance
 
+# Entries as a file has them, and as keepalived installs them on eth0, which is in 10.77.0.0/24 and
+# fd77::/64. tests/network/test_import_routes.py compares these with the real keepalived.
+INSTALLED = {
+    "routes": {
+        "10.1.0.0/16": None,
+        "10.2.0.0/16 via 10.9.9.9 onlink": None,
+        "10.3.0.0/16 via 0.0.0.0": None,
+        "fd01::/64 via fe80::5": None,
+        "10.4.0.0/16 dev eth0 lookup 5": None,
+        "10.5.0.0/16 dev eth0 scope universe": None,
+        "10.6.0.0/16 dev eth0 metric 0x10": None,
+        "10.7.0.0/16 blackhole table 5": None,
+        "to blackhole 10.8.0.0/16": None,
+        "inet6 default via fd77::5": None,
+        "10.9.0.0/255.255.0.0 dev eth0": "10.9.0.0 dev eth0",
+        "10.10.0.0/16 dev eth0 metric 010 table 010": "10.10.0.0/16 dev eth0 metric 010 table 8",
+        "inet to 10.11.0.0/16 dev eth0": "inet 10.11.0.0/16 dev eth0",
+        "fd02::/64 via inet6 fd77::5": "fd02::/64 via inet6 fd77::5 metric 1024",
+        "prepend blackhole 10.12.0.0/16 no_track": "blackhole 10.12.0.0/16",
+    },
+    "rules": {
+        "from 10.1.0.0/16 table 1 pref 5": None,
+        "from 10.2.0.0/16 unicast table 2": None,
+        "inet6 fwmark 3 table 3": None,
+        "fwmark 010/017 table 4 priority 010": "fwmark 8/15 table 4 priority 8",
+        "from 10.5.0.1/255.255.0.0 table 5": "from 10.5.0.1 table 5 priority 16384",
+        "fwmark 6 lookup 0x6 inet6": "fwmark 6 lookup 0x6 inet6 priority 16384",
+    },
+}
+
 
 class RouteTests(ConversionCase):
     def entries(self, setting, lines, *, own="", **options):
         text = instance(f"{own};virtual_{setting} {{;{lines};}}", **options)
         return self.system(text)["config"].get(setting)
+
+    def test_entries_are_those_that_keepalived_installs(self):
+        for setting, entries in INSTALLED.items():
+            expected = [*filter(None, entries.values())]
+            assert_that(self.entries(setting, ";".join(entries)), equal_to(expected))
+
+    def test_entries_that_keepalived_misreads_are_reported_with_the_cause(self):
+        for line, cause in (
+            ("10.1.0.0/16", "never installs this, because Linux refuses it without dev"),
+            ("inet6 default via fd77::5", "skips the word after inet6, and flip leaves this out"),
+            ("10.9.0.0/255.255.0.0 dev a", "dotted netmask, so flip has: 10.9.0.0 dev a."),
+            ("append default dev a", "flip's route overrides it"),
+        ):
+            self.entries("routes", line)
+            self.assert_reported(cause)
 
     def test_later_rule_takes_precedence(self):
         """Each IP version is numbered downwards, across instances."""
@@ -32,14 +77,15 @@ class RouteTests(ConversionCase):
         rules = self.entries("rules", "from 10.0.0.1/24 fwmark 8/8 table 1 priority 5")
         assert_that(rules, equal_to(["from 10.0.0.0/24 fwmark 8/8 table 1 priority 5"]))
         assert_that(
-            self.entries("routes", "fd00::1/64;10.0.0.1/24"), equal_to(["fd00::/64 metric 1024"])
+            self.entries("routes", "blackhole fd00::1/64;10.0.0.1/24 dev a"),
+            equal_to(["blackhole fd00::/64 metric 1024"]),
         )
         self.assert_reported("Unsupported: 10.0.0.1/24")
 
     def test_ipv6_route_keeps_the_kernel_default_metric(self):
         """flip would otherwise choose 1."""
-        lines = "fd01::/64;fd02::/64 metric 5;fd03::/64 priority 6;10.0.0.0/8"
-        routes = ["fd01::/64 metric 1024", *lines.split(";")[1:]]
+        lines = "fd01::/64 dev a;fd02::/64 dev a metric 5;fd03::/64 dev a priority 6;default dev a"
+        routes = ["fd01::/64 dev a metric 1024", *lines.split(";")[1:]]
         assert_that(self.entries("routes", lines), equal_to(routes))
 
     def test_route_protocol_is_dropped_and_reported(self):
@@ -62,8 +108,10 @@ class RouteTests(ConversionCase):
         assert_that(self.report, not_(contains_string("Confirm the route")))
 
     def test_node_without_a_file_gets_its_own_address_as_source(self):
-        lines = "virtual_routes {;10.1.0.0/16 src 192.0.2.1;10.2.0.0/16 src 192.0.2.10;}"
+        lines = (
+            "virtual_routes {;10.1.0.0/16 dev a src 192.0.2.1;10.2.0.0/16 dev a src 192.0.2.10;}"
+        )
         assert_that(self.system(instance(lines))["config"], not_(has_key("routes")))
-        routes = ["10.1.0.0/16 src 192.0.2.2", "10.2.0.0/16 src 192.0.2.10"]
+        routes = ["10.1.0.0/16 dev a src 192.0.2.2", "10.2.0.0/16 dev a src 192.0.2.10"]
         assert_that(self.only.overrides["b"], has_entries(routes=routes))
         self.assert_reported("Confirm the source address (a.conf:8)")

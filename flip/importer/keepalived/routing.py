@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_network
 from itertools import count, pairwise
 
 from flip.config.sections.route_syntax import READERS, ROUTE_WORDS, RULE_WORDS, unsupported
+from flip.importer.keepalived import route_corrections
 from flip.importer.keepalived.ledger import Ledger
 from flip.importer.keepalived.resources import InstanceLink
 from flip.importer.syntax import Directive
@@ -16,7 +17,11 @@ from flip.importer.syntax import Directive
 FIRST_PRIORITY = 16384  # keepalived numbers the rules without one downwards, in each IP version
 IPV6_METRIC = 1024  # Linux gives it to keepalived's IPv6 routes; flip's default is 1
 
-_ONLY_FOR_KEEPALIVED = ("no_track", "add", "append", "prepend")
+_ONLY_FOR_KEEPALIVED = {
+    "routes": ("no_track", "protocol", "prepend"),
+    "rules": ("no_track", "protocol"),
+}
+_YIELDING = ("add", "append")
 _DEVICES = ("dev", "iif", "oif")
 
 
@@ -57,27 +62,31 @@ class RouteReader:
                 " instead, or add the rule with the name that 'ip link' shows once flip runs.",
             )
             return None
-        text = " ".join(self._words(item, setting, link))
-        if reason := unsupported(setting, text):
-            self._ledger.unsupported(
-                item,
-                f"flip leaves this out ({reason}). Correct it, or add and remove it in"
-                ' "on_acquire" and "on_release" hooks.',
-            )
+        read = [*route_corrections.as_read(setting, item.words)]
+        words = [*self._words(item, [word for word, _ in read if word], setting, link)]
+        misread = " and ".join(dict.fromkeys(change for _, change in read if change))
+        if advice := _why_left_out(setting, words, misread):
+            self._ledger.unsupported(item, advice)
             return None
-        if setting == "rules" and "priority" not in (RULE_WORDS.get(it, it) for it in item.words):
+        text = " ".join(words)
+        if misread:
+            advice = f"keepalived {misread}, so flip has: {text}. Correct that if it is wrong."
+            self._ledger.unsupported(item, advice)
+        if setting == "rules" and "priority" not in (RULE_WORDS.get(it, it) for it in words):
             # Among rules of equal priority the first would win, but in keepalived the last does.
             rule = READERS[setting](text)
             ipv6 = ":" in rule["from" if "from" in rule else "to"]
             text += f" priority {next(self._priorities[ipv6])}"
-        if setting == "routes" and "metric" not in (ROUTE_WORDS.get(it, it) for it in item.words):
+        if setting == "routes" and "metric" not in (ROUTE_WORDS.get(it, it) for it in words):
             ipv6 = ":" in READERS[setting](text)["to"]
             text += f" metric {IPV6_METRIC}" if ipv6 else ""
         self._ledger.converted(item, f'"{setting}"')
         return VirtualRoute(item, text, READERS[setting](text))
 
-    def _words(self, item: Directive, setting: str, link: InstanceLink) -> Iterator[str]:
-        for before, word in pairwise(("", *item.words)):
+    def _words(
+        self, item: Directive, words: Sequence[str], setting: str, link: InstanceLink
+    ) -> Iterator[str]:
+        for before, word in pairwise(("", *words)):
             if before in _DEVICES:
                 yield link.real(self._ledger.interface(item, word))
             elif before == "protocol":
@@ -87,9 +96,36 @@ class RouteReader:
                     " of any routing daemon that imports them.",
                     item,
                 )
-            elif word != "protocol" and word not in _ONLY_FOR_KEEPALIVED:
+            elif word in _YIELDING and setting == "routes":
+                self._ledger.difference(
+                    "add and append in routes",
+                    "With these, a route of the host with the same destination and metric wins."
+                    " flip's route overrides it; to prevent that, give flip's a higher metric.",
+                    item,
+                )
+            elif word not in _ONLY_FOR_KEEPALIVED[setting]:
                 # Linux ignores the host bits, except in an IPv4 route, which it refuses.
                 yield _without_host_bits(word) if setting == "rules" or ":" in word else word
+
+
+def _why_left_out(setting: str, words: Sequence[str], misread: str) -> str | None:
+    """Return the advice for an entry that flip or keepalived does not install.
+
+    :param misread: how keepalived's reading differs from the line, if it does.
+    """
+    text = " ".join(words)
+    if reason := unsupported(setting, text):
+        cause = f"keepalived {misread}, and " if misread else ""
+        return (
+            f"{cause}flip leaves this out ({reason}). Correct it, or add and remove it in"
+            ' "on_acquire" and "on_release" hooks.'
+        )
+    if reason := route_corrections.why_absent(setting, words, READERS[setting](text)):
+        return (
+            f"keepalived never installs this, because {reason}, so flip leaves it out. To use it,"
+            " correct it and import again."
+        )
+    return None
 
 
 def _without_host_bits(word: str) -> str:
