@@ -90,6 +90,125 @@ class CorrectionTests(ConversionCase):
         (check,) = self.system(top + instance("track_process { p }"))["check"]
         assert_that(check["run"][2], equal_to('"$@"; test $? = 1'))
 
+    def test_priority_255_keeps_its_preempt_delay_only_with_state_backup(self):
+        for lines, failback in (
+            ("state BACKUP", {"after": 9000}),
+            ("state BACKUP;nopreempt", {"after": 9000}),
+            ("state BACKUP;strict_mode", None),
+            ("state MASTER", None),
+            ("", None),
+        ):
+            settings = self.system(*halves(a=f"priority 255;preempt_delay 9;{lines}"))
+            assert_that(settings.get("failback"), equal_to(failback), lines)
+
+    def test_an_unusable_virtual_mac_gives_way_to_the_standard_one(self):
+        for word in ("01:00:00:00:00:07", "00:00:5e:00:01:07", "02:00:07"):
+            config = self.system(instance(f"use_vmac {word}"))["config"]
+            assert_that(config, has_entries(virtual_mac="00:00:5e:00:01:01"))
+            self.assert_reported("keepalived ignores a MAC address")
+
+    def test_every_kind_of_macvlan_is_reported_as_renamed(self):
+        for lines, option in (("use_vmac_addr", ""), ("", "use_vmac")):
+            self.system(instance(lines, vips=f"192.0.2.10;10.0.0.1 dev eth1 {option}"))
+            self.assert_reported("names its macvlan differently")
+
+    def test_version_2_counts_for_ipv6_only_above_the_first_address(self):
+        below = instance("version 2;advert_int 1.6", vips="fd00::1")
+        for file, interval in ((below, 1600), (below.replace("{;", "{;version 2;", 1), 2000)):
+            self.system(file)
+            assert_that(self.result.settings, has_entries(gossip_interval=interval))
+
+    def test_a_peer_of_the_other_ip_version_is_no_node(self):
+        self.system(instance("unicast_src_ip 192.0.2.1;unicast_peer {;192.0.2.2;fd00::3;}"))
+        assert_that(self.result.nodes, equal_to(NODES))
+        self.assert_reported("Unsupported: fd00::3")
+
+    def test_nodes_that_advertise_to_different_groups_are_reported(self):
+        group = "global_defs {;vrrp_mcast_group4 224.0.0.19;};"
+        for one, other, apart in (
+            (group + instance(), instance(), True),
+            (group + instance(), instance("mcast_dst_ip 224.0.0.19"), False),
+            (instance("unicast_peer { 192.0.2.2 }"), instance(), True),
+            (instance("authentication {;auth_type pass;auth_pass x;}"), instance(), False),
+        ):
+            self.convert(one, other)
+            assert_that("both nodes are master" in self.report, equal_to(apart), one)
+
+    def test_a_router_id_that_keeps_keepalived_from_starting_is_reported(self):
+        for lines, clash in (("", True), ("mcast_dst_ip 224.0.0.19", False)):
+            self.convert(instance() + instance(lines, name="W", vips="192.0.2.11"))
+            assert_that("keepalived does not start" in self.report, equal_to(clash))
+
+    def test_what_keepalived_would_skip_is_refused(self):
+        for file, cause in (
+            (instance(name="V 2"), "expected vrrp_instance NAME"),
+            ("vrrp_sync_group G {;group { V };group { V };};" + instance(), "second group block"),
+            (instance("strict_mode 0"), "expected on or off"),
+            (instance("version 4"), "from 2 to 3"),
+            (instance("down_timer_adverts 0"), "from 1 to 100"),
+        ):
+            assert_that(self.refusal(file), contains_string(cause))
+
+    def test_a_script_without_its_group_is_left_out_on_a_node(self):
+        settings = self.system(instance("notify /bin/true root no-such-group"), options=ON_NODE)
+        assert_that(settings, not_(has_key("keepalived_notify")))
+
+
+class StrictModeTests(ConversionCase):
+    TOP = "global_defs {;vrrp_strict;};"
+
+    def test_it_resets_the_delay_the_timer_and_the_mac_unless_an_instance_opts_out(self):
+        lines = "preempt_delay 9;down_timer_adverts 8;use_vmac 02:00:00:00:00:07"
+        for own, *expected in (
+            ("", None, None, "00:00:5e:00:01:01"),
+            ("strict_mode off", {"after": 9000}, 4000, "02:00:00:00:00:07"),
+        ):
+            settings = self.system(*halves(f"{lines};{own}", top=self.TOP))
+            timeout = self.result.settings.get("ping_timeout")
+            found = [settings.get("failback"), timeout, settings["config"]["virtual_mac"]]
+            assert_that(found, equal_to(expected))
+
+    def test_it_resets_state_master_so_that_nopreempt_counts(self):
+        settings = self.system(*halves("state MASTER;nopreempt", top=self.TOP))
+        assert_that(settings, has_entries(failback="manual"))
+
+    def test_it_disables_authentication(self):
+        self.convert(*halves(a="authentication {;auth_type PASS;auth_pass x;}", top=self.TOP))
+        assert_that(self.report, not_(contains_string("both nodes are master")))
+
+    def test_it_drops_packets_except_for_an_owner_or_with_accept_in_version_3(self):
+        for lines, drops in (
+            ("", True),
+            ("accept", True),
+            ("accept;version 3", False),
+            ("priority 255", False),
+        ):
+            self.convert(self.TOP + instance(lines))
+            assert_that("Packets to the VIPs" in self.report, equal_to(drops), lines)
+
+
+class GlobalDefsTests(ConversionCase):
+    def test_a_default_below_its_instance_applies_and_the_effect_of_a_reload_is_reported(self):
+        defaults = "global_defs {;vrrp_garp_master_refresh 7;};"
+        for file, late in (
+            (instance() + defaults, True),
+            (SCRIPT + defaults + instance(), False),
+            (SCRIPT + defaults.replace("{;", "{;script_user root;") + instance(), True),
+        ):
+            assert_that(self.system(file)["config"], has_entries(announce={"repeat": 7000}))
+            assert_that("not after a reload" in self.report, equal_to(late), file)
+
+    def test_directives_with_a_noticeable_effect_are_differences(self):
+        for line, topic in (
+            ("vrrp_min_garp true", "Pace of announcements (a.conf:2)"),
+            ("vrrp_no_swap", "Scheduling (a.conf:2)"),
+            ("umask 027", "Umask (a.conf:2)"),
+            ("linkbeat_use_polling", "Polling of links (a.conf:2)"),
+            ("reload_time_file /run/x", "Unsupported: reload_time_file"),
+        ):
+            self.convert(f"global_defs {{;{line};}};{instance()}")
+            self.assert_reported(topic)
+
 
 class HostTests(ConversionCase):
     def test_one_included_file_cannot_stand_for_two_hosts(self):

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import grp
 import os
 import pwd
+import re
 import stat
 from collections.abc import Iterable
 from pathlib import Path
@@ -13,6 +15,8 @@ from flip.importer.syntax import Directive
 DEFAULT_ACCOUNT = "keepalived_script"
 LONGEST_INTERVAL = 40.95  # seconds that an advertisement of VRRP 3 can express
 
+_MAC = re.compile(r"(?:[0-9a-fA-F]{1,2}:){4}[0-9a-fA-F]{1,2}(?::[0-9a-fA-F]{1,2})?:?")
+_RESERVED_MACS = ("00:00:5e:00:01:", "00:00:5e:00:02:")
 _ADDRESS_LISTS = ("virtual_ipaddress", "unicast_peer")
 _ADDRESS_SETTINGS = ("unicast_src_ip", "mcast_src_ip", "mcast_dst_ip")
 
@@ -36,6 +40,15 @@ def advert_interval(seconds: float, version: int) -> float:
     return min(max(int(seconds * 100 + 0.5), 1) / 100, LONGEST_INTERVAL)
 
 
+def virtual_mac(word: str, router: int) -> str | None:
+    """Return the MAC address that a word of `use_vmac` sets; None if keepalived ignores it."""
+    if not _MAC.fullmatch(word):
+        return None
+    octets = [int(octet, 16) for octet in word.rstrip(":").split(":")]
+    mac = bytes([*octets, router][:6]).hex(":")
+    return None if octets[0] & 1 or mac.startswith(_RESERVED_MACS) else mac
+
+
 def default_account() -> str:
     """Return the user as whom keepalived runs a script on this host if the file names none."""
     try:
@@ -50,12 +63,16 @@ def why_disabled(program: str, user: str | None, *, secure: bool) -> str | None:
     :param user: the configured account; None for the default.
     :param secure: whether the file has `enable_script_security`.
     """
-    account = (user or DEFAULT_ACCOUNT).partition(":")[0]
+    account, _, group = (user or DEFAULT_ACCOUNT).partition(":")
     try:
-        uid = pwd.getpwnam(account).pw_uid
+        found = pwd.getpwnam(account)
     except (KeyError, ValueError):
         return f"the account {account} does not exist" if user or secure else None
-    if secure and uid == 0 and os.path.isabs(program):
+    try:
+        gid = grp.getgrnam(group).gr_gid if group else found.pw_gid
+    except (KeyError, ValueError):
+        return f"the group {group} does not exist"
+    if secure and 0 in (found.pw_uid, gid) and os.path.isabs(program):
         real = Path(os.path.realpath(program))
         if unsafe := next(filter(_is_unsafe, (real, *real.parents)), None):
             return f"a user other than root can modify {unsafe}"

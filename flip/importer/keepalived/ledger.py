@@ -6,7 +6,7 @@ import re
 from collections.abc import Container, Iterable, Iterator
 
 from flip.config.locations import closest, shown
-from flip.importer.keepalived.vocabulary import KEYWORDS, Vocabulary
+from flip.importer.keepalived.vocabulary import DIFFERENCES, KEYWORDS, Vocabulary
 from flip.importer.model import Disposition, ReportEntry, ReportNote
 from flip.importer.source import ImportRefused, Location, Obstacle, interface_mistake
 from flip.importer.syntax import Directive
@@ -123,6 +123,11 @@ class Block:
         self._left = [*(directives or ())]
         self._asked: list[str] = []
 
+    @property
+    def remaining(self) -> tuple[Directive, ...]:
+        """The directives that have not been taken, in file order."""
+        return tuple(self._left)
+
     def take(self, *keywords: str) -> list[Directive]:
         """Remove and return the directives with these keywords, in file order."""
         self._asked += keywords
@@ -178,8 +183,10 @@ class Block:
             if directive.keyword in vocabulary:
                 if directive.block is not None or self._is_setting(directive, 0):
                     self._ledger.skip(directive, *vocabulary[directive.keyword])
+                if directive.keyword in DIFFERENCES:
+                    self._ledger.difference(*DIFFERENCES[directive.keyword], directive)
                 continue
-            advice = "keepalived 2.2 does not know this keyword here and ignores it, as flip does."
+            advice = "keepalived does not know this keyword here and ignores it, as flip does."
             similar = closest(directive.keyword, [*self._asked, *vocabulary])
             if directive.keyword in KEYWORDS:
                 advice += " If it should apply, move it to the right block and import again."

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from ipaddress import ip_address
+from itertools import takewhile
 
+from flip.config.sections.route_syntax import normal
 from flip.importer import notify
 from flip.importer.keepalived import corrections, link_delays, resources, trackers, vocabulary
+from flip.importer.keepalived.global_defs import GlobalDefs
 from flip.importer.keepalived.ledger import Block, Ledger, quoted
 from flip.importer.keepalived.link_delays import LinkDelay
 from flip.importer.keepalived.resources import InstanceLink, VirtualAddress
@@ -23,8 +25,13 @@ DEFAULT_PRIORITY = 100
 MISSED_ADVERTS = 3  # after which a backup takes over
 MAX_INSTANCES = 512  # of one node
 
-_MAC = re.compile(r"(?:[0-9a-fA-F]{1,2}:){4}[0-9a-fA-F]{1,2}(?::[0-9a-fA-F]{1,2})?:?")
+_ON = ("on", "true", "yes")
 _OFF = ("off", "false", "no")
+_MULTICAST_GROUPS = {4: "224.0.0.18", 6: "ff02::12"}
+_PREEMPTS_ANYWAY = (
+    f"keepalived ignores this with state MASTER or priority {OWNER}, so the addresses move back."
+    ' To change that, set "failback".'
+)
 
 
 @dataclass(frozen=True, eq=False)
@@ -127,22 +134,24 @@ def read(
         if line.assumed:
             cause = Directive(line.location, (line.text,))
             ledger.action("confirm", f"{line.text}: {line.outcome}.", cause)
-    node = NodeFile(path, host)
-    _NodeReader(ledger, node, on_node).read(Block(ledger, parsed.directives))
+    top = Block(ledger, parsed.directives)
+    defaults = GlobalDefs(ledger, top, on_node=on_node)
+    node = NodeFile(path, host, defaults.value("router_id"), defaults.realtime)
+    _NodeReader(ledger, node, defaults, on_node).read(top)
     return node
 
 
 class _NodeReader:
-    def __init__(self, ledger: Ledger, node: NodeFile, on_node: bool) -> None:
+    def __init__(self, ledger: Ledger, node: NodeFile, defaults: GlobalDefs, on_node: bool) -> None:
         self._on_node = on_node
         self._ledger = ledger
         self._node = node
         self._routes = RouteReader(ledger)
         self._definitions: dict[tuple[str, str], Tracker] = {}
-        self._defaults: dict[str, Directive] = {}  # of global_defs
+        self._defaults = defaults
+        self._routers: dict[tuple[str, int, str], Directive] = {}  # by interface, ID and group
 
     def read(self, top: Block) -> None:
-        self._read_globals(top)
         groups = []
         for one in self._named_blocks(top):
             if one.keyword == "vrrp_sync_group":
@@ -153,7 +162,7 @@ class _NodeReader:
                     break
                 self._node.instances.append(self._instance(one))
             elif one.keyword == "vrrp_script":
-                if script := trackers.read_script(self._ledger, one, self._script_user()):
+                if script := trackers.read_script(self._ledger, one, self._defaults.script_user):
                     self._definitions["track_script", script.name] = script
             elif process := trackers.read_process(self._ledger, one):
                 self._definitions["track_process", process.name] = process
@@ -185,7 +194,9 @@ class _NodeReader:
             "vrrp_script", "vrrp_track_process", "vrrp_sync_group", "vrrp_instance"
         ):
             first = seen.setdefault(one.words[:2], one)
-            if len(one.words) < 2 or not one.words[1] or one.block is None:
+            # keepalived skips an instance or group that has further words after its name.
+            surplus = one.words[2:] and one.keyword in ("vrrp_instance", "vrrp_sync_group")
+            if len(one.words) < 2 or not one.words[1] or one.block is None or surplus:
                 self._ledger.refuse(one.location, f"expected {one.keyword} NAME {{ ... }}")
             elif first is not one:
                 problem = f"{quoted(one.words[1])} is already defined at {first.location}"
@@ -193,54 +204,20 @@ class _NodeReader:
             else:
                 yield one
 
-    def _read_globals(self, top: Block) -> None:
-        ledger = self._ledger
-        sections = top.take("global_defs")
-        for section in sections:
-            ledger.not_needed(section, "see its entries")
-        lines = [one for section in sections for one in section.block or ()]
-        block = Block(ledger, lines)
-        winners = {"script_user": corrections.unknown_account(lines)} if self._on_node else {}
-        for keyword, values in (
-            ("router_id", 0),
-            ("script_user", 1),
-            ("default_interface", 1),
-            ("vmac_prefix", 1),
-            ("vrrp_strict", 0),
-            ("vrrp_version", 1),
-            ("enable_script_security", 0),
-            ("vrrp_garp_master_delay", 1),
-            ("vrrp_garp_master_refresh", 1),
-            ("vrrp_down_timer_adverts", 1),
-        ):
-            if found := block.last(keyword, values=values, preferred=winners.get(keyword, "")):
-                self._defaults[keyword] = found
-                ledger.not_needed(found, _GLOBAL_REASONS.get(keyword, "no instance depends on it"))
-        self._node.router_id = self._default("router_id")
-        priority, line = block.number("vrrp_rt_priority", 1, 99)
-        if line:
-            self._node.realtime = int(priority or 0)
-            ledger.converted(line, '"realtime"')
-        block.finish(vocabulary.GLOBAL)
-
-    def _default(self, keyword: str) -> str | None:
-        found = self._defaults.get(keyword)
-        return found.words[1] if found and len(found.words) > 1 else None
-
-    def _script_user(self) -> str | None:
-        found = self._defaults.get("script_user")
-        return ":".join(found.words[1:3]) if found else None
-
-    def _inherited(self, block: Block, keyword: str, most: int, setting: str) -> float | None:
+    def _inherited(
+        self, block: Block, keyword: str, least: int, most: int
+    ) -> tuple[float | None, Directive | None]:
         """Take a number for which global_defs has a default."""
-        line = block.last(keyword) or self._defaults.get(f"vrrp_{keyword}")
-        if line is None:
-            return None
-        self._ledger.converted(line, setting)
-        return self._ledger.number(line, line.words[1], 0, most)
+        line = block.last(keyword) or self._defaults.line(f"vrrp_{keyword}")
+        return self._ledger.number(line, line.words[1], least, most) if line else None, line
 
     def _group(self, directive: Directive) -> Group:
         block = Block(self._ledger, directive.block)
+        for later in [one for one in block.remaining if one.keyword == "group"][1:]:
+            problem = (
+                "keepalived ignores a second group block; merge it with the first or remove it"
+            )
+            self._ledger.refuse(later.location, problem)
         members = {name: item for item in block.items("group") for name in item.words}
         flag = block.last("sync_group_tracking_weight", "global_tracking", values=0)
         if flag:
@@ -259,7 +236,7 @@ class _NodeReader:
 
     def _runs(self, command: Command, use: Directive) -> bool:
         """Return whether keepalived runs a script, and report it if not."""
-        security = self._defaults.get("enable_script_security")
+        security = self._defaults.line("enable_script_security")
         reason = corrections.why_disabled(command.argv[0], command.user, secure=bool(security))
         if self._on_node and reason:
             self._ledger.unsupported(
@@ -331,12 +308,17 @@ class _NodeReader:
         ledger = self._ledger
         block = Block(ledger, directive.block)
         interface = block.last("interface")
-        strict = self._is_strict(block)
-        link = self._link(block, directive, interface)
-        if strict:  # it allows only the standard MAC address
-            link = replace(link, mac=None)
+        strict_line = self._strict_mode(block)
+        strict = strict_line is not None
+        link = self._link(block, directive, interface, strict)
         version = self._version(block, link, strict)
         election = self._election(block, strict, version, self._read_authentication(block))
+        self._read_accept_mode(block, strict_line, version, election.priority)
+        source, peers = self._source(block, link), self._peers(block, link)
+        group = self._multicast_group(block, link)
+        if not peers:
+            self._claim_router(directive, link, group)
+        election = replace(election, dialect=(*election.dialect, None if peers else group))
         listed = (*self._advertised(block, link), *block.items("virtual_ipaddress_excluded"))
         addresses = resources.read_addresses(ledger, listed, link)
         routes = {
@@ -381,8 +363,8 @@ class _NodeReader:
             directive.words[1],
             link,
             election,
-            self._source(block),
-            self._peers(block),
+            source,
+            peers,
             addresses,
             routes,
             self._announce(block),
@@ -406,21 +388,27 @@ class _NodeReader:
 
     def _version(self, block: Block, link: InstanceLink, strict: bool) -> int:
         """Take the VRRP version of an instance."""
+        above = takewhile(lambda one: one.keyword != "version", block.remaining)
+        # An IPv6 address above the line has already ruled out version 2.
+        decided = strict or corrections.ip_version(above) == 6
         line = block.last("version", first=True)
         if line:
             self._ledger.not_needed(line, "decides only how advert_int is rounded")
-        if link.ip_version == 6 and (strict or not line):
+        if link.ip_version == 6 and (decided or not line):
             return 3
-        return 3 if (line.words[1] if line else self._default("vrrp_version")) == "3" else 2
+        line = line or self._defaults.line("vrrp_version")
+        return int(self._ledger.number(line, line.words[1], 2, 3) or 2) if line else 2
 
-    def _link(self, block: Block, instance: Directive, interface: Directive | None) -> InstanceLink:
+    def _link(
+        self, block: Block, instance: Directive, interface: Directive | None, strict: bool
+    ) -> InstanceLink:
         ledger = self._ledger
         router, line = block.number("virtual_router_id", 1, 255)
         if line is None:
             ledger.refuse(instance.location, "this instance has no virtual_router_id; add it")
         else:
             ledger.not_needed(line, "used only to match the instances of the nodes")
-        named = interface or self._defaults.get("default_interface")
+        named = interface or self._defaults.line("default_interface")
         if named:
             ledger.converted(named, '"interface"')
         link = InstanceLink(
@@ -435,44 +423,53 @@ class _NodeReader:
                 f" addresses without dev of a unicast one. flip puts them on {link.interface}.",
                 instance,
             )
-        if everywhere := block.last("use_vmac_addr", values=0):
-            ledger.converted(everywhere, '"virtual_mac"')
-            link = replace(link, everywhere=True)
-        vmac = block.last("use_vmac", values=0)
+        everywhere, vmac = block.last("use_vmac_addr", values=0), block.last("use_vmac", values=0)
+        for line in filter(None, (everywhere, vmac)):
+            resources.report_virtual_mac(ledger, line)
+        link = replace(link, everywhere=everywhere is not None)
         if vmac is None:
             return link
-        ledger.converted(vmac, '"virtual_mac"')
-        name, mac = f"{self._default('vmac_prefix') or 'vrrp'}.{link.router}", None
-        for word in vmac.words[1:]:
-            if _MAC.fullmatch(word):
-                octets = [int(octet, 16) for octet in word.rstrip(":").split(":")]
-                mac = bytes([*octets, link.router][:6]).hex(":")
-            else:
+        name, mac = f"{self._defaults.value('vmac_prefix') or 'vrrp'}.{link.router}", None
+        for word in vmac.words[1:3]:
+            if ":" not in word:
                 name = word
-        ledger.action(
-            "virtual MAC",
-            "flip keeps the MAC address, but names its macvlan differently. Adapt firewall rules,"
-            " sysctls and scripts that name keepalived's; see docs/guides/virtual-ips.md.",
-            vmac,
-        )
+            elif strict or not (mac := corrections.virtual_mac(word, link.router)):
+                ledger.unsupported(
+                    vmac,
+                    "keepalived ignores a MAC address that is malformed, multicast or reserved for"
+                    " VRRP, and any in strict mode. flip also uses the standard one; see"
+                    ' "virtual_mac".',
+                )
         return replace(link, macvlan=name, mac=mac)
 
-    def _is_strict(self, block: Block) -> bool:
-        """Take the directives on strict mode and accept mode, and return whether it is strict."""
-        line = block.last("strict_mode", values=0) or self._defaults.get("vrrp_strict")
-        strict = line is not None and (line.keyword == "vrrp_strict" or line.words[-1] not in _OFF)
-        accept = block.last("accept", "no_accept", values=0)
-        for one in filter(None, (line, accept)):
-            self._ledger.not_needed(one, "flip installs no firewall rules")
-        cause = accept or (line if strict else None)
-        if cause and cause.keyword != "accept":
+    def _strict_mode(self, block: Block) -> Directive | None:
+        """Take `strict_mode`, and return the directive that makes an instance strict."""
+        line = block.last("strict_mode", values=0)
+        if line is None:
+            return self._defaults.line("vrrp_strict")
+        self._ledger.not_needed(line, "flip does not use VRRP")
+        value = line.words[1] if line.words[1:] else "on"
+        if value not in (*_ON, *_OFF):
+            self._ledger.refuse(line.location, f"expected on or off, not {quoted(value)}")
+        return line if value in _ON else None
+
+    def _read_accept_mode(
+        self, block: Block, strict: Directive | None, version: int, priority: int
+    ) -> None:
+        """Take `accept` and `no_accept`, and report it if keepalived drops packets to the VIPs."""
+        line = block.last("accept", "no_accept", values=0)
+        if line:
+            self._ledger.not_needed(line, "flip installs no firewall rules")
+        cause = line or strict
+        if line and line.keyword == "accept":
+            cause = strict if version == 2 else None
+        if cause and priority != OWNER:
             self._ledger.difference(
                 "packets to the VIPs",
                 "keepalived drops packets addressed to the VIPs unless its priority is 255. With"
                 " flip the host accepts them; add a firewall rule if it must not.",
                 cause,
             )
-        return strict
 
     def _election(self, block: Block, strict: bool, version: int, auth_type: str) -> Election:
         ledger = self._ledger
@@ -487,36 +484,43 @@ class _NodeReader:
             ledger.converted(state, f'"order"; it implies priority {OWNER}')
         elif state:
             ledger.not_needed(state, "the priorities decide")
-        master = priority == OWNER or (master and not strict and (version, auth_type) != (2, "AH"))
+        if priority == OWNER:
+            master = master or strict or state is None
+        elif strict or (version, auth_type) == (2, "AH"):
+            master = False
         interval, line = block.number("advert_int", 0.01, 255, whole=False)
         used = corrections.advert_interval(interval or 1, version)
         if line:
             rounded = f"; VRRP {version} makes it {used:g} s" if used != interval else ""
             ledger.converted(line, f'"gossip_interval" and "ping_timeout"{rounded}')
-        missed = self._inherited(block, "down_timer_adverts", 100, '"ping_timeout"')
-        delay = self._delay(block, master, strict)
+        missed, line = self._inherited(block, "down_timer_adverts", 1, 100)
+        if line and strict:
+            ledger.not_needed(line, "keepalived ignores it in strict mode")
+        elif line:
+            ledger.converted(line, '"ping_timeout"')
         adverts = int(missed) if missed and not strict else MISSED_ADVERTS
+        delay = self._delay(block, master, strict, priority)
         dialect = (2, used, "" if strict else auth_type) if version == 2 else (3,)
         return Election(priority, master, delay, used, adverts, dialect)
 
-    def _delay(self, block: Block, master: bool, strict: bool) -> float | None:
+    def _delay(self, block: Block, master: bool, strict: bool, priority: int) -> float | None:
         """Take the directives on preemption, and return the delay; None means never."""
         ledger = self._ledger
         mode = block.last("preempt", "nopreempt", values=0)
         never = mode is not None and mode.keyword == "nopreempt"
+        if mode and never and (master or priority == OWNER):
+            ledger.unsupported(mode, _PREEMPTS_ANYWAY)
+            never = False
+        elif mode:
+            ledger.converted(mode, '"failback"')
         delay, line = block.number("preempt_delay", 0, 1000, whole=False)
-        for one in filter(None, (mode, line)):
-            if master and one.keyword != "preempt":
-                ledger.unsupported(
-                    one,
-                    f"keepalived ignores this with state MASTER or priority {OWNER}, so the"
-                    ' addresses move back at once. To change that, set "failback".',
-                )
-            elif one is line and (never or strict):
-                ledger.not_needed(one, "keepalived ignores it with nopreempt or in strict mode")
-            else:
-                ledger.converted(one, '"failback"')
-        if never and not master:
+        if line and master:
+            ledger.unsupported(line, _PREEMPTS_ANYWAY)
+        elif line and (never or strict):
+            ledger.not_needed(line, "keepalived ignores it with nopreempt or in strict mode")
+        elif line:
+            ledger.converted(line, '"failback"')
+        if never:
             return None
         return 0 if master or strict else delay or 0
 
@@ -533,19 +537,20 @@ class _NodeReader:
                 name = one.keyword if one.keyword in ("auth_type", "auth_pass") else "..."
                 self._ledger.enter(one.location, name, Disposition.NOT_NEEDED)
                 values[name] = one.words[-1]
-        return values.get("auth_type", "") if "auth_pass" in values else ""
+        known = values.get("auth_type") in ("PASS", "AH")
+        return values["auth_type"] if known and "auth_pass" in values else ""
 
-    def _source(self, block: Block) -> tuple[str, Directive] | None:
+    def _source(self, block: Block, link: InstanceLink) -> tuple[str, Directive] | None:
         line = block.last("unicast_src_ip", "mcast_src_ip")
-        ip = line and self._ip(line, line.words[1])
+        ip = line and self._ip(line, line.words[1], link)
         return (ip, line) if ip and line else None
 
-    def _peers(self, block: Block) -> dict[str, Directive]:
+    def _peers(self, block: Block, link: InstanceLink) -> dict[str, Directive]:
         peers = {}
         for item in block.items("unicast_peer"):
             if not {*item.words[1::2]} <= {"min_ttl", "max_ttl"}:
                 self._ledger.refuse(item.location, "write one peer per line")
-            elif ip := self._ip(item, item.keyword):
+            elif ip := self._ip(item, item.keyword, link):
                 peers[ip] = item
         if guard := block.last("unicast_fault_no_peer", values=0):
             self._ledger.not_needed(guard, "the instance has peers")
@@ -554,20 +559,49 @@ class _NodeReader:
                 self._ledger.refuse(guard.location, problem)
         return peers
 
-    def _ip(self, directive: Directive, word: str) -> str | None:
+    def _ip(self, directive: Directive, word: str, link: InstanceLink) -> str | None:
+        """Return the address of a node, unless it is refused or keepalived ignores it."""
         self._ledger.not_needed(directive, "flip uses one address for each node")
         try:
-            return str(ip_address(word))
+            ip = ip_address(word)
         except ValueError:
             self._ledger.refuse(directive.location, f"expected an IP address, not {quoted(word)}")
             return None
+        if ip.version != link.ip_version:
+            advice = f"The instance uses IPv{link.ip_version}, so keepalived ignores this address."
+            self._ledger.unsupported(directive, f"{advice} If it is a node's, name it with --node.")
+            return None
+        return str(ip)
+
+    def _multicast_group(self, block: Block, link: InstanceLink) -> str:
+        """Take `mcast_dst_ip`, and return where an instance without peers advertises."""
+        if line := block.last("mcast_dst_ip"):
+            self._ledger.not_needed(line, "flip does not use multicast")
+        default = self._defaults.value(f"vrrp_mcast_group{link.ip_version}")
+        group = line.words[1] if line else default or _MULTICAST_GROUPS[link.ip_version]
+        return normal(group) or group
+
+    def _claim_router(self, instance: Directive, link: InstanceLink, group: str) -> None:
+        """Report a multicast instance whose advertisements look like those of an earlier one."""
+        first = self._routers.setdefault((link.interface, link.router, group), instance)
+        if first is not instance:
+            self._ledger.action(
+                "confirm the file",
+                "keepalived does not start with two instances that have the same virtual_router_id"
+                " on one interface, so it may be running a different file. flip serves both.",
+                first,
+                instance,
+            )
 
     def _announce(self, block: Block) -> dict[str, int]:
+        delay, delay_line = self._inherited(block, "garp_master_delay", 0, 86400)
+        refresh, refresh_line = self._inherited(block, "garp_master_refresh", 0, 86400)
+        for line in filter(None, (delay_line, refresh_line)):
+            self._ledger.converted(line, '"announce"')
         announce = {}
-        delay = self._inherited(block, "garp_master_delay", 86400, '"announce"')
         if delay is not None:
             announce = {"interval": int(delay * 1000)} if delay else {"count": 1}
-        if refresh := self._inherited(block, "garp_master_refresh", 86400, '"announce"'):
+        if refresh:
             announce["repeat"] = int(refresh * 1000)
         return announce
 
@@ -575,18 +609,9 @@ class _NodeReader:
         commands = {}
         for keyword in notify.DIRECTIVES:
             line = block.last(keyword, first=True)
-            user = self._script_user()
+            user = self._defaults.script_user
             if line and (command := trackers.read_command(self._ledger, line, user)):
                 if not self._runs(command, line):
                     continue
                 commands[keyword] = command
         return commands
-
-
-_GLOBAL_REASONS = {
-    "router_id": 'the keys of "servers" name the nodes',
-    "script_user": "only --script-users keeps it",
-    "vrrp_strict": "flip does not use VRRP",
-    "vrrp_version": "decides only how advert_int is rounded",
-    "enable_script_security": "decides only which scripts keepalived runs",
-}

@@ -56,6 +56,17 @@ class InstanceLink:
         return self.interface if name == self.macvlan else name
 
 
+def report_virtual_mac(ledger: Ledger, directive: Directive) -> None:
+    """Account for a directive that makes keepalived create a macvlan."""
+    ledger.converted(directive, '"virtual_mac"')
+    ledger.action(
+        "virtual MAC",
+        "flip keeps the MAC address, but names its macvlan differently. Adapt firewall rules,"
+        " sysctls and scripts that name keepalived's; see docs/guides/virtual-ips.md.",
+        directive,
+    )
+
+
 def read_addresses(
     ledger: Ledger, items: Iterable[Directive], link: InstanceLink
 ) -> dict[str, VirtualAddress]:
@@ -98,6 +109,8 @@ def _address(ledger: Ledger, item: Directive, link: InstanceLink) -> VirtualAddr
     primary = interface == link.interface and ip.version == link.ip_version
     on_macvlan = link.macvlan is not None and (primary or device == link.macvlan)
     requested = options.pop("use_vmac", None) is not None and device is not None
+    if requested:
+        report_virtual_mac(ledger, item)
     mac = None
     if on_macvlan or requested or (link.everywhere and not primary):
         version = link.ip_version if on_macvlan else ip.version

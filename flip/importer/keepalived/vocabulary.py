@@ -43,6 +43,44 @@ _FILE = (
     " for maintenance."
 )
 
+
+def _differences(keywords: str, topic: str, text: str) -> dict[str, tuple[str, str]]:
+    return dict.fromkeys(keywords.split(), (topic, text))
+
+
+_INSTANCE_ANNOUNCING = (
+    "garp_master_repeat garp_lower_prio_delay garp_lower_prio_repeat garp_master_refresh_repeat"
+    " garp_extra_if vmac_garp_intvl"
+)
+_GLOBAL_ANNOUNCING = " ".join(
+    f"vrrp_{one}" for one in f"{_INSTANCE_ANNOUNCING} garp_interval gna_interval min_garp".split()
+)
+
+# The topic and text for directives that flip works without, but whose effect can be noticed.
+DIFFERENCES = {
+    **_differences(
+        f"{_INSTANCE_ANNOUNCING} {_GLOBAL_ANNOUNCING} garp_group",
+        "pace of announcements",
+        'flip sends one gratuitous ARP at a time, and only when "announce" says so. If a switch'
+        " needs more or fewer, change that setting.",
+    ),
+    **_differences(
+        "linkbeat_use_polling linkbeat_interfaces",
+        "polling of links",
+        "flip does not poll. If a driver does not report the loss of its carrier to the kernel, add"
+        ' a "check" that runs ethtool.',
+    ),
+    **_differences(
+        "vrrp_priority vrrp_no_swap vrrp_cpu_affinity",
+        "scheduling",
+        "flip does not adopt these. Set Nice=, MemorySwapMax=0 or CPUAffinity= in 'systemctl edit"
+        " flip'.",
+    ),
+    **_differences(
+        "umask", "umask", "Scripts inherit flip's umask. Set UMask= in 'systemctl edit flip'."
+    ),
+}
+
 TOP: Vocabulary = {
     **_not_needed("instance use_pid_dir child_wait_time namespace_with_ipsets", _PROCESS),
     **_not_needed("linkbeat_use_polling linkbeat_interfaces", _KERNEL_EVENTS),
@@ -55,7 +93,12 @@ TOP: Vocabulary = {
         "Start flip in that namespace, with NetworkNamespacePath= in 'systemctl edit flip'.",
     ),
     **_unsupported(
-        "static_ipaddress static_routes static_rules track_group",
+        "track_group",
+        "flip does not watch the interfaces of static addresses, routes and rules. To fail over"
+        ' with one, add a "link" check to the systems of this group.',
+    ),
+    **_unsupported(
+        "static_ipaddress static_routes static_rules",
         "flip manages only what moves. Put these into the host's network configuration before"
         " the cutover, because keepalived removes them when it stops.",
     ),
@@ -63,7 +106,7 @@ TOP: Vocabulary = {
 
 GLOBAL: Vocabulary = {
     **_not_needed(
-        "vrrp_mcast_group4 vrrp_mcast_group6 vrrp_lower_prio_no_advert"
+        "vrrp_owner_ignore_adverts vrrp_lower_prio_no_advert"
         " vrrp_higher_prio_send_advert vrrp_check_unicast_src vrrp_skip_check_adv_addr"
         " vrrp_rx_bufs_policy vrrp_rx_bufs_multiplier log_unknown_vrids disable_local_igmp"
         " nftables nftables_priority nftables_counters nftables_ifindex vrrp_iptables vrrp_ipsets"
@@ -82,18 +125,22 @@ GLOBAL: Vocabulary = {
         " lvs_netlink_cmd_rcv_bufs_force lvs_netlink_monitor_rcv_bufs"
         " lvs_netlink_monitor_rcv_bufs_force process_monitor_rcv_bufs"
         " process_monitor_rcv_bufs_force umask random_seed reload_check_config include_check"
-        " reload_time_file reload_repeat reload_file data_use_instance json_version lvs_id"
+        " reload_file data_use_instance json_version lvs_id checker_rlimit_rtime bfd_rlimit_rtime"
+        " json_dump_file state_dump_file stats_dump_file"
         " startup_script_timeout shutdown_script_timeout"
         " vrrp_notify_priority_changes fifo_write_vrrp_states_on_reload",
         _PROCESS,
     ),
     **_not_needed("dynamic_interfaces linkbeat_use_polling", _KERNEL_EVENTS),
-    **_not_needed(
-        "vrrp_garp_master_repeat vrrp_garp_lower_prio_delay vrrp_garp_lower_prio_repeat"
-        " vrrp_garp_master_refresh_repeat vrrp_garp_interval vrrp_gna_interval vrrp_min_garp"
-        " vrrp_garp_extra_if",
-        _ANNOUNCING,
+    **_not_needed(_GLOBAL_ANNOUNCING, _ANNOUNCING),
+    **_unsupported(
+        "reload_time_file reload_repeat", "Run 'flip reload' from a systemd timer instead."
     ),
+    **_unsupported(
+        "iproute_etc_dir iproute_usr_dir",
+        "flip looks table names up in /etc/iproute2 and /usr/share/iproute2. Use their numbers.",
+    ),
+    **_not_needed("use_symlink_paths", "flip runs a script by its configured path"),
     **_unsupported(
         "vrrp_startup_delay",
         "A node serves as soon as it has quorum. To start later, add ExecStartPre=sleep SECONDS in"
@@ -117,7 +164,8 @@ GLOBAL: Vocabulary = {
     ),
     **_unsupported(
         "snmp_socket enable_snmp_vrrp enable_snmp_keepalived enable_snmp_checker enable_snmp_rfc"
-        " enable_snmp_rfcv2 enable_snmp_rfcv3 enable_traps enable_dbus dbus_service_name",
+        " enable_snmp_rfcv2 enable_snmp_rfcv3 enable_traps enable_dbus dbus_service_name"
+        " dbus_no_interface_name snmp_rs_stats_update_interval snmp_vs_stats_update_interval",
         "flip has neither SNMP nor D-Bus. Use 'flip health' or the HTTP API and its metrics; see"
         " docs/operations/monitoring.md.",
     ),
@@ -142,16 +190,12 @@ GROUP: Vocabulary = _TRACKING_AND_NOTIFYING
 INSTANCE: Vocabulary = {
     **_TRACKING_AND_NOTIFYING,
     **_not_needed(
-        "native_ipv6 vmac_xmit_base mcast_dst_ip check_unicast_src"
+        "native_ipv6 vmac_xmit_base check_unicast_src no_virtual_ipaddress owner_ignore_adverts"
         " unicast_ttl old_unicast_checksum v3_checksum_as_v2"
         " lower_prio_no_advert higher_prio_send_advert skip_check_adv_addr kernel_rx_buf_size",
         _PROTOCOL,
     ),
-    **_not_needed(
-        "garp_master_repeat garp_lower_prio_delay garp_lower_prio_repeat"
-        " garp_master_refresh_repeat garp_extra_if",
-        _ANNOUNCING,
-    ),
+    **_not_needed(_INSTANCE_ANNOUNCING, _ANNOUNCING),
     **_not_needed("linkbeat_use_polling", _KERNEL_EVENTS),
     **_not_needed("debug", _PROCESS),
     **_not_needed("promote_secondaries", "flip protects the other addresses of a subnet itself"),
@@ -159,6 +203,9 @@ INSTANCE: Vocabulary = {
     **_unsupported(
         "track_src_ip",
         'flip does not watch this address. Unless it is the node\'s "ip", add a "check" for it.',
+    ),
+    **_not_needed(
+        "timer_expired_backup thread_timer_expired", "a node that has stalled consults its peers"
     ),
     **_unsupported("vrf", "Start flip in that VRF, with 'ip vrf exec'."),
     **_unsupported(

@@ -1,0 +1,98 @@
+"""Reading of `global_defs`: the settings of a node, and the defaults of its instances."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flip.importer.keepalived import corrections, vocabulary
+from flip.importer.keepalived.ledger import Block, Ledger
+from flip.importer.syntax import Directive
+
+_UNUSED = "no instance depends on it"
+# For each keyword: the number of values that it needs, and its outcome until something uses it.
+_SETTINGS = {
+    "router_id": (0, 'the keys of "servers" name the nodes'),
+    "script_user": (1, "only --script-users keeps it"),
+    "enable_script_security": (0, "decides only which scripts keepalived runs"),
+    "default_interface": (1, _UNUSED),
+    "vmac_prefix": (1, _UNUSED),
+    "vrrp_strict": (0, "flip does not use VRRP"),
+    "vrrp_version": (1, "decides only how advert_int is rounded"),
+    "vrrp_mcast_group4": (1, "flip does not use multicast"),
+    "vrrp_mcast_group6": (1, "flip does not use multicast"),
+    "vrrp_garp_master_delay": (1, _UNUSED),
+    "vrrp_garp_master_refresh": (1, _UNUSED),
+    "vrrp_down_timer_adverts": (1, _UNUSED),
+}
+_WITH_SCRIPTS = {"vrrp_instance", "vrrp_sync_group", "vrrp_script"}
+# The blocks that copy a default at the moment when keepalived reads them.
+_COPIED_BY = {
+    "script_user": _WITH_SCRIPTS,
+    "enable_script_security": _WITH_SCRIPTS,
+    "vrrp_garp_master_delay": {"vrrp_instance"},
+    "vrrp_garp_master_refresh": {"vrrp_instance"},
+    "vrrp_down_timer_adverts": {"vrrp_instance"},
+}
+
+
+class GlobalDefs:
+    """All `global_defs` blocks of a file.
+
+    :ivar realtime: the real-time priority, or 0.
+    """
+
+    def __init__(self, ledger: Ledger, top: Block, *, on_node: bool) -> None:
+        """Take the blocks.
+
+        :param on_node: whether this host is a node, so that its accounts are keepalived's.
+        """
+        _report_late_defaults(ledger, top.remaining)
+        sections = top.take("global_defs")
+        for section in sections:
+            ledger.not_needed(section, "see its entries")
+        lines = [one for section in sections for one in section.block or ()]
+        block = Block(ledger, lines)
+        winners = {"script_user": corrections.unknown_account(lines)} if on_node else {}
+        self._lines: dict[str, Directive] = {}
+        for keyword, (values, reason) in _SETTINGS.items():
+            if found := block.last(keyword, values=values, preferred=winners.get(keyword, "")):
+                self._lines[keyword] = found
+                ledger.not_needed(found, reason)
+        priority, line = block.number("vrrp_rt_priority", 1, 99)
+        self.realtime = int(priority or 0)
+        if line:
+            ledger.converted(line, '"realtime"')
+        block.finish(vocabulary.GLOBAL)
+
+    def line(self, keyword: str) -> Directive | None:
+        """Return the directive that counts for a keyword."""
+        return self._lines.get(keyword)
+
+    def value(self, keyword: str) -> str | None:
+        """Return the first value of a keyword."""
+        found = self.line(keyword)
+        return found.words[1] if found and len(found.words) > 1 else None
+
+    @property
+    def script_user(self) -> str | None:
+        """The default account of scripts, as "USER" or "USER:GROUP"."""
+        found = self.line("script_user")
+        return ":".join(found.words[1:3]) if found else None
+
+
+def _report_late_defaults(ledger: Ledger, top: Sequence[Directive]) -> None:
+    """Report the defaults that a reload takes from the blocks above them.
+
+    At its start, keepalived reads `global_defs` in a pass of its own. A reload has only one pass.
+    """
+    above: set[str] = set()
+    for one in top:
+        above.add(one.keyword)
+        for line in (one.block or ()) if one.keyword == "global_defs" else ():
+            if above & _COPIED_BY.get(line.keyword, set()):
+                ledger.difference(
+                    "global_defs below other blocks",
+                    "keepalived applies this to the blocks above it when it starts, but not after"
+                    " a reload. flip follows the start.",
+                    line,
+                )
