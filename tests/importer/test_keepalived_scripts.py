@@ -191,10 +191,11 @@ class UnitTests(ScriptCase):
         assert_that(settings, not_(has_key("keepalived_notify")))
 
     def test_scripts_that_may_do_anything_else_remain(self):
-        changes = ("rm /x", "date >/x", "true || exit", "if true; then true; fi", ";; STOP ) rm /x")
+        changes = ("rm /x", "date >/x", "true || exit", "if true; then true; fi")
         edited = (self.script(self.CASE.replace("logger up", new)) for new in changes)
         for files in (
             *(halves(f"notify {path}") for path in edited),
+            halves(f"notify {self.script(self.CASE.replace('*)', 'X) ;; STOP ) rm /x;; *)'))}"),
             halves('notify_master "systemctl start web"'),
             halves(f'{START_STOP};notify_fault "systemctl start web"'),
             halves(START_STOP.replace("web", "$UNIT")),

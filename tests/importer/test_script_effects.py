@@ -57,7 +57,7 @@ class FailoverTests(ScriptCase):
             "pidof x && /usr/sbin/keepalived -D",
             "sudo sh <<EOF\nsystemctl stop keepalived\nEOF",
             "cat <<EOF\nx\nEOF\npkill keepalived",
-            "echo $((1 << n))\npkill keepalived",
+            "((n = 1 << n))\npkill keepalived",
             '#!/usr/bin/python3\nsubprocess.call(["systemctl", "stop", "keepalived"])',
         ):
             assert_that(lost_failovers(self.script(body)), has_length(1), body)
