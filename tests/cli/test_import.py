@@ -128,7 +128,7 @@ class ImportTests(ImportCase):
     def test_missing_script_is_refused_only_on_cluster_nodes(self):
         """The printed command checks it too; a host outside the cluster cannot."""
         self.path.write_text(FILE.replace("SCRIPT", "/nowhere/probe"))
-        self.assert_refused(PAIR, f"{self.path}:3: this host, web1, cannot run '/nowhere/probe'")
+        self.assert_refused(PAIR, f"{self.path}:3: this host, web1, cannot run this script")
         self.move_to("192.0.2.99")
         assert_that(self.convert(), equal_to(0))
         line = self.out.getvalue()

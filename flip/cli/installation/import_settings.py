@@ -199,8 +199,8 @@ def _missing_programs(conversion: Conversion, here: str | None, file: Path) -> I
         except HookNotFound as error:
             yield Obstacle(
                 program.location,
-                f"this host, {here}, cannot run {error.details} Install or repair the program, or"
-                " remove its use from the file",
+                f"this host, {here}, cannot run this script. {error.details} Repair that, or"
+                " remove the script from the file",
             )
         else:
             if closed and is_service and not program.user:
