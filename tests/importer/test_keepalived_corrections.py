@@ -1,5 +1,6 @@
 """Tests that the import keeps what keepalived does where the file says something else."""
 
+import grp
 from dataclasses import replace
 from pathlib import Path
 
@@ -43,8 +44,11 @@ class CorrectionTests(ConversionCase):
         script = Path(self.mktemp()).absolute()
         script.touch()
         script.chmod(0o777)
-        file = "global_defs {;enable_script_security;};" + instance(f"notify {script} root")
-        assert_that(self.system(file, options=ON_NODE), not_(has_key("keepalived_notify")))
+        for account in ("root", f"nobody {grp.getgrgid(0).gr_name}"):
+            file = "global_defs {;enable_script_security;};" + instance(
+                f"notify {script} {account}"
+            )
+            assert_that(self.system(file, options=ON_NODE), not_(has_key("keepalived_notify")))
 
     def test_values_are_corrected_as_in_keepalived(self):
         vips = "192.0.2.10/255.255.255.0;2001:db8::1"
@@ -171,6 +175,15 @@ class StrictModeTests(ConversionCase):
     def test_it_resets_state_master_so_that_nopreempt_counts(self):
         settings = self.system(*halves("state MASTER;nopreempt", top=self.TOP))
         assert_that(settings, has_entries(failback="manual"))
+
+    def test_it_makes_an_owner_start_as_master(self):
+        self.convert(self.TOP + instance("priority 255;state BACKUP;preempt_delay 9"))
+        self.assert_reported("Unsupported: preempt_delay 9")
+
+    def test_it_forces_version_3_on_ipv6(self):
+        file = instance("advert_int 1.6", vips="fe80::1").replace("{;", "{;version 2;", 1)
+        self.convert(self.TOP + file)
+        assert_that(self.result.settings, has_entries(gossip_interval=1600))
 
     def test_it_disables_authentication(self):
         self.convert(*halves(a="authentication {;auth_type PASS;auth_pass x;}", top=self.TOP))

@@ -55,6 +55,10 @@ class RouteTests(ConversionCase):
             self.entries("routes", line)
             self.assert_reported(cause)
 
+    def test_a_name_that_resembles_a_keyword_is_kept(self):
+        line = "default dev inet table universe"
+        assert_that(self.entries("routes", line), equal_to([line]))
+
     def test_later_rule_takes_precedence(self):
         """Each IP version is numbered downwards, across instances."""
         first = "virtual_rules {;fwmark 1 table 1;iif a table 2 inet6;oif a table 3 order 9;}"
