@@ -18,7 +18,8 @@ sys.path.insert(0, str(ROOT))
 find_version = run_path(str(ROOT / "flip" / "version.py"))["find"]
 # The systemd units, examples and manual, for users who install a wheel. Paths must be relative.
 FOUND = (file for name in ("etc", "docs") for file in (ROOT / name).rglob("*"))
-SHARED = [file.relative_to(ROOT) for file in FOUND if file.is_file()]
+# Ansible compiles the role's filters in place.
+SHARED = [file.relative_to(ROOT) for file in FOUND if file.is_file() and file.suffix != ".pyc"]
 # A temporary directory, because build/ in the checkout would keep modules that were since removed.
 BUILD = TemporaryDirectory(prefix="flip-build-")
 

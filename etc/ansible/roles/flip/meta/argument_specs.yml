@@ -1,0 +1,68 @@
+---
+argument_specs:
+  main:
+    short_description: Run prepare, then configure
+    options: &options
+      flip_config:
+        type: dict
+        required: true
+        no_log: true
+        description:
+          - The content of flip.json. Only node-local settings may differ between hosts.
+          - A C(key) in it is moved to the key file.
+      flip_key:
+        type: raw
+        no_log: true
+        description: The cluster key, or a list of keys. Required unless I(flip_config) has one.
+      flip_package:
+        type: str
+        default: ""
+        description:
+          - A Debian package of flip on the controller.
+          - Without this and I(flip_wheel), flip must already be installed.
+      flip_wheel:
+        type: str
+        default: ""
+        description: A wheel of flip on the controller, to be installed in /opt/flip.
+      flip_python:
+        type: str
+        default: python3
+        description: The interpreter for I(flip_wheel); version 3.11 or newer, with C(venv).
+      flip_pip_args:
+        type: list
+        elements: str
+        default: []
+        description: More arguments for C(pip install), such as C(--find-links).
+      flip_instance:
+        type: str
+        default: ""
+        description: A server ID, to run flip@ID.service instead of flip.service.
+      flip_script_users:
+        type: bool
+        default: false
+        description:
+          - Allow the setting C(user). This removes the sandbox, and whoever has the cluster key can
+            then run commands as root on the host.
+      flip_rotate_key:
+        type: bool
+        default: false
+        description: Replace the key of a running cluster. Otherwise a different key stops the play.
+      flip_overwrite:
+        type: bool
+        default: false
+        description: Undo changes that commands made to the cluster and that I(flip_config) lacks.
+      flip_ignore_alarms:
+        type: list
+        elements: str
+        default: []
+        description: The codes of alarms that must not stop the play.
+      flip_health_retries:
+        type: int
+        default: 60
+        description: How often to ask a node for its health again, at intervals of a second.
+  prepare:
+    short_description: Install or upgrade flip, and grant the permissions that it needs
+    options: *options
+  configure:
+    short_description: Deploy the configuration, and start or reload the node
+    options: *options

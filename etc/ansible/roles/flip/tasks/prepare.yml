@@ -1,0 +1,64 @@
+---
+- name: Inspect the host
+  ansible.builtin.import_tasks: inspect.yml
+
+- name: Install flip
+  ansible.builtin.include_tasks: install.yml
+  when: (flip_package or flip_wheel) | length > 0
+
+- name: Prepare the installed flip
+  # In check mode, a fresh host has no flip that could examine anything.
+  when: flip_installed.stat.exists or not ansible_check_mode
+  block:
+    - name: Allow script users
+      ansible.builtin.command:
+        argv: "{{ [flip_command, 'allow', '--script-users'] + ['--dry-run'] * ansible_check_mode }}"
+      register: flip_grant
+      changed_when: flip_grant.stdout is search('(?m)^[+] ')
+      check_mode: false
+      ignore_errors: "{{ flip_is_unprepared }}"
+      when: flip_script_users
+
+    - name: Validate the configuration
+      ansible.builtin.import_tasks: validate.yml
+
+    - name: Allow what the configuration needs
+      ansible.builtin.import_tasks: allow.yml
+      vars:
+        flip_allowed_file: "{{ flip_candidate }}"
+
+  always:
+    - name: Remove the candidate
+      ansible.builtin.import_tasks: discard.yml
+
+- name: Bring the running node up to date
+  when: flip_before | length > 0
+  block:
+    - name: Read the installed and the running version
+      ansible.builtin.command:
+        argv: "{{ item }}"
+      loop:
+        - ["{{ flip_command }}", version, --json]
+        - "{{ flip_commands.status }}"
+      register: flip_versions
+      changed_when: false
+      check_mode: false
+
+    # The package does this itself, unless policy-rc.d forbids it or it was interrupted.
+    - name: Restart the node without a failover
+      ansible.builtin.command:
+        argv: "{{ [flip_command, 'restart'] + flip_id_option }}"
+      changed_when: true
+      when: >-
+        (flip_versions.results[0].stdout | from_json).flip
+        != (flip_versions.results[1].stdout | from_json).version
+
+    - name: Put the permissions into effect
+      ansible.builtin.import_tasks: sandbox.yml
+
+    - name: Wait for the node
+      ansible.builtin.import_tasks: wait.yml
+      vars:
+        flip_host: "{{ inventory_hostname }}"
+        flip_stage: prepared
+      when: not ansible_check_mode

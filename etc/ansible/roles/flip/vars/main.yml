@@ -1,0 +1,29 @@
+---
+flip_directory: /etc/flip
+flip_owner: root
+flip_group: flip
+flip_cache: /var/cache/flip
+flip_venv: /opt/flip
+
+flip_command: "{{ flip_venv ~ '/bin/flip' if flip_wheel else '/usr/bin/flip' }}"
+flip_upload_path: "{{ flip_cache }}/{{ 'flip-ha.deb' if flip_package else flip_wheel | basename }}"
+flip_unit: "flip{{ '@' ~ flip_instance if flip_instance else '' }}.service"
+flip_id_option: "{{ ['--id', flip_instance] if flip_instance else [] }}"
+flip_is_last: "{{ inventory_hostname == ansible_play_hosts_all | last }}"
+
+flip_file: "{{ flip_directory }}/flip.json"
+flip_key_file: "{{ [flip_directory, flip_settings.key_file] | path_join }}"
+# Beside the real files, because relative paths in a file start from its directory.
+flip_candidate: "{{ flip_directory }}/.candidate.json"
+flip_candidate_key: "{{ flip_directory }}/.candidate.key"
+flip_backup_paths:
+  - {file: "{{ flip_key_file }}", backup: "{{ flip_directory }}/.backup.key"}
+  - {file: "{{ flip_file }}", backup: "{{ flip_directory }}/.backup.json"}
+
+# The node before the present stage changed anything; empty if it was not running.
+flip_before: "{{ flip_status.stdout | default('') | flip_parse }}"
+# Check mode has left out an upgrade or a permission, which the configuration may need.
+flip_is_unprepared: >-
+  {{ ansible_check_mode
+     and [flip_upload | default({}), flip_grant | default({}), flip_allow | default({})]
+     | select('changed') | list | length > 0 }}

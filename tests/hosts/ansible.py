@@ -1,0 +1,219 @@
+"""The example playbook of the Ansible role, run by the real ansible-core."""
+
+import json
+import shutil
+import sys
+from pathlib import Path
+
+from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, is_not
+
+from tests.hosts import packages
+from tests.hosts.cluster import VIPS, ClusterCase, report
+from tests.hosts.machines import ROOT, output
+from tests.hosts.traffic import Pings
+from tests.package import built_package
+from tests.playbooks import EXAMPLES, failures, run_playbook
+from tests.required import require
+
+KEY, NEW_KEY = "Zmlyc3Qga2V5IG9mIHRoZSBwbGF5Ym9vaw", "c2Vjb25kIGtleSBvZiB0aGUgcGxheWJvb2s"
+# Stands in for ssh, whose last argument is the command.
+SSH = """#!/bin/bash
+exec env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LANG=C.UTF-8 \\
+    nsenter --all --target={pid} sh -c "${{@: -1}}"
+"""
+SNAPSHOT = """
+find /etc/flip /etc/systemd/system /etc/polkit-1 /var/cache/flip ! -type d \
+    -printf '%p %i %C@\\n' 2>/dev/null | sort
+dpkg-query -W flip-ha 2>&1 || true
+flip status --json 2>/dev/null | grep -E '^  "boot"|^    "revision"' || true
+"""
+FILES = "cd /etc/flip; stat -c '%n %U:%G %a' $(ls -A)"
+DAEMON_STATUS = "cat /proc/$(systemctl show --value --property=MainPID flip)/status"
+WORKER = "[Service]\nExecStart=sleep infinity\n"
+
+
+class PlaybookCase(ClusterCase):
+    """Fresh hosts, and an inventory for them."""
+
+    def set_up_inventory(self, count, members):
+        """Boot hosts, of which the first `members` are in the inventory."""
+        require("ansible-playbook")
+        self.boot(count, ("python3-apt", "python3-venv"))
+        self.system = {"type": "shard", "provider": "address", "data": [*VIPS]}
+        self.config = {"key": KEY, "servers": {}, "cluster": {"system": {"ip": self.system}}}
+        self.variables = {"flip_config": self.config, "flip_package": str(built_package())}
+        self.members, self.runs = {}, 0
+        for host in self.hosts[:members]:
+            self.enlist(host)
+
+    def enlist(self, host):
+        """Add a host to the inventory and to the configuration."""
+        ssh = self.network.directory / f"ssh-{host}"
+        ssh.write_text(SSH.format(pid=host.init()))
+        ssh.chmod(0o755)
+        self.members[host.name] = {
+            "ansible_ssh_executable": str(ssh),
+            "ansible_ssh_transfer_method": "piped",
+            "ansible_user": "root",
+            "ansible_python_interpreter": "/usr/bin/python3",
+        }
+        self.config["servers"][host.name] = {"ip": host.address, "systems": ["ip"]}
+
+    def attempt(self, *options, **variables):
+        """Run the playbook, and keep its output in trial's temporary directory."""
+        run = run_playbook(
+            self.network.directory,
+            EXAMPLES / "playbook.yml",
+            self.members,
+            self.variables | variables,
+            *options,
+            secrets=(KEY, NEW_KEY),
+        )
+        self.runs += 1
+        Path(f"{self.id()}.{self.runs}.log").write_text(run.output)
+        return run
+
+    def play(self, what, *options, **variables):
+        """Run the playbook, which must succeed, and return the number of changes."""
+        run = self.attempt(*options, **variables)
+        assert_that(run.failed, empty(), f"{what}: {failures(run)}")
+        report(f"{what}: changed {run.changed}")
+        return sum(run.changed.values())
+
+    def play_without_effect(self, what, *options):
+        """Like `play`, and assert that no file, package, process or revision has changed."""
+        before = self.everywhere(SNAPSHOT)
+        changes = self.play(what, *options)
+        assert_that(self.everywhere(SNAPSHOT), equal_to(before))
+        return changes
+
+    def assert_stops(self, what, cause, *options, **variables):
+        """Assert that the play ends at the first host, and names the cause."""
+        run = self.attempt(*options, **variables)
+        assert_that(run.failed, equal_to(["web1"]))
+        assert_that(failures(run), contains_string(cause))
+        assert_that(sum(run.changed.values()), equal_to(run.changed["web1"]))
+        report(f"{what}: stopped at web1 with '{cause}'")
+
+    def versions(self):
+        """Return the versions that the nodes run."""
+        return {json.loads(one)["version"] for one in self.everywhere("flip status --json")}
+
+
+class PackageTests(PlaybookCase):
+    """The role with the Debian package."""
+
+    def test_role_builds_changes_and_upgrades_a_cluster_without_a_lost_ping(self):
+        self.set_up_inventory(3, 3)
+        assert_that(self.play_without_effect("check, fresh hosts", "--check"), greater_than(0))
+        self.play("build")
+        assert_that([vip for vip in VIPS if not self.network.reaches(vip)], empty())
+        owned = "flip.json root:flip 640\nflip.key root:flip 640"
+        assert_that(self.everywhere(FILES), equal_to([owned] * 3))
+        assert_that(self.play_without_effect("second run"), equal_to(0))
+
+        pings = Pings(self.network, VIPS[:2])
+        self.system["data"][2] = "192.0.2.13"
+        assert_that(self.play_without_effect("check, new VIP", "--check"), greater_than(0))
+        self.play("new VIP")
+        pings.stop()
+        report(str(pings))
+        assert_that(pings.lost, equal_to(0))
+        assert_that((self.network.reaches("192.0.2.13"), self.holders(VIPS[2])), equal_to((1, [])))
+
+        later = self.network.directory / "later.deb"
+        packages.repack(later)
+        pings = Pings(self.network, self.system["data"])
+        self.play("upgrade", flip_package=str(later))
+        pings.stop()
+        report(str(pings))
+        assert_that(pings.lost, equal_to(0))
+        assert_that(self.versions(), equal_to({packages.LATER}))
+
+    def test_role_adds_and_removes_a_host_and_changes_the_key_and_units(self):
+        self.set_up_inventory(4, 3)
+        first, _, third, fourth = self.hosts
+        self.play("build")
+        first.run("flip drain")
+        self.enlist(fourth)
+        self.config |= {"key": NEW_KEY, "log_level": "debug"}
+        self.play("new host, key and local setting, with a drained node", flip_rotate_key=True)
+        assert_that(set(self.everywhere("flip key --show")), equal_to({NEW_KEY}))
+        self.wait_until_healthy()
+
+        del self.members[third.name], self.config["servers"][third.name]
+        self.hosts.remove(third)
+        self.config["cluster"]["system"]["job"] = {
+            "type": "failover", "units": ["worker.service"], "data": ["job"]
+        }  # fmt: skip
+        for host in self.hosts:
+            host.write("/etc/systemd/system/worker.service", WORKER)
+            self.config["servers"][host.name]["systems"].append("job")
+        self.play("removed host, new unit")
+        assert_that(third.addresses(), equal_to([third.address]))
+        states = self.everywhere("systemctl is-active worker || true")
+        assert_that(states.count("active"), equal_to(1))
+
+    def test_role_grants_and_revokes_script_users(self):
+        self.set_up_inventory(3, 3)
+        self.play("build")
+        self.system["check"] = {"run": ["touch", "/root/checked"], "user": "root"}
+        self.assert_stops("a script user without the permission", "--script-users")
+        self.variables["flip_script_users"] = True
+        assert_that(self.play_without_effect("check, script users", "--check"), greater_than(0))
+        self.play("script users")
+        self.everywhere("test -e /root/checked")
+        assert_that(self.play_without_effect("second run"), equal_to(0))
+
+        del self.system["check"], self.variables["flip_script_users"]
+        self.play("no script users")
+        for status in self.everywhere(DAEMON_STATUS):
+            assert_that(status, contains_string("CapAmb:\t0000000000003000"))
+        self.wait_until_healthy()
+
+    def test_role_stops_at_the_first_host_and_recovers(self):
+        self.set_up_inventory(3, 3)
+        first = self.hosts[0]
+        self.play("build")
+        before = self.everywhere(SNAPSHOT)
+        self.system["data"].append(self.hosts[1].address)
+        self.assert_stops("a server's address as a VIP", self.hosts[1].address)
+        assert_that(self.everywhere(SNAPSHOT), equal_to(before))
+
+        self.system["data"].pop()
+        first.run("flip data add ip 192.0.2.20 --yes")
+        self.assert_stops("flip data add", "192.0.2.20")
+        assert_that(self.holders("192.0.2.20"), is_not(empty()))
+
+        broken = self.network.directory / "broken.deb"
+        packages.repack(broken, packages.FAILS_CHECK)
+        for what in ("broken version", "the same again"):
+            self.assert_stops(what, "this version is broken", flip_package=str(broken))
+        self.play("previous version, flip_overwrite", flip_overwrite=True)
+        assert_that(self.holders("192.0.2.20"), empty())
+
+        self.everywhere("systemctl stop flip")
+        self.system["data"].append("192.0.2.21")
+        self.play("new VIP while all nodes are stopped")
+        assert_that(self.holders("192.0.2.21"), is_not(empty()))
+
+
+class WheelTests(PlaybookCase):
+    """The role with a wheel."""
+
+    def test_role_installs_a_wheel_without_an_index(self):
+        self.set_up_inventory(1, 1)
+        wheels, sources = self.network.shared / "wheels", self.network.directory / "sources"
+        shutil.copytree(ROOT, sources, ignore=shutil.ignore_patterns(".*", "build", "dist"))
+        output(sys.executable, "-m", "pip", "wheel", "-q", "-w", wheels, f"{sources}[https]")
+        (wheel,) = wheels.glob("flip-*.whl")
+        self.variables |= {
+            "flip_package": "",
+            "flip_wheel": str(wheel),
+            "flip_pip_args": ["--no-index", "--find-links", "/mnt/wheels"],
+        }
+        assert_that(self.play_without_effect("check, fresh host", "--check"), greater_than(0))
+        self.play("build")
+        assert_that([vip for vip in VIPS if not self.network.reaches(vip)], empty())
+        assert_that(self.play_without_effect("second run"), equal_to(0))
+        self.hosts[0].run("test -f /opt/flip/share/flip/etc/ansible/roles/flip/tasks/main.yml")
