@@ -3,6 +3,7 @@
 import re
 import sys
 import time
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from subprocess import PIPE, STDOUT
@@ -92,9 +93,13 @@ class Removals:
             Recording(network, "ip", "-4", "-o", "monitor", "address", namespace=host.namespace)
             for host in hosts
         ]
-        # The renewal of a kernel lease shows that a monitor is listening.
-        for recording in self.recordings:
-            wait_until(recording.path.read_text, "the address monitor listens")
+        for host, recording in zip(hosts, self.recordings, strict=True):
+            wait_until(partial(self._listens, host, recording), "the address monitor listens")
+
+    @staticmethod
+    def _listens(host, recording):
+        host.run("ip address replace 127.0.0.1/8 dev lo")
+        return recording.path.read_text()
 
     def stop(self):
         """Return the removed addresses."""
