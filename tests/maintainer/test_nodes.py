@@ -132,6 +132,11 @@ class UpgradeTests(SynchronousTestCase):
         self.fail_restart({0: (new, {}), PATIENCE - 1: (new, status("second"))})
         self.assert_outcome(0, "came back late")
 
+    def test_silence_of_a_new_daemon_is_no_refusal(self):
+        self.host.present, new = (daemon(), {}), daemon(python=NEW)
+        self.fail_restart({0: (new, {}), 1: (new, status("second"))})
+        self.assert_outcome(0, "came back late")
+
     def test_node_that_does_not_come_back_fails(self):
         self.fail_restart({0: (None, {})})
         self.assert_outcome(1, "did NOT come back")

@@ -3,6 +3,7 @@
 import errno
 import os
 import re
+import sysconfig
 from pathlib import Path
 
 from hamcrest import assert_that, calling, equal_to, has_items, raises
@@ -81,6 +82,15 @@ class RuntimeTests(SynchronousTestCase):
         assert_that(update, raises(Unusable, "does not support python"))
         assert_that((self.current(), self.existing()), equal_to((first, {first})))
 
+    def test_library_that_fails_its_test_leaves_the_current_runtime(self):
+        first = self.upgrade()
+        install(self.home / "library" / f"core{sysconfig.get_config_var('EXT_SUFFIX')}")
+        install(self.home / "library" / MODULE, "not Python (")
+        self.patch(sysconfig, "get_path", lambda name: self.processes)  # a small tree to link
+        update = calling(self.runtimes.update).with_args(build_runtime)
+        assert_that(update, raises(Unusable, "flip fails with python"))
+        assert_that(self.current(), equal_to(first))
+
     def test_only_the_current_runtime_and_those_in_use_are_kept(self):
         mapped, named, _, current = (self.upgrade() for _ in range(4))
         self.start(2, f"{self.home}/bin/python3", f"0-1 r-xp {mapped}/bin/python3.11")
@@ -113,7 +123,7 @@ class RuntimeTests(SynchronousTestCase):
         install(self.home / "runtimes/former" / module, "old")
         restored, packaged = self.home / "lib" / module, self.home / HOOKS / "ip_up"
         packaged.parent.mkdir(parents=True)
-        packaged.symlink_to("elsewhere")
+        packaged.symlink_to(self.home / "library/flip/hooks/ip_up")
         self.start(2, "python3", f"0-1 r-xp {self.home}/lib/_core.so (deleted)")
         self.upgrade("new")
         self.runtimes.prune()
