@@ -92,6 +92,7 @@ class ReviewTests(SynchronousTestCase):
     def test_review_needs_quorum_and_before_the_first_revision_all_nodes(self):
         able = [status("node-down"), status(revision=0)]
         unable = [DOWN, status("no-quorum"), status("node-down", revision=0)]
+        unable.append(status("config-mismatch", revision=0))
         assert_that([*filter(FILTERS["flip_can_review"], able + unable)], equal_to(able))
 
     def test_difference_without_a_description_still_counts(self):
