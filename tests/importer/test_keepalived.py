@@ -47,10 +47,10 @@ def weighted(*weights, **options):
     return halves(f"track_script {{;{entries}}}", top=top, **options)
 
 
-def grouped(lines):
+def grouped(lines, shared=""):
     """Return halves with a sync group, whose second instance has these lines."""
     second = halves(lines, name="W", router=2, vips="192.0.2.11")
-    first = halves(top="vrrp_sync_group G {;group {;V;W;};};")
+    first = halves(top=f"{SCRIPT}vrrp_sync_group G {{;group {{;V;W;}};{shared};}};")
     return [one + other for one, other in zip(first, second, strict=True)]
 
 
@@ -202,6 +202,18 @@ class CheckTests(ConversionCase):
         self.system(*weighted(-6, -6))
         self.assert_reported("If s0 fails on a, flip prefers b and keepalived a")
 
+    def test_each_weight_that_can_lead_to_different_owners_has_an_example(self):
+        self.system(*weighted(-6, -6))
+        self.assert_reported("If s0 fails on a, flip prefers b", "If s1 fails on a, flip prefers b")
+
+    def test_a_weight_that_moves_the_addresses_only_from_the_second_node_is_kept(self):
+        """Both priorities are capped at 254, so either node can stay master."""
+        settings = self.system(*weighted(20, a="priority 250", b="priority 254"))
+        assert_that(settings, has_key("check"))
+
+    def test_a_timeout_of_0_is_one_second(self):
+        assert_that(self.check("/bin/true", "interval 5;timeout 0"), has_entries(timeout=1000))
+
     def test_a_dropped_weight_that_delayed_the_failback_is_reported(self):
         self.system(*weighted(-10))
         self.assert_reported(
@@ -217,6 +229,12 @@ class CheckTests(ConversionCase):
     def test_a_weight_on_one_instance_does_not_move_its_sync_group(self):
         settings = self.system(*grouped("track_interface { eth1 weight -20 }"))
         assert_that(settings, not_(has_key("check")))
+
+    def test_a_script_that_keeps_a_sync_group_from_starting_is_reported(self):
+        plain, weight = "track_script { chk }", "track_script { chk weight -20 }"
+        for own, shared in ((plain, plain), (plain, weight), (weight, plain), ("", plain)):
+            self.system(*grouped(own, shared))
+            assert_that("never start" in self.report, equal_to(own == shared), (own, shared))
 
     def test_different_weights_on_the_nodes_are_reported(self):
         self.system(weighted(-20)[0], weighted(-30)[1])

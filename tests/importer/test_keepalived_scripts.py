@@ -128,6 +128,7 @@ class UserTests(ScriptCase):
             (check,) = self.system(*tracking(script))["check"]
             assert_that(check, not_(has_key("user")))
             self.assert_not_reported("--script-users")
+            self.assert_reported("will run as flip's user")
         path = self.script("killall -0 web")
         self.system(*tracking(path, "user nagios"))
         self.assert_reported(f"{path}:2 runs killall -0 web", "running as nagios", "cluster key")
@@ -220,6 +221,7 @@ class DelayTests(ConversionCase):
     def test_init_fail_becomes_rise_on_start(self):
         (check,) = self.system(*tracking("/c", "init_fail;rise 3"))["check"]
         assert_that(check, has_entries(rise=3, rise_on_start=True))
+        self.assert_reported("accept init_fail but ignore it")
 
     def test_delays_debounce_links_and_are_limited_on_the_own_interface(self):
         top = "interface_up_down_delays {;eth0 9 0.5;eth1 9;eth2 1;};"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from ipaddress import ip_address
@@ -118,43 +118,51 @@ class Ranking:
         if not names:
             return []
         if self._plan.assumed or len(names) > MAX_COMPARED:
-            self._ledger.difference(
-                AFTER_CHECK,
+            self._report(
                 "flip moves the addresses to the node with the lowest sum of penalties. keepalived"
                 " does so only if the weights exceed the difference between the priorities, and"
                 " never to a node with nopreempt.",
-                *self._plan.causes,
+                names,
             )
             return names
         cases = [*_failures(names)]
         pairs = [_Pair.of(self, *pair, cases) for pair in combinations(self._known, 2)]
         names = [name for name in names if any(pair.depends_on(name) for pair in pairs)]
-        manual = self._delays()[0] is None
-        mismatches = (
-            pair.mismatch(case, owner, names, manual=manual)
-            for returned in (False, True)
-            for case in cases
-            for pair in pairs
-            for owner in (self._owners(pair) if returned else (pair.better,))
-        )
-        if example := next(filter(None, mismatches), None):
-            self._ledger.difference(AFTER_CHECK, example, *self._plan.causes)
+        self._report_mismatches(pairs, cases, names)
         if names and any(self._delay(pair.better, pair.worse) is None for pair in pairs):
-            self._ledger.difference(
-                AFTER_CHECK,
+            self._report(
                 "When a failed check gives the owner the same penalty as a standby, flip prefers"
                 f" the order {', '.join(self.order)}; keepalived leaves the addresses where they"
                 " are.",
-                *self._plan.causes,
+                names,
             )
         if names and (waiting := [id for id in self._known if self._patience(id) != 0]):
-            self._ledger.difference(
-                AFTER_CHECK,
+            self._report(
                 f"In flip, {' or '.join(waiting)} takes over at once from an owner with a higher"
                 " penalty. In keepalived, nopreempt prevents that and preempt_delay delays it.",
-                *self._plan.causes,
+                names,
             )
         return names
+
+    def _report_mismatches(
+        self, pairs: Sequence[_Pair], cases: Sequence[Failures], checks: Sequence[str]
+    ) -> None:
+        """Give the simplest example for each weight that can lead to different owners."""
+        manual = self._delays()[0] is None
+        unexplained = {*self._weights}
+        for returned, case, pair in product((False, True), cases, pairs):
+            failed = {*case[0], *case[1]}
+            for owner in self._owners(pair) if returned else (pair.better,):
+                if unexplained & failed and (
+                    example := pair.mismatch(case, owner, checks, manual=manual)
+                ):
+                    self._report(example, failed)
+                    unexplained -= failed
+
+    def _report(self, text: str, checks: Iterable[str]) -> None:
+        """Record a difference at the lines that give these checks their weight."""
+        lines = (tracker.directive for name in checks for tracker in self._weights[name].values())
+        self._ledger.difference(AFTER_CHECK, text, *lines)
 
     def _owners(self, pair: _Pair) -> tuple[str | None, ...]:
         """Return the other owners that a pair can start from; None is a third node that fails."""
@@ -225,10 +233,12 @@ class _Pair:
         return leader if preempts or owner is None else owner
 
     def depends_on(self, name: str) -> bool:
-        """Return whether a check can take the addresses from the better node in keepalived."""
+        """Return whether a check can take the addresses from a lasting master in keepalived."""
+        masters = {self.elected(((), ()), node) for node in (self.better, self.worse)}
         return any(
-            self.elected((ours, theirs), self.better)
-            != self.elected((_without(name, ours), _without(name, theirs)), self.better)
+            self.elected((ours, theirs), master)
+            != self.elected((_without(name, ours), _without(name, theirs)), master)
+            for master in masters
             for ours, theirs in self.leaders
         )
 
@@ -246,7 +256,7 @@ class _Pair:
         stays = manual and owner == self.worse and theirs == ours
         chosen = self.worse if theirs < ours or stays else self.better
         elected = self.elected(case, owner)
-        if elected in (chosen, None) or not any(case):
+        if elected in (chosen, None):
             return None
         failures = " and ".join(
             f"{' and '.join(failed)} {'fails' if len(failed) == 1 else 'fail'} on {node}"

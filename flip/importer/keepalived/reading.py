@@ -56,6 +56,11 @@ class Group:
             found.setdefault(tracker.name, []).append(tracker.check)
         return found
 
+    @cached_property
+    def unweighted_scripts(self) -> frozenset[str]:
+        """The names of the scripts whose first result its instances wait for."""
+        return frozenset(it.name for it in self.trackers if it.command and not it.weight)
+
 
 @dataclass(frozen=True, slots=True)
 class Election:
@@ -297,11 +302,20 @@ class _NodeReader:
     def _without_group_trackers(self, instance: Instance) -> Instance:
         """Drop the weights that the group's entry for the same tracker replaces."""
         kept, shared = [], instance.group.checks if instance.group else {}
+        awaited = instance.group.unweighted_scripts if instance.group else ()
         for it in instance.trackers:
             if it.weight and it.check in shared.get(it.name, ()):
                 self._ledger.not_needed(it.directive, "the entry of the sync group replaces it")
-            else:
-                kept.append(it)
+                continue
+            kept.append(it)
+            if it.command and it.name in awaited:
+                self._ledger.action(
+                    "sync groups that never start",
+                    "The sync group tracks this script too, so keepalived waits forever for a"
+                    " second result and never adds the group's addresses. flip will add them;"
+                    " confirm that they are not in use elsewhere.",
+                    it.directive,
+                )
         return replace(instance, trackers=tuple(kept))
 
     def _instance(self, directive: Directive) -> Instance:

@@ -164,6 +164,13 @@ class ScriptConversion:
             self._recommend_users(
                 command, f"The import cannot tell what {_few(programs)} needs.{test}", known=False
             )
+        else:
+            ledger.difference(
+                "script user",
+                f"These ran as {command.account}, and will run as flip's user. The import found"
+                " nothing in them that needs privileges.",
+                line,
+            )
 
     def _recommend_users(self, command: Command, reason: str, *, known: bool = True) -> None:
         self._ledger.action(

@@ -128,15 +128,22 @@ def read_script(ledger: Ledger, directive: Directive, user: str | None) -> Track
     command = read_command(ledger, script, ":".join(account.words[1:3]) if account else user)
     if command is None:
         return None
+    timeout = interval if timeout is None else timeout
     check = {
         **probe(command.argv).settings,
         "interval": max(100, round((interval or 1) * 1000)),
-        "timeout": max(100, round((timeout or interval or 1) * 1000)),
+        "timeout": max(100, round((timeout or 1) * 1000)),
         "rise": int(rise or 1),
         "fall": int(fall or 1),
     }
     if init_fail:
         check["rise_on_start"] = True
+        ledger.difference(
+            "init_fail",
+            "In flip, this check counts as failed after a start until it has passed 'rise' times."
+            " keepalived 2.2.7 and 2.3.3 accept init_fail but ignore it, so one success is enough.",
+            init_fail,
+        )
     tracker = Tracker(directive.words[1], directive, check, command=command)
     if "run" in check:
         found = script_effects.effects(check["run"])
