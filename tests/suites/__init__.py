@@ -13,6 +13,7 @@ from tests.samples import has_sample
 # Packages, modules, classes or tests. Everything else is quick.
 SLOW = (
     "tests.benchmarks",
+    "tests.differential",
     "tests.end_to_end",
     "tests.interop",
     "tests.models",

@@ -1,0 +1,1 @@
+"""Compares `flip import` with the real keepalived, on generated configurations."""
