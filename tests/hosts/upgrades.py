@@ -18,6 +18,10 @@ FULL_UPGRADE = (
 )
 FORBID = "printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin /usr/sbin/policy-rc.d"
 RUNTIMES = "find /usr/lib/flip-ha/runtimes -mindepth 1 -maxdepth 1 -type d | wc -l"
+# postinst keeps them until the next upgrade if any process still names their directory.
+FORMER_FILES = (
+    "python3 /usr/lib/flip-ha/maintainer/runtime.py prune; find /usr/lib/flip-ha/lib -type f"
+)
 # Code to append to the daemon's module: the start takes longer than `flip restart` waits.
 SLOW = "import os, time\nif os.getppid() == 1:\n    time.sleep(45)"
 IDLE = "[Service]\nExecStart=sleep infinity\n"
@@ -87,10 +91,10 @@ class DebianReleaseTests(PackageCase):
         report(f"Debian {upgraded.run('cat /etc/debian_version')}, {python_of(upgraded)}; {pings}")
         assert_that(text, contains_string("web1 was restarted"))
         upgraded.run("dpkg-query --show --showformat='${Status}' flip-ha | grep 'ok installed'")
-        upgraded.run("apt-get -y purge '*python3.11*'; test ! -e /usr/bin/python3.11")
         assert_that(python_of(upgraded), equal_to("python3.13"))
         assert_that((self.placement(), upgraded.unit("MainPID")), equal_to(before))
         assert_that((pings.lost, upgraded.run(RUNTIMES)), equal_to((0, "1")))
+        upgraded.run("apt-get -y purge '*python3.11*'; test ! -e /usr/bin/python3.11")
         for host in (other, upgraded):
             host.cut_power()
             self.wait_for_failover(host)
@@ -125,7 +129,7 @@ class EarlierPackageTests(PackageCase):
             for host in self.hosts:
                 host.run(INSTALL)
             self.wait_until_healthy()
-            assert_that(self.everywhere("find /usr/lib/flip-ha/lib -type f"), equal_to([""] * 3))
+            wait_until(lambda: not any(self.everywhere(FORMER_FILES)), "the old files are deleted")
             self.everywhere(
                 "test -f /usr/lib/systemd/system/flip.service; systemctl is-enabled flip"
             )
