@@ -19,7 +19,10 @@ UNEVEN = "^owner after the return: .*do not all preempt alike", HEAD
 # The notes that can name each kind of difference: a pattern for the topic and text, and one for a
 # cited line in the blocks concerned, in which {} is a subject. Other kinds are always faults.
 NAMED_BY = {
-    "weight": [("^unsupported: .*weight never moves|^weights that differ", TRACKED)],
+    "weight": [
+        ("^unsupported: .*(weight never moves|ignores this, with its weight)", TRACKED),
+        ("^weights that differ", TRACKED),
+    ],
     "process quorum": [("^unsupported: .*any number of processes", "^quorum ")],
     "announcements of a group": [("^announcements", HEAD)],
     "group that never starts": [("^sync groups that never start", TRACKED)],
