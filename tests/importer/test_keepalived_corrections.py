@@ -122,6 +122,11 @@ class CorrectionTests(ConversionCase):
             self.system(file)
             assert_that(self.result.settings, has_entries(gossip_interval=interval))
 
+    def test_an_unknown_version_gives_way_to_the_default(self):
+        self.convert("global_defs {;vrrp_version 3;};" + instance("version 4;advert_int 1.6"))
+        assert_that(self.result.settings, has_entries(gossip_interval=1600))
+        self.assert_reported("Unsupported: version 4")
+
     def test_a_peer_of_the_other_ip_version_is_no_node(self):
         self.system(instance("unicast_src_ip 192.0.2.1;unicast_peer {;192.0.2.2;fd00::3;}"))
         assert_that(self.result.nodes, equal_to(NODES))
@@ -148,7 +153,6 @@ class CorrectionTests(ConversionCase):
             (instance(name="V 2"), "expected vrrp_instance NAME"),
             ("vrrp_sync_group G {;group { V };group { V };};" + instance(), "second group block"),
             (instance("strict_mode 0"), "expected on or off"),
-            (instance("version 4"), "from 2 to 3"),
             (instance("down_timer_adverts 0"), "from 1 to 100"),
         ):
             assert_that(self.refusal(file), contains_string(cause))

@@ -408,10 +408,18 @@ class _NodeReader:
         line = block.last("version", first=True)
         if line:
             self._ledger.not_needed(line, "decides only how advert_int is rounded")
-        if link.ip_version == 6 and (decided or not line):
+        own, default = map(self._known_version, (line, self._defaults.line("vrrp_version")))
+        if link.ip_version == 6 and (decided or not own):
             return 3
-        line = line or self._defaults.line("vrrp_version")
-        return int(self._ledger.number(line, line.words[1], 2, 3) or 2) if line else 2
+        return own or default or 2
+
+    def _known_version(self, line: Directive | None) -> int | None:
+        if line is None:
+            return None
+        if line.words[1] in ("2", "3"):
+            return int(line.words[1])
+        self._ledger.unsupported(line, "keepalived ignores a version other than 2 or 3.")
+        return None
 
     def _link(
         self, block: Block, instance: Directive, interface: Directive | None, strict: bool
