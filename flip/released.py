@@ -762,6 +762,8 @@ flip.control.whereabouts
     Whereabouts DiscoveredSockets
 flip.cutover.peers
     CutoverPeers.tell publish
+flip.cutover.procedure
+    SHOWN flip.cutover.host.SHOWN
 flip.cutover.responder
     SOLICITED flip.kernel.arp_ndp.frames.SOLICITED
 flip.daemon

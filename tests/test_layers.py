@@ -134,9 +134,8 @@ REACTOR_IN_FUNCTIONS = {"flip.process", "flip.demo", "flip.cli"}
 # The modules that may start a process with `subprocess`; the others call `run_command`.
 USE_SUBPROCESS = {
     "flip.subprocesses",
-    # It serves peers and neighbours while a command runs, and the daemon that the command starts
-    # lives on with its output.
-    "flip.cutover.procedure",
+    # The daemon that a command starts lives on with the command's output.
+    "flip.cutover.host",
 }
 
 

@@ -10,7 +10,7 @@ import hmac
 import secrets
 import socket
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from textwrap import shorten
 
@@ -49,6 +49,8 @@ class CutoverPeers:
     :param address: the IP address and port of this command; the peers use the same port.
     :param ips: the peers' IP addresses, by node ID.
     :param keys: the cluster keys; the first one signs.
+    :param clock: returns monotonic seconds.
+    :param sock: an unbound UDP socket to use.
     :ivar states: the latest state of each peer that has heard this command.
     :raises CutoverFailed: the address cannot be bound.
     """
@@ -59,6 +61,9 @@ class CutoverPeers:
         address: tuple[str, int],
         ips: Mapping[str, str],
         keys: Sequence[str],
+        *,
+        clock: Callable[[], float] = time.monotonic,
+        sock: socket.socket | None = None,
     ) -> None:
         self.own = own
         self.states: dict[str, CutoverState] = {}
@@ -66,9 +71,9 @@ class CutoverPeers:
         self.port = address[1]
         self._keys = [f"flip cutover {key}".encode() for key in keys]
         self._heard_at: dict[str, float] = {}
-        self._sent_at = 0.0
+        self._clock, self._sent_at = clock, 0.0
         family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
-        self.sock = socket.socket(family, socket.SOCK_DGRAM)
+        self.sock = sock or socket.socket(family, socket.SOCK_DGRAM)
         self.sock.setblocking(False)
         try:
             self.sock.bind(address)
@@ -90,16 +95,16 @@ class CutoverPeers:
         with suppress(BlockingIOError):
             for _ in range(1000):
                 self._receive(self.sock.recv(65536))
-        if time.monotonic() - self._sent_at >= REPEAT:
+        if self._clock() - self._sent_at >= REPEAT:
             self._send()
 
     def silent(self, seconds: float = SILENT) -> list[str]:
         """Return the peers that have not been heard for this long, or at all."""
-        since = time.monotonic() - seconds
+        since = self._clock() - seconds
         return [id for id in self.ips if self._heard_at.get(id, since) <= since]
 
     def _send(self) -> None:
-        self._sent_at = time.monotonic()
+        self._sent_at = self._clock()
         self.own.sequence += 1
         body = msgspec.json.encode(self.own)
         for ip in self.ips.values():
@@ -123,4 +128,4 @@ class CutoverPeers:
         self.own.heard[state.id] = state.run
         outdated = known is not None and same_run and known.sequence >= state.sequence
         if state.heard.get(self.own.id) == self.own.run and not outdated:
-            self.states[state.id], self._heard_at[state.id] = state, time.monotonic()
+            self.states[state.id], self._heard_at[state.id] = state, self._clock()

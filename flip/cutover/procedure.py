@@ -7,37 +7,63 @@ is the same procedure with the daemons exchanged.
 
 from __future__ import annotations
 
-import os
-import select
 import shlex
-import signal
-import subprocess
 import time
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
-from ipaddress import ip_address
-from tempfile import TemporaryFile
+from contextlib import ExitStack
+from functools import partial
+from typing import TypeVar
 
 from flip.cutover.daemons import FlipDaemon, ManagedDaemon
-from flip.cutover.firewall import may_masquerade, mute
-from flip.cutover.hold import Hold, hold, remove
-from flip.cutover.masquerade import keep_masqueraded
+from flip.cutover.host import CutoverHost, LinuxHost
 from flip.cutover.peers import REPEAT, CutoverPeers
 from flip.cutover.preflight import CutoverScope
-from flip.cutover.uplinks import yielding
+from flip.cutover.vrrp import Advertisers
 from flip.errors import AddressError, CutoverFailed, FlipError, RollbackFailed
-from flip.kernel.blocking import listed
 from flip.kernel.interface import Address
 from flip.log import few
 
+T = TypeVar("T")
+
 # The steps that the hosts complete together. Those of a rollback are higher by ROLLBACK.
 MET, HELD, STANDBYS_STOPPED, STOPPED, OWNERS_STARTED, STARTED, DONE = range(1, 8)
+FINISHED = 8  # a host has seen that all are DONE
 ROLLBACK = 10
 MEETING = 600.0  # seconds to wait for the command on the other hosts
+NOTICE = 5.0  # seconds for which a refusal waits for commands that have yet to start
 PRESENT = 2.0  # seconds within which a waiting command must have been heard
 SETTLING = 2.0  # seconds for the daemons' routes and scripts, and for a late handover to show
 LINGERING = 0.5  # seconds for which the last state is repeated, in case a datagram is lost
-SHOWN = 1000  # bytes of a failed command's output
+
+
+def vet(
+    check: Callable[[], T],
+    peers: CutoverPeers,
+    host: CutoverHost,
+    clock: Callable[[], float],
+    refused: Callable[[FlipError], None],
+) -> T:
+    """Return the result of this host's checks. If they fail, stop the commands of the others.
+
+    :param refused: is given the error at once, because a peer's command may be slow to start.
+    """
+
+    def serve(seconds: float) -> None:
+        host.wait(seconds)
+        peers.exchange()
+
+    try:
+        return host.meanwhile(check, serve)
+    except FlipError as error:
+        refused(error)
+        peers.publish(0, error.details if isinstance(error, CutoverFailed) else str(error))
+        deadline = clock() + NOTICE
+        while peers.ips.keys() - peers.states.keys() and clock() < deadline:
+            serve(REPEAT)
+        for _ in range(round(LINGERING / REPEAT)):
+            peers.publish(0)
+            serve(REPEAT)
+        raise
 
 
 class Cutover:
@@ -47,6 +73,7 @@ class Cutover:
     :param first: whether the new daemon must have acquired them before the standbys start.
     :param timeout: seconds for each command, and for a daemon to stop or to become ready.
     :param say: prints a line of progress.
+    :param clock: returns monotonic seconds.
     :ivar interrupted: set this, for example in a signal handler, to request a rollback.
     """
 
@@ -61,6 +88,8 @@ class Cutover:
         first: bool,
         timeout: float,
         say: Callable[[str], None],
+        host: CutoverHost | None = None,
+        clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self.interrupted = False
         self._scope = scope
@@ -71,7 +100,11 @@ class Cutover:
         self._first = first
         self._timeout = timeout
         self._say = say
-        self._held: Hold | None = None
+        self._host = host or LinuxHost(peers.sock)
+        self._clock = clock
+        self._advertisers = Advertisers(scope.vips, clock)
+        self._vrrp_stopped = False  # whether every advertisement comes from an omitted host
+        self._rivals: dict[str, set[str]] = {}  # the VIPs that such hosts have taken, by address
         self._to_stop = {old}  # the daemons that may be running
         self._offset = 0  # ROLLBACK during a rollback
 
@@ -81,41 +114,69 @@ class Cutover:
         :raises CutoverFailed: the old daemon is in charge, still or again.
         :raises RollbackFailed: neither daemon is known to be.
         """
-        with ExitStack() as cleanup:
-            cleanup.callback(self._pause, LINGERING)
+        cleanup = ExitStack()
+        try:
             self._meet()
-            try:
-                self._hold(cleanup)
-                self._replace(self._old, self._new)
-            except Exception as error:  # a bug must not leave the VIPs without a daemon either
-                self._roll_back(error.details if isinstance(error, FlipError) else repr(error))
-                if not isinstance(error, FlipError):
-                    raise
-                raise CutoverFailed(f"{error.details} {self._old.name} is in charge.") from error
-            finally:
-                self._held = None
+            self._switch(cleanup)
+        finally:
+            self._release(cleanup)
+            self._pause(LINGERING)
+
+    def _switch(self, cleanup: ExitStack) -> None:
+        try:
+            self._hold(cleanup)
+            self._replace(self._old, self._new)
+        except Exception as error:  # a bug must not leave the VIPs without a daemon either
+            self._roll_back(error.details if isinstance(error, FlipError) else repr(error))
+            if not isinstance(error, FlipError):
+                raise
+            lost = self._lost()
+            unknown = (
+                f", except perhaps on {few(lost)}: check which daemon runs there" if lost else ""
+            )
+            raise CutoverFailed(
+                f"{error.details} {self._old.name} is in charge{unknown}."
+            ) from error
+        self._peers.publish(FINISHED)
+
+    def _release(self, cleanup: ExitStack) -> None:
+        """End the hold. A failure to do so does not change which daemon is in charge."""
+        self._host.stop_serving()
+        try:
+            self._attended(cleanup.close)
+        except FlipError as error:
+            self._say(f"{error.details} Remove it yourself.")
 
     def _meet(self) -> None:
-        """Wait for the command on every other host; nothing has been changed yet."""
-        peers, deadline = self._peers, time.monotonic() + MEETING
-        if isinstance(self._new, FlipDaemon) and (ips := yielding(listed(), self._addresses)):
-            self._say(
-                f"Under flip, the host's address on lo or a dummy replaces {few(ips)} as the source"
-                " of packets, also for masquerading. To keep the source, interrupt this command and"
-                " give the VIP a prefix length."
-            )
+        """Wait for the command on every other host, and agree with them; this changes nothing."""
+        self._await_peers()
+        try:
+            self._compare()
+            self._complete(MET)  # a host whose checks take long holds up the others here
+            if set(self._scope.present()) != set(self._addresses):
+                raise CutoverFailed("The VIPs have moved since this command started. Run it again.")
+        except FlipError as error:
+            self._peers.publish(ROLLBACK + DONE, error.details)
+            raise
+
+    def _await_peers(self) -> None:
+        peers, deadline = self._peers, self._clock() + MEETING
         if peers.ips:
             self._say(
                 f"Waiting for the same command on {few(list(peers.ips))} (UDP port {peers.port})."
             )
         while absent := peers.silent(PRESENT):
-            if self.interrupted or time.monotonic() >= deadline:
+            self._check_peers()
+            if self.interrupted or self._clock() >= deadline:
                 raise CutoverFailed(
                     f"No answer from {few(absent)}, so nothing was changed. Run the same command"
                     f" there, with the same key, and open UDP port {peers.port}. Leave out a host"
                     " that is down with --without."
                 )
             self._pause(REPEAT)
+
+    def _compare(self) -> None:
+        peers = self._peers
         for id, state in peers.states.items():
             if state.plan != peers.own.plan:
                 raise CutoverFailed(
@@ -130,10 +191,9 @@ class Cutover:
             )
 
     def _hold(self, cleanup: ExitStack) -> None:
-        self._complete(MET)
-        if set(self._scope.present()) != set(self._addresses):
-            raise CutoverFailed("The VIPs have moved since this command started. Run it again.")
-        self._held = hold(self._addresses, cleanup)
+        if not isinstance(self._old, FlipDaemon):
+            self._host.overhear(self._advertisers, cleanup)
+        self._attended(partial(self._host.hold, self._addresses, cleanup))
         if self._addresses:
             self._say(f"Keeping {few([one.ip for one in self._addresses])} up.")
         self._complete(HELD)
@@ -142,15 +202,22 @@ class Cutover:
         owner = bool(self._addresses)
         if not owner:
             self._stop(old)
-        with ExitStack() as muted:
+        muted = ExitStack()
+        try:
             if owner and any(state.owner for state in self._peers.states.values()):
                 self._mute(muted)
             self._complete(STANDBYS_STOPPED)
             if owner:
                 self._stop(old)
-            self._complete(STOPPED)
-        if self._held is not None:
-            self._held.responder.announce()  # in case another owner could not be muted
+        finally:
+            self._attended(muted.close)  # before the barrier, so that the owners start together
+        self._complete(STOPPED)
+        if not self._offset:
+            self._poll(0)
+            self._advertisers.take()
+            self._vrrp_stopped = True
+        if not self._rivals:
+            self._host.announce()  # in case another owner could not be muted
         if owner:
             self._start(new)
             self._await(lambda: None if self._needs_standbys(new) else self._awaited(new))
@@ -159,21 +226,30 @@ class Cutover:
             self._start(new)
         self._await(lambda: self._awaited(new))
         self._complete(STARTED)
-        self._pause(SETTLING)
+        self._settle()
         self._await(lambda: self._awaited(new))
         self._complete(DONE)
+
+    def _settle(self) -> None:
+        """Give a late handover, or a keepalived on an omitted host, the time to show."""
+        now = self._clock()
+        takeover = now if self._offset else min(self._advertisers.due, now + self._timeout)
+        while self._clock() < max(now + SETTLING, takeover):
+            self._check_aborted()
+            self._poll(REPEAT)
 
     def _mute(self, cleanup: ExitStack) -> None:
         """Keep this host from attracting the traffic of the other owners, if it is able to."""
         ips = self._scope.vips.keys() - {address.ip for address in self._addresses}
-        links = [link for link in listed().links.values() if link.announces and link.port is None]
         try:
-            mute(ips, links, cleanup)
+            self._attended(partial(self._host.mute, ips, cleanup))
         except CutoverFailed as error:
             self._say(f"{error.details} The other hosts' VIPs may be interrupted briefly.")
 
     def _roll_back(self, reason: str) -> None:
         self._offset = ROLLBACK
+        if self._vrrp_stopped:
+            self._rivals |= self._advertisers.take()
         self._peers.publish(ROLLBACK, reason)
         self._say(f"Rolling back: {reason}")
         try:
@@ -190,8 +266,8 @@ class Cutover:
         if daemon not in self._to_stop:
             return
         self._say(f"Stopping {daemon.name}.")
-        before = _permanent_ips()
-        daemon.is_running()  # identifies flip's process while it still answers
+        before = self._host.permanent_ips()
+        self._attended(daemon.is_running)  # identifies flip's process while it still answers
         self._keep_masqueraded()
         failure = self._run(daemon.stop)
         if failure is not None and daemon.is_running():
@@ -199,15 +275,15 @@ class Cutover:
         running = f"{daemon.name} still runs after '{shlex.join(daemon.stop)}'"
         self._await(lambda: running if daemon.is_running() else None, abortable=False)
         self._to_stop.discard(daemon)
-        remove(self._scope.present())
-        lost = before - _permanent_ips() - self._scope.vips.keys()
+        self._host.remove(self._scope.present())
+        lost = before - self._host.permanent_ips() - self._scope.vips.keys()
         if lost and not self._offset and not isinstance(daemon, FlipDaemon):
             raise CutoverFailed(
                 f"{daemon.name} also served {few(sorted(lost))}, which flip's configuration lacks."
             )
 
     def _keep_masqueraded(self) -> None:
-        if not self._addresses or not may_masquerade():
+        if not self._addresses or not self._attended(self._host.may_masquerade):
             return
 
         def attend() -> None:
@@ -215,7 +291,7 @@ class Cutover:
             self._check_aborted()
 
         try:
-            keep_masqueraded([one.ip for one in self._addresses], attend, self._timeout)
+            self._host.keep_masqueraded([one.ip for one in self._addresses], attend, self._timeout)
         except AddressError as error:
             self._say(f"{error.details} Masqueraded connections, if there are any, may break.")
 
@@ -239,44 +315,30 @@ class Cutover:
         present = self._scope.present()
         missing = {one.ip for one in self._addresses} - {one.ip for one in present}
         missing |= {datum for _, datum in self._points - self._scope.points(present)}
+        # With nopreempt, they stay where an omitted keepalived has taken them.
+        vips = self._scope.vips
+        taken = {vips[ip][0] for ips in self._rivals.values() for ip in ips}
+        missing -= {
+            name for ip, point in vips.items() if point[0] in taken for name in (ip, point[1])
+        }
         absent = f"{daemon.name} has not added {few(sorted(missing))}" if missing else None
         return daemon.awaited(self._points) or absent
 
     def _run(self, command: Sequence[str]) -> str | None:
         """Run a command to its end, even if interrupted; return a message if it fails."""
-        shown, deadline = shlex.join(command), time.monotonic() + self._timeout
-        # A daemon would inherit a pipe and keep it open, and Ctrl-C must not reach the command.
-        with TemporaryFile() as output:
-            try:
-                process = subprocess.Popen(
-                    command,
-                    stdin=subprocess.DEVNULL,
-                    stdout=output,
-                    stderr=output,
-                    start_new_session=True,
-                )
-            except OSError as error:
-                return f"Cannot run '{shown}': {error.strerror}."
-            while process.poll() is None:
-                if time.monotonic() >= deadline:
-                    with suppress(ProcessLookupError):
-                        os.killpg(process.pid, signal.SIGKILL)
-                    process.wait()
-                    return f"'{shown}' did not exit within {self._timeout:g} s."
-                self._pause(REPEAT / 2)
-            if not process.returncode:
-                return None
-            output.seek(max(0, output.tell() - SHOWN))
-            printed = " ".join(output.read().decode(errors="replace").split()).removesuffix(".")
-        return f"'{shown}' exited with status {process.returncode}: {printed or 'no output'}."
+        return self._attended(partial(self._host.run, command, self._timeout))
+
+    def _attended(self, work: Callable[[], T]) -> T:
+        """Call a function that may block, and serve the peers and the neighbours meanwhile."""
+        return self._host.meanwhile(work, self._poll)
 
     def _await(self, awaited: Callable[[], str | None], *, abortable: bool = True) -> None:
         """Wait until `awaited` returns None; at the timeout, fail with what it returns."""
-        deadline = time.monotonic() + self._timeout
-        while (reason := awaited()) is not None:
+        deadline = self._clock() + self._timeout
+        while (reason := self._attended(awaited)) is not None:
             if abortable:
                 self._check_aborted()
-            if time.monotonic() >= deadline:
+            if self._clock() >= deadline:
                 raise CutoverFailed(f"After {self._timeout:g} s, {reason}.")
             self._pause(2 * REPEAT)
 
@@ -288,6 +350,8 @@ class Cutover:
         while True:
             self._check_aborted()
             behind = {id for id, state in peers.states.items() if state.step < step}
+            if not self._offset and any(one.step == FINISHED for one in peers.states.values()):
+                return  # that host has heard the last step of a command that has died since
             if not behind.difference(peers.silent() if self._offset else ()):
                 return
             self._poll(REPEAT)
@@ -299,28 +363,35 @@ class Cutover:
             return
         if self.interrupted and peers.own.step < DONE:  # afterwards, a peer may have finished
             raise CutoverFailed("The command was interrupted.")
-        for id, state in peers.states.items():
+        if self._vrrp_stopped and peers.own.step < DONE:
+            self._rivals |= self._advertisers.take()
+        for source, ips in self._rivals.items():
+            raise CutoverFailed(
+                f"keepalived or another VRRP router still runs on {source}, and has taken over"
+                f" {few(sorted(ips))}. Stop it there, or include that host in the cutover."
+            )
+        if any(state.step == FINISHED for state in peers.states.values()):
+            return
+        self._check_peers()
+        if lost := self._lost():
+            raise CutoverFailed(f"The command on {few(lost)} has stopped answering.")
+
+    def _check_peers(self) -> None:
+        for id, state in self._peers.states.items():
             if state.failure is not None:
                 raise CutoverFailed(f"On {id}: {state.failure}")
-        if silent := [id for id in peers.silent() if peers.states[id].step < DONE]:
-            raise CutoverFailed(f"The command on {few(silent)} has stopped answering.")
+
+    def _lost(self) -> list[str]:
+        """Return the peers whose command has ended before its last step."""
+        peers = self._peers
+        return [id for id in peers.silent() if peers.states[id].step < DONE + self._offset]
 
     def _pause(self, seconds: float) -> None:
-        deadline = time.monotonic() + seconds
-        while (left := deadline - time.monotonic()) > 0:
+        deadline = self._clock() + seconds
+        while (left := deadline - self._clock()) > 0:
             self._poll(min(left, REPEAT))
 
     def _poll(self, seconds: float) -> None:
         """Wait for a packet at most this long, and serve the peers and the neighbours."""
-        held = self._held
-        select.select([self._peers.sock, *(held.responder.socks if held else ())], [], [], seconds)
+        self._host.wait(seconds)
         self._peers.exchange()
-        if held is not None:
-            held.responder.answer()
-            held.loopback.renew()
-
-
-def _permanent_ips() -> set[str]:
-    """Return this host's IP addresses, except dynamic ones."""
-    ips = (one.ip for one, assigned in listed().addresses.items() if assigned.until is None)
-    return {ip for ip in ips if not ip_address(ip).is_link_local}

@@ -190,10 +190,10 @@ def listen_to_arp(
     accept, drop = (GIVE, 0, 0, WHOLE), (GIVE, 0, 0, 0)
     not_a_probe = [(LOAD, 0, 0, sender), (EQUAL, 0, 1, 0), drop]
     if probes:
-        _filter(sock, [accept])
+        attach_filter(sock, [accept])
         return
     if listening or not ranges:
-        _filter(sock, [*not_a_probe, accept] if listening else [drop])
+        attach_filter(sock, [*not_a_probe, accept] if listening else [drop])
         return
     broadcast = [(LOAD, 0, 0, 0), (EQUAL, 1, 0, 0xFFFFFFFF), drop]
     in_range = [
@@ -201,7 +201,9 @@ def listen_to_arp(
         for low, high in ranges
         for instruction in ((AT_LEAST, 0, 2, low), (ABOVE, 1, 0, high), accept)
     ]
-    _filter(sock, [*broadcast, *not_a_probe, *in_range, (LOAD, 0, 0, target), *in_range, drop])
+    attach_filter(
+        sock, [*broadcast, *not_a_probe, *in_range, (LOAD, 0, 0, target), *in_range, drop]
+    )
 
 
 def _ignore_renewals(sock: Sock) -> None:
@@ -211,7 +213,7 @@ def _ignore_renewals(sock: Sock) -> None:
     arrive, because Linux does not set their sequence number.
     """
     sequence = 8  # offset of the netlink sequence number; REPEATED is the same in either byte order
-    _filter(
+    attach_filter(
         sock,
         [(LOAD, 0, 0, sequence), (EQUAL, 0, 1, REPEATED), (GIVE, 0, 0, 0), (GIVE, 0, 0, WHOLE)],
     )
@@ -224,7 +226,7 @@ def listen_to_routing(sock: Sock) -> None:
     """
     kind, origin = 4, 16 + 5  # offsets of the message type and of a route's protocol
     wanted = (PROTOCOL, *HOST_PROTOCOLS)
-    _filter(
+    attach_filter(
         sock,
         [
             (LOAD_HALF, 0, 0, kind),
@@ -243,7 +245,7 @@ def assembled(program: Program) -> bytes:
     return b"".join(struct.pack("=HBBI", *instruction) for instruction in program)
 
 
-def _filter(sock: Sock, program: Program) -> None:
+def attach_filter(sock: Sock, program: Program) -> None:
     code = array("B", assembled(program))
     pointer = struct.pack("@HP", len(program), code.buffer_info()[0])
     sock.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, pointer)
