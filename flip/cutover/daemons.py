@@ -7,13 +7,14 @@ import shlex
 import shutil
 import socket
 import struct
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import Any
 
 from flip.control.client import request
+from flip.cutover.keepalived import options
 from flip.errors import ControlUnavailable, CutoverFailed, NoExitStatus, RequestRefused
 from flip.guard.interface import Point
 from flip.log import few
@@ -29,13 +30,20 @@ SYSTEMCTL_TIMEOUT = 300.0  # seconds; `enable` reloads systemd, which can take m
 class ManagedDaemon:
     """keepalived or vippy on this host. A command that is None stands for systemctl.
 
-    :ivar name: also the name of its systemd unit.
+    :param unit: its systemd unit, without the suffix; by default, its name.
     """
 
-    def __init__(self, name: str, start: Sequence[str] | None, stop: Sequence[str] | None) -> None:
+    def __init__(
+        self,
+        name: str,
+        start: Sequence[str] | None,
+        stop: Sequence[str] | None,
+        unit: str | None = None,
+    ) -> None:
         self.name = name
-        self.start = start or ("systemctl", "start", name)
-        self.stop = stop or ("systemctl", "stop", name)
+        self.unit = unit or name
+        self.start = start or ("systemctl", "start", self.unit)
+        self.stop = stop or ("systemctl", "stop", self.unit)
         self.uses_systemd = start is None or stop is None
 
     def check_commands(self) -> None:
@@ -50,7 +58,7 @@ class ManagedDaemon:
                 raise CutoverFailed(f"{program} is not an executable program. Check {flags}.")
         if self.uses_systemd and (state := self.unit_property("LoadState")) != "loaded":
             raise CutoverFailed(
-                f"The unit {self.name}.service cannot be used ({state}). Install or unmask it, or"
+                f"The unit {self.unit}.service cannot be used ({state}). Install or unmask it, or"
                 f" give other commands with {flags}."
             )
 
@@ -60,14 +68,14 @@ class ManagedDaemon:
         :raises CutoverFailed: systemctl does not finish.
         """
         try:
-            return _systemctl("show", "--value", f"--property={name}", self.name).stdout.strip()
+            return _systemctl("show", "--value", f"--property={name}", self.unit).stdout.strip()
         except NoExitStatus as error:
             raise CutoverFailed(f"{error.details}.") from error
 
     def set_enabled(self, enabled: bool) -> str | None:
         """Decide whether the unit starts at boot; return an error message or None."""
         try:
-            done = _systemctl("enable" if enabled else "disable", self.name)
+            done = _systemctl("enable" if enabled else "disable", self.unit)
         except NoExitStatus as error:
             return error.details
         return (
@@ -94,9 +102,13 @@ class FlipDaemon(ManagedDaemon):
     """
 
     def __init__(
-        self, control: Path, start: Sequence[str] | None, stop: Sequence[str] | None
+        self,
+        control: Path,
+        start: Sequence[str] | None,
+        stop: Sequence[str] | None,
+        unit: str | None = None,
     ) -> None:
-        super().__init__("flip", start, stop)
+        super().__init__("flip", start, stop, unit)
         self._control = control
         self._pid: int | None = None
 
@@ -145,16 +157,31 @@ class FlipDaemon(ManagedDaemon):
             return None
 
 
+def unit_started_by(command: Sequence[str]) -> str | None:
+    """Return the unit of a command such as `systemctl start flip@a`, or None."""
+    words = [os.path.basename(word) for word in command if not word.startswith("-")]
+    match words:
+        case ["systemctl", "start" | "restart", unit]:
+            return unit.removesuffix(".service")
+    return None
+
+
 def runs_here(name: str) -> bool:
     """Return whether a daemon of `PROGRAMS` has a process in this network namespace."""
+    return any(processes(name))
+
+
+def processes(name: str) -> Iterator[Path]:
+    """Yield the directories in /proc of a daemon, except a keepalived that manages only LVS."""
     for pid in filter(str.isdigit, os.listdir("/proc")):
         with suppress(OSError):  # the process has exited
-            words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[:2]
-            names = [os.path.basename(os.fsdecode(word)) for word in words]
+            words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")
+            names = [os.path.basename(word) for word in words[:2]]
             program = names[-1] if names[0] in INTERPRETERS else names[0]
+            if program == "keepalived" and "C" in options(words[1:]):
+                continue
             if program in PROGRAMS[name] and _shares_network(pid):
-                return True
-    return False
+                yield Path("/proc", pid)
 
 
 def _shares_network(pid: str) -> bool:

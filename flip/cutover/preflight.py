@@ -90,6 +90,32 @@ class CutoverScope:
                     f"flip runs on {id}, and would acquire the VIPs. Stop it, or include {id}."
                 )
 
+    def check_advertisers(self, sources: Collection[str]) -> None:
+        """Check that no omitted server is among the hosts that advertise the VIPs with VRRP.
+
+        :raises CutoverFailed: one is.
+        """
+        for id in self._without:
+            if self.cluster.servers[id].ip in sources:
+                raise CutoverFailed(f"keepalived still runs on {id}. Stop it, or include {id}.")
+
+    def check_finished(self, *, to_flip: bool) -> None:
+        """Check that the other hosts have made the cutover that this one has made.
+
+        :raises CutoverFailed: one has not.
+        """
+        behind = [id for id in self.hosts if id != self.me and self._runs_flip(id) != to_flip]
+        if behind and to_flip:
+            raise CutoverFailed(
+                f"flip already runs on this host, but not on {few(behind)}. Stop the other daemon"
+                " there and start flip, or leave out a host that is down with --without."
+            )
+        if behind:
+            raise CutoverFailed(
+                f"flip is stopped on this host, but still runs on {few(behind)}. Run this command"
+                f" there with --without {self.me}."
+            )
+
     def check_placement(self, points: Collection[Point]) -> bool:
         """Check that flip will have quorum, and will leave these data points on this host.
 
@@ -139,7 +165,7 @@ def check_scripts(hooks: Mapping[str, Mapping[str, Hook]], systems: Collection[s
 
     :raises CutoverFailed: one does not mention the cutover's interface.
     """
-    scripts = dict.fromkeys(" ".join(argv) for argv in _unguarded(hooks, systems))
+    scripts = dict.fromkeys(_unguarded(hooks, systems))
     if scripts:
         raise CutoverFailed(
             f"The daemons run these scripts as they stop and start: {few(list(scripts))}. One that"
@@ -148,14 +174,14 @@ def check_scripts(hooks: Mapping[str, Mapping[str, Hook]], systems: Collection[s
         )
 
 
-def _unguarded(
-    hooks: Mapping[str, Mapping[str, Hook]], systems: Collection[str]
-) -> Iterator[tuple[str, ...]]:
+def _unguarded(hooks: Mapping[str, Mapping[str, Hook]], systems: Collection[str]) -> Iterator[str]:
+    """Yield each script with the files among its arguments; the other arguments may be secret."""
     for system in sorted(systems):
         for setting, hook in hooks.get(system, {}).items():
-            reacts = setting.startswith(("on_acquire", "on_release", "keepalived_notify"))
-            if reacts and not any(map(_mentions_cutover, hook.argv)):
-                yield tuple(hook.argv)
+            if setting.startswith(("on_acquire", "on_release", "keepalived_notify")):
+                words = (hook.argv[-1], *(hook.arguments or ()))  # without a user's launcher
+                if not any(map(_mentions_cutover, words)):
+                    yield " ".join(filter(os.path.isfile, words))
 
 
 def _mentions_cutover(word: str) -> bool:

@@ -1,23 +1,47 @@
 """The preflight checks of `flip cutover`."""
 
 import os
+import pwd
+import select
 import socket
 from pathlib import Path
 from types import SimpleNamespace
 
-from hamcrest import assert_that, contains_string, equal_to
+from hamcrest import assert_that, contains_string, empty, equal_to
 
-from flip.cutover import daemons, preflight
+from flip.config import Problem
+from flip.cutover import checklist, daemons, preflight, scripts
+from flip.cutover.keepalived import Keepalived
+from flip.programs import hooks
+from flip.units import rehearsal
+from flip.units.rehearsal import FailedCheck, Rehearsal
 from tests.cli.case import CommandCase
 from tests.cutover.test_peers import MemorySocket
+from tests.cutover.test_uplinks import SHARED, host
+from tests.cutover.test_uplinks import VIP as UPLINK
 from tests.kernel.fake import on
 
 VIP = "10.0.0.100"
 COMMANDS = [f"--{verb}-{role}=true" for verb in ("start", "stop") for role in ("flip", "other")]
+INSTANCE = """
+vrrp_instance V {{
+    interface eth0
+    virtual_router_id 51
+    virtual_ipaddress {{
+        10.0.0.100
+    }}
+    {}
+}}
+"""
+ME = pwd.getpwuid(os.getuid()).pw_name
 
 
-class RefusalTests(CommandCase):
-    """This host is a, the keepalived master of a pair."""
+class CutoverCase(CommandCase):
+    """This host is a, the keepalived master of a pair.
+
+    :ivar service: what flip would find in its unit, and `root` what it would find without one.
+    :ivar masters: the addresses of the other hosts that advertise the VIP.
+    """
 
     def setUp(self):
         super().setUp()
@@ -37,9 +61,47 @@ class RefusalTests(CommandCase):
         self.patch(daemons.FlipDaemon, "is_running", lambda _: "flip" in self.running)
         self.patch(preflight, "listed", lambda: SimpleNamespace(addresses=self.addresses, links={}))
         self.patch(preflight.CutoverScope, "_runs_flip", lambda _, id: id in self.nodes)
+        self.patch(daemons.FlipDaemon, "awaited", lambda *_: self.awaited)
+        self.patch(checklist, "listed", lambda: self.table)
+        self.patch(checklist, "_keepalived", lambda: self.keepalived)
+        self.patch(checklist, "rehearse", self.rehearse)
+        self.patch(checklist.Checklist, "_masters", lambda _: self.masters)
+        self.patch(rehearsal, "service_of", lambda *_: self.installed)
+        self.patch(daemons, "_systemctl", self.systemctl)
+        self.patch(daemons.shutil, "which", lambda name, **_: None if "/" in name else name)
+        self.patch(scripts, "launcher", lambda *_: ())
+        self.patch(hooks, "launcher", lambda *_: ("/usr/bin/setpriv", "--reuid=0"))
+        self.service, self.root = Rehearsal((), (), "flip"), Rehearsal((), (), "root")
+        self.table, self.masters, self.awaited, self.installed = host(), [], None, None
+        self.commands, self.rehearsed, self.changes = COMMANDS, [], []
+        self.conf = Path(self.mktemp()).absolute()
+        self.keepalived = Keepalived(str(self.conf), None, lvs=True, environ={})
+        self.configure()
+
+    def configure(self, inside="", outside=""):
+        """Write keepalived's file."""
+        self.conf.write_text(outside + INSTANCE.format(inside))
+
+    def script(self, text=preflight.GUARD):
+        script = Path(self.mktemp()).absolute()
+        script.write_text(f"#!/bin/sh\n{text}\n")
+        script.chmod(0o755)
+        return str(script)
+
+    def rehearse(self, unit, path, id):
+        self.rehearsed.append((unit, id))
+        return self.service if unit else self.root
+
+    def systemctl(self, verb, *words):
+        self.changes += [] if verb == "show" else [(verb, *words)]
+        start = f"twistd --config {self.path.absolute()}" + " --id a" * ("@" in words[-1])
+        shown = start if "--property=ExecStart" in words else "loaded"
+        return SimpleNamespace(stdout=shown, returncode=0)
 
     def check(self, *words):
-        options = "--from=keepalived", "--check", *COMMANDS, "-c", self.write()
+        for stream in (self.out, self.err):
+            stream.truncate(stream.seek(0))
+        options = "--from=keepalived", "--check", *self.commands, "-c", self.write()
         return self.flip("cutover", *options, *words)
 
     def refused(self, text, *words):
@@ -49,6 +111,11 @@ class RefusalTests(CommandCase):
     def accepted(self, *words):
         assert_that(self.check(*words), equal_to(0), self.err.getvalue())
 
+    def printed(self, text):
+        assert_that(self.out.getvalue(), contains_string(text))
+
+
+class RefusalTests(CutoverCase):
     def test_ready_host_is_accepted_and_its_vips_are_counted(self):
         self.accepted()
         assert_that(self.out.getvalue(), contains_string("a has 1 of 1 VIPs"))
@@ -56,8 +123,8 @@ class RefusalTests(CommandCase):
     def test_keepalived_must_be_running_and_flip_must_not(self):
         self.running.clear()
         self.refused("keepalived does not run on this host")
-        self.running.add("flip")
-        self.refused("flip already runs on this host")
+        self.running |= {"flip", "keepalived"}
+        self.refused("Both daemons run on this host")
 
     def test_missing_or_malformed_service_command_is_refused(self):
         self.refused("/nowhere is not an executable program", "--stop-other=/nowhere now")
@@ -95,3 +162,174 @@ class RefusalTests(CommandCase):
         assert_that(self.check(), equal_to(1))
         script.write_text(f"#!/bin/sh\n{preflight.GUARD}\nsystemctl stop haproxy\n")
         self.accepted()
+
+    def test_script_with_a_user_is_named_without_its_launcher_and_arguments(self):
+        script = self.script("")
+        entry = {"name": "V", "notify_stop": [script, "secret"], "user": "root"}
+        self.system["keepalived_notify"] = [entry]
+        self.refused(f"stop and start: {script}. One")
+        entry["notify_stop"] = ["/bin/sh", self.script()]
+        self.accepted()
+
+    def test_omitted_host_that_advertises_the_vip_is_refused(self):
+        self.accepted("--without=b")
+        self.masters = ["10.0.0.2"]
+        self.refused("keepalived still runs on b", "--without=b")
+
+    def test_keepalived_that_manages_lvs_is_refused(self):
+        self.configure(outside="virtual_server 10.0.0.100 80 {\n}\n")
+        self.refused("also manages LVS")
+        self.keepalived = self.keepalived._replace(lvs=False)
+        self.accepted()
+
+    def test_kernel_tells_of_lvs_if_the_file_is_unreadable(self):
+        self.conf.unlink()
+        self.patch(checklist, "VIRTUAL_SERVERS", table := Path(self.mktemp()))
+        table.write_text("heading\n" * 3)
+        self.accepted()
+        table.write_text("heading\n" * 3 + "TCP  0A000064:0050 rr\n")
+        self.refused("also manages LVS")
+
+    def test_gateway_that_would_masquerade_to_its_loopback_address_is_refused(self):
+        self.system["data"], self.addresses[:] = [UPLINK.ip], [UPLINK]
+        self.table = host(SHARED, UPLINK)
+        self.patch(checklist, "may_masquerade", lambda: True)
+        self.refused("as the source of any masqueraded connection")
+        self.patch(checklist, "may_masquerade", lambda: False)
+        self.accepted()
+        self.printed("as the source of its own packets")
+
+
+class UnitTests(CutoverCase):
+    def test_file_is_tested_in_the_unit_that_will_run_it(self):
+        for installed, words, expected in (
+            ("flip.service", (), ("flip.service", None)),
+            ("flip@a.service", (), ("flip@a.service", "a")),
+            ("flip.service", ("--unit=flip@a.service",), ("flip@a.service", "a")),
+            (None, ("--start-flip=systemctl start flip@a",), ("flip@a.service", "a")),
+            (None, (*COMMANDS, "--unit=ha"), ("ha.service", None)),
+            ("flip.service", COMMANDS, (None, "a")),
+        ):
+            self.commands, self.installed, self.rehearsed = words, installed, []
+            self.accepted()
+            assert_that(self.rehearsed, equal_to([expected]))
+
+    def test_standby_whose_service_cannot_start_is_refused(self):
+        self.commands, self.addresses[:] = (), []
+        self.service = Rehearsal((Problem("key_file", "permission denied"),), (), "flip")
+        self.refused("could not start as flip: key_file: permission denied")
+
+
+class RepetitionTests(CutoverCase):
+    def setUp(self):
+        super().setUp()
+        self.commands, self.installed, self.nodes = (), "flip@a.service", {"b"}
+        self.running ^= {"keepalived", "flip"}
+        self.patch(checklist, "rehearse", None)
+        self.patch(select, "select", lambda *_: None)
+
+    def test_finished_cutover_succeeds_and_sets_the_units_for_the_next_boot(self):
+        self.accepted()
+        assert_that(self.changes, empty())
+        assert_that(self.flip("cutover", "--from=keepalived", "-c", self.write()), equal_to(0))
+        self.printed("flip has already replaced keepalived")
+        assert_that(self.changes, equal_to([("enable", "flip@a"), ("disable", "keepalived")]))
+
+    def test_cutover_that_is_not_in_effect_everywhere_is_refused(self):
+        self.masters = ["10.0.0.2"]
+        self.refused("keepalived on 10.0.0.2 advertises its VIPs")
+        self.awaited = "flip has no quorum"
+        self.refused("but flip has no quorum")
+        self.nodes.clear()
+        self.refused("but not on b")
+
+    def test_way_back_is_finished_once_no_host_runs_flip(self):
+        self.running ^= {"keepalived", "flip"}
+        back = "cutover", "--to=keepalived", "--check", "-c", self.write()
+        assert_that([self.flip(*back), self.flip(*back, "--without=b")], equal_to([1, 1]))
+        self.nodes.clear()
+        assert_that(self.flip(*back), equal_to(0))
+        self.printed("keepalived has already replaced flip")
+
+
+class HealthTests(CutoverCase):
+    """This host is a standby, and the check "web" fails in flip's service."""
+
+    def setUp(self):
+        super().setUp()
+        self.commands, self.addresses[:] = (), []
+        self.failure = FailedCheck("ip", "web", "exit status 1")
+        self.service = Rehearsal((), (self.failure,), "flip")
+        self.system["check"] = [{"name": "web", "run": ["/bin/sh", "-c", "exit 1"]}]
+
+    def track(self, name, script):
+        definition = f"vrrp_script {name} {{\nscript {script}\nuser {ME}\n}}"
+        self.configure(f"track_script {{\n{name}\n}}", definition)
+
+    def test_check_that_passes_only_for_keepalived_is_refused(self):
+        self.track("web", self.script("exit 0"))
+        self.refused(f"but passes for keepalived as {ME}")
+
+    def test_check_that_fails_for_both_is_only_reported(self):
+        self.track("web", self.script("exit 1"))
+        self.accepted()
+        self.printed("as it does for keepalived")
+
+    def test_renamed_check_is_matched_by_its_command(self):
+        self.system["check"][0]["run"] = [script := self.script("exit 1")]
+        self.track("other", script)
+        self.accepted()
+
+    def test_failing_check_that_keepalived_lacks_is_refused(self):
+        self.root = self.service
+        self.refused("keepalived has no script with its name or command")
+
+    def test_tracked_process_is_compared_with_the_result_as_root(self):
+        self.configure("track_process {\nweb\n}", "vrrp_track_process web {\nprocess web\n}")
+        self.refused("but passes as root")
+        self.root = self.service
+        self.accepted()
+
+    def test_check_that_stops_keepalived_is_refused_before_it_is_run(self):
+        script = self.script("pidof haproxy || systemctl stop keepalived")
+        self.system["check"][0]["run"] = [script]
+        self.refused("depends on keepalived")
+        assert_that(self.rehearsed, empty())
+
+
+class PrivilegeTests(CutoverCase):
+    def setUp(self):
+        super().setUp()
+        self.commands, self.notify = (), self.script()
+        self.entry = {"name": "V", "notify_master": [self.notify]}
+        self.system["keepalived_notify"] = [self.entry]
+        self.configure(f"notify_master {self.notify} {ME}")
+        self.loss = f"{self.notify} (as flip instead of {ME})"
+
+    def test_notify_script_that_loses_its_user_needs_the_flag(self):
+        self.refused(self.loss, "--run-scripts")
+        self.accepted("--unprivileged-scripts")
+
+    def test_script_that_keeps_its_user_is_accepted(self):
+        self.entry["user"] = ME
+        self.accepted()
+
+    def test_script_of_nobody_has_nothing_to_lose(self):
+        self.patch(scripts, "UNPRIVILEGED", ME)
+        self.accepted()
+
+    def test_script_is_recognized_in_a_wrapper_and_as_a_state_hook(self):
+        self.entry["notify_master"] = ["/bin/sh", self.notify]
+        self.refused(self.loss)
+        del self.system["keepalived_notify"]
+        self.system["on_acquire"] = [self.notify, "MASTER"]
+        self.refused(self.loss)
+
+    def test_script_that_keepalived_does_not_run_is_accepted(self):
+        self.configure()
+        self.accepted()
+
+    def test_scripts_of_an_unreadable_file_are_taken_to_run_as_root(self):
+        self.conf.unlink()
+        self.keepalived = self.keepalived._replace(lvs=False)
+        self.refused("instead of root")

@@ -7,22 +7,27 @@ import os
 import shlex
 import signal
 import sys
+import time
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any
 
 from flip.cli.arguments import add_config, load_config, load_placed, or_exit
 from flip.cli.help_text import add_command
-from flip.config import Config
-from flip.errors import CutoverFailed, RollbackFailed
+from flip.errors import (
+    BAD_CONFIGURATION,
+    ConfigError,
+    CutoverFailed,
+    FlipError,
+    RollbackFailed,
+    SystemdUnavailable,
+)
 
 if TYPE_CHECKING:
     from flip.cutover.daemons import ManagedDaemon
-    from flip.cutover.preflight import CutoverScope
-    from flip.kernel.interface import Address
 
 OTHERS = ("keepalived", "vippy")
 TIMEOUT = 100  # seconds; more than the TimeoutStartSec of flip's unit
-NOT_ROLLED_BACK, NOT_ENABLED = 3, 4  # exit statuses
+REFUSED, NOT_ROLLED_BACK, NOT_ENABLED = 1, 3, 4  # exit statuses
 INTERRUPTING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGTSTP)
 
 
@@ -49,7 +54,7 @@ def add(subparsers: Any) -> None:
     direction.add_argument("--to", dest="new", choices=OTHERS, help="replace flip with this")
     add_config(parser)
     option = parser.add_argument
-    option("--check", action="store_true", help="only run the checks of this host")
+    option("--check", action="store_true", help="only test this host, as flip's service would run")
     option(
         "--without",
         action="append",
@@ -61,6 +66,16 @@ def add(subparsers: Any) -> None:
         "--run-scripts",
         action="store_true",
         help="accept notify scripts and state hooks that do not skip the cutover",
+    )
+    option(
+        "--unprivileged-scripts",
+        action="store_true",
+        help="accept notify scripts that lose the user which they had under keepalived",
+    )
+    option(
+        "--unit",
+        type=lambda name: name.removesuffix(".service"),
+        help="flip's systemd unit (default: flip, or flip@ID if that is in use)",
     )
     for role, name in (("flip", "flip"), ("other", "keepalived or vippy")):
         for verb in ("start", "stop"):
@@ -95,10 +110,13 @@ def _positive(text: str) -> int:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.cutover.daemons import FlipDaemon, ManagedDaemon
+    from flip.cutover.checklist import Checklist
+    from flip.cutover.daemons import FlipDaemon, ManagedDaemon, unit_started_by
+    from flip.cutover.host import LinuxHost
     from flip.cutover.peers import CutoverPeers, CutoverState
     from flip.cutover.preflight import CutoverScope
-    from flip.cutover.procedure import Cutover
+    from flip.cutover.procedure import Cutover, vet
+    from flip.units.rehearsal import service_of
 
     if sys.platform != "linux" or os.geteuid() != 0:
         raise CutoverFailed("It needs root on Linux. Run it with sudo.")
@@ -106,11 +124,15 @@ def run(args: argparse.Namespace) -> int:
     args.file_only = False
     cluster = or_exit(lambda: load_placed(args)).config
     scope = CutoverScope(cluster, config.id, args.without)
-    node = FlipDaemon(config.control, args.start_flip, args.stop_flip)
+    unit = args.unit or unit_started_by(args.start_flip or ())
+    by_unit = bool(unit) or args.start_flip is None
+    if not unit and not (args.start_flip and args.stop_flip):
+        with suppress(SystemdUnavailable):  # the checks report that, with the remedy
+            unit = (service_of(config.path, config.id) or "").removesuffix(".service")
+    node = FlipDaemon(config.control, args.start_flip, args.stop_flip, unit)
     other = ManagedDaemon(args.old or args.new, args.start_other, args.stop_other)
     old, new = (other, node) if args.old else (node, other)
     addresses = scope.present()
-    first = _check(args, config, scope, old, new, addresses)
     plan = f"{old.name} to {new.name} on {', '.join(scope.hosts)}, digest {cluster.digest.hex()}"
     port = args.port or min(65535, max(server.port for server in cluster.servers.values()) + 1)
     peers = CutoverPeers(
@@ -120,12 +142,44 @@ def run(args: argparse.Namespace) -> int:
         config.keys,
     )
     count = f"{len(addresses)} of {len(scope.vips)} VIPs"
+    finished = new.is_running() and not old.is_running()
+    checklist = Checklist(config, scope, old, new, addresses, _report)
+
+    def check() -> bool:
+        if finished:
+            checklist.check_finished()
+            return False
+        return checklist.check(
+            omits=bool(args.without),
+            by_unit=by_unit,
+            run_scripts=args.run_scripts,
+            unprivileged=args.unprivileged_scripts,
+        )
+
     with closing(peers.sock):
+        host = LinuxHost(peers.sock)
+        try:
+            first = check() if args.check else vet(check, peers, host, time.monotonic, _refused)
+        except FlipError as error:
+            if args.check:
+                _refused(error)
+            return BAD_CONFIGURATION if isinstance(error, ConfigError) else REFUSED
+        if finished:
+            _report(f"{new.name} has already replaced {old.name}, and holds {count} here.")
+            return 0 if args.check else _set_boot(old, new)
         if args.check:
             _report(f"{config.id} has {count}, and is ready for the cutover to {new.name}.")
             return 0
         cutover = Cutover(
-            scope, peers, old, new, addresses, first=first, timeout=args.timeout, say=_report
+            scope,
+            peers,
+            old,
+            new,
+            addresses,
+            first=first,
+            timeout=args.timeout,
+            say=_report,
+            host=host,
         )
         for number in INTERRUPTING:
             signal.signal(number, lambda *_: setattr(cutover, "interrupted", True))
@@ -138,36 +192,9 @@ def run(args: argparse.Namespace) -> int:
     return _set_boot(old, new)
 
 
-def _check(
-    args: argparse.Namespace,
-    config: Config,
-    scope: CutoverScope,
-    old: ManagedDaemon,
-    new: ManagedDaemon,
-    addresses: list[Address],
-) -> bool:
-    """Check this host; return whether flip must acquire its VIPs before the standbys start."""
-    from flip.cutover.preflight import check_scripts
-    from flip.programs.hooks import find_hooks
-
-    if new.is_running():
-        raise CutoverFailed(
-            f"{new.name} already runs on this host. If {old.name} runs too, stop {new.name} first."
-        )
-    if args.old and not old.is_running():
-        raise CutoverFailed(f"{old.name} does not run on this host. Start it first.")
-    old.check_commands()
-    new.check_commands()
-    if args.old and new.uses_systemd and str(config.path) not in new.unit_property("ExecStart"):
-        raise CutoverFailed(
-            f"flip.service does not use {config.path}. Install the file where the unit expects it,"
-            " or use --start-flip and --stop-flip."
-        )
-    if args.old or not args.run_scripts:  # a missing program must not block the way back
-        hooks = or_exit(lambda: find_hooks(config, os.environ.get("PATH", os.defpath)))
-        check_scripts(hooks, () if args.run_scripts else {name for name, _ in scope.vips.values()})
-    scope.check_absent_servers()
-    return bool(args.old) and scope.check_placement(scope.points(addresses))
+def _refused(error: FlipError) -> None:
+    prefix = "" if isinstance(error, ConfigError) else "flip cutover: "
+    print(f"{prefix}{error}", file=sys.stderr, flush=True)
 
 
 def _set_boot(old: ManagedDaemon, new: ManagedDaemon) -> int:
@@ -177,6 +204,8 @@ def _set_boot(old: ManagedDaemon, new: ManagedDaemon) -> int:
         if not daemon.uses_systemd:
             verb = "starts" if daemon is new else "does not start"
             _report(f"Make sure that {daemon.name} {verb} at boot.")
+        elif daemon is old and daemon.unit_property("LoadState") == "not-found":
+            continue  # it was uninstalled after an earlier cutover
         elif (failure := daemon.set_enabled(daemon is new)) is not None:
             print(f"flip cutover: {failure}", file=sys.stderr)
             status = NOT_ENABLED

@@ -32,10 +32,14 @@ class Script:
 
 @dataclass(frozen=True, slots=True)
 class Installed:
-    """What a keepalived.conf on this host does, besides VRRP."""
+    """What a keepalived.conf on this host does, besides VRRP.
+
+    :ivar watched: the names of the checks that an import makes of tracked processes and interfaces.
+    """
 
     scripts: tuple[Script, ...]
     manages_lvs: bool
+    watched: frozenset[str] = frozenset()
 
 
 def read_installed(path: str, host: str | None = None) -> Installed:
@@ -46,6 +50,7 @@ def read_installed(path: str, host: str | None = None) -> Installed:
     """
     parsed = syntax.parse(path, host)
     scripts: list[Script] = []
+    watched: set[str] = set()
     for instance in reading.read(Ledger(), path, host, parsed, on_node=True).instances:
         for owner in (instance, instance.group) if instance.group else (instance,):
             scripts += (
@@ -53,9 +58,10 @@ def read_installed(path: str, host: str | None = None) -> Installed:
                 for tracker in owner.trackers
                 if tracker.command
             )
+            watched |= {unique_name(one.name, ()) for one in owner.trackers if not one.command}
             scripts += (_script(command, None) for command in owner.commands.values())
     lvs = any(one.keyword == "virtual_server" for one in parsed.directives)
-    return Installed(tuple(dict.fromkeys(scripts)), lvs)
+    return Installed(tuple(dict.fromkeys(scripts)), lvs, frozenset(watched))
 
 
 def _script(command: Command, check: str | None) -> Script:

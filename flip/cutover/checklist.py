@@ -1,0 +1,174 @@
+"""The order of the checks that one host makes before a cutover stops anything."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+
+from flip.config import Config
+from flip.cutover.daemons import FlipDaemon, ManagedDaemon, processes
+from flip.cutover.firewall import may_masquerade
+from flip.cutover.keepalived import Keepalived, read_process
+from flip.cutover.preflight import CutoverScope, check_scripts
+from flip.cutover.scripts import ScriptComparison
+from flip.cutover.uplinks import yielding
+from flip.cutover.vrrp import Advertisers, VrrpListener
+from flip.errors import CutoverFailed
+from flip.importer.keepalived.installed import Installed, read_installed
+from flip.importer.source import ImportRefused
+from flip.kernel.blocking import listed
+from flip.kernel.interface import Address
+from flip.log import few
+from flip.programs.hooks import find_hooks
+from flip.units.rehearsal import Rehearsal, rehearse
+
+LISTENING = 2.5  # seconds to wait for the advertisement of a VRRP master
+VIRTUAL_SERVERS, HEADING = Path("/proc/net/ip_vs"), 3  # the kernel's table; lines
+
+
+class Checklist:
+    """Decides whether this host can replace `old` with `new`, or already has.
+
+    :param addresses: the VIPs that are on this host.
+    :param say: prints what does not prevent the cutover.
+    """
+
+    def __init__(
+        self,
+        config: Config,
+        scope: CutoverScope,
+        old: ManagedDaemon,
+        new: ManagedDaemon,
+        addresses: Sequence[Address],
+        say: Callable[[str], None],
+    ) -> None:
+        self._config, self._scope = config, scope
+        self._old, self._new = old, new
+        self._addresses = addresses
+        self._say = say
+        self._to_flip = isinstance(new, FlipDaemon)
+
+    def check(self, *, omits: bool, by_unit: bool, run_scripts: bool, unprivileged: bool) -> bool:
+        """Check this host; return whether flip must acquire its VIPs before the standbys start.
+
+        :param omits: whether a server is left out.
+        :param by_unit: whether systemd starts flip.
+        :param run_scripts: accept scripts that do not skip the cutover.
+        :param unprivileged: accept notify scripts that lose their user.
+        :raises CutoverFailed: the cutover must not begin.
+        :raises ConfigError: a program is missing.
+        """
+        config, scope = self._config, self._scope
+        self._check_daemons()
+        if self._to_flip or not run_scripts:  # a missing program must not block the way back
+            hooks = find_hooks(config, os.environ.get("PATH", os.defpath))
+            check_scripts(hooks, () if run_scripts else {name for name, _ in scope.vips.values()})
+        scope.check_absent_servers()
+        if not self._to_flip:
+            return False
+        first = scope.check_placement(scope.points(self._addresses))
+        self._check_sources()
+        if omits:
+            scope.check_advertisers(self._masters())
+        running = _keepalived() if self._old.name == "keepalived" else None
+        scripts = ScriptComparison(config, running, running and self._read(running))
+        scripts.check_failovers()
+        service = self._rehearse(by_unit)
+        scripts.check_health(service, partial(rehearse, None, config.path, config.id), self._say)
+        if not unprivileged:
+            scripts.check_privileges(service.user)
+        return first
+
+    def check_finished(self) -> None:
+        """Check that the cutover is in effect, given that only the new daemon runs here.
+
+        :raises CutoverFailed: it is not.
+        """
+        self._scope.check_finished(to_flip=self._to_flip)
+        if not self._to_flip:
+            self._scope.check_absent_servers()
+        elif (reason := self._new.awaited(())) is not None:
+            raise CutoverFailed(f"flip already runs on this host, but {reason}.")
+        elif masters := self._masters():
+            raise CutoverFailed(
+                f"flip already runs on this host, but keepalived on {few(masters)} advertises its"
+                " VIPs. Stop keepalived there."
+            )
+
+    def _check_daemons(self) -> None:
+        old, new, path = self._old, self._new, self._config.path
+        if new.is_running():
+            raise CutoverFailed(f"Both daemons run on this host. Stop {new.name} first.")
+        if self._to_flip and not old.is_running():
+            raise CutoverFailed(f"{old.name} does not run on this host. Start it first.")
+        old.check_commands()
+        new.check_commands()
+        if self._to_flip and new.uses_systemd and str(path) not in new.unit_property("ExecStart"):
+            raise CutoverFailed(
+                f"{new.unit}.service does not use {path}. Install the file where the unit expects"
+                " it, or use --unit, or --start-flip and --stop-flip."
+            )
+
+    def _read(self, running: Keepalived) -> Installed | None:
+        """Return what keepalived does, or None if its file is unreadable; refuse LVS."""
+        try:
+            installed = read_installed(running.file, running.id)
+        except ImportRefused as error:
+            self._say(
+                f"Cannot read {running.file}, so its scripts are taken to run as root: {error}"
+            )
+            installed = None
+        if running.lvs and (installed.manages_lvs if installed else _has_virtual_servers()):
+            raise CutoverFailed(
+                f"keepalived also manages LVS ({running.file}), and stopping it would delete the"
+                " virtual servers. Move them to a second keepalived that runs with --check, or to"
+                " HAProxy."
+            )
+        return installed
+
+    def _rehearse(self, by_unit: bool) -> Rehearsal:
+        path, id, unit = self._config.path, self._config.id, self._new.unit
+        if by_unit:
+            named = " --id" in self._new.unit_property("ExecStart")
+            return rehearse(f"{unit}.service", path, id if named else None)
+        self._say(
+            "Testing flip as root. If --start-flip starts a systemd unit, name it with --unit."
+        )
+        return rehearse(None, path, id)
+
+    def _check_sources(self) -> None:
+        if not (ips := yielding(listed(), self._addresses)):
+            return
+        change = (
+            f"Under flip, the host's address on lo or a dummy replaces {few(ips)} as the source"
+        )
+        if may_masquerade():
+            raise CutoverFailed(
+                f"{change} of any masqueraded connection, which may then get no replies. Give the"
+                " VIP a prefix length, or replace masquerading with an snat rule."
+            )
+        self._say(f"{change} of its own packets, unless their route has 'src'.")
+
+    def _masters(self) -> list[str]:
+        """Return the addresses of the other hosts that advertise the VIPs with VRRP."""
+        advertisers = Advertisers(self._scope.vips, time.monotonic)
+        with ExitStack() as cleanup:
+            listener = VrrpListener(advertisers, cleanup)
+            time.sleep(LISTENING)
+            listener.read()
+        return sorted(advertisers.take())
+
+
+def _has_virtual_servers() -> bool:
+    return VIRTUAL_SERVERS.exists() and len(VIRTUAL_SERVERS.read_text().splitlines()) > HEADING
+
+
+def _keepalived() -> Keepalived | None:
+    for directory in processes("keepalived"):
+        with suppress(OSError):  # the child that runs a script has exited
+            return read_process(directory)
+    return None
