@@ -11,11 +11,12 @@ HEADING = re.compile(r"^(?=##+ )", re.M)
 
 
 def blocks(page, heading):
-    """Return the code blocks of a page's only section whose heading contains some words."""
+    """Return the code blocks, without output, of the only section whose heading has some words."""
     sections = HEADING.split((DOCS / page).read_text())[1:]
     found = [one for one in sections if heading in one.partition("\n")[0]]
     assert len(found) == 1, f"{page} has {len(found)} headings with {heading!r}"
-    return [one["fenced"] or dedent(one["indented"]) for one in BLOCK.finditer(found[0])]
+    code = (one for one in BLOCK.finditer(found[0]) if not one[0].startswith("```text"))
+    return [one["fenced"] or dedent(one["indented"]) for one in code]
 
 
 class Procedure(NamedTuple):

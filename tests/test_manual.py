@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from hamcrest import assert_that, calling, empty, equal_to, has_length, is_not, raises
+from hamcrest import assert_that, calling, empty, has_length, is_not, raises
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests import manual
@@ -12,16 +12,20 @@ HOSTS = Path(__file__).parent / "hosts"
 PROCEDURES = {name: one for name, one in vars(manual).items() if isinstance(one, manual.Procedure)}
 
 
+def _source(*names):
+    return "".join((HOSTS / name).read_text() for name in names)
+
+
 class ManualTests(SynchronousTestCase):
     def test_every_procedure_has_its_heading_its_commands_and_a_scenario(self):
-        scenarios = (HOSTS / "procedures.py").read_text()
+        scenarios = _source("procedures.py", "migration.py")
         for procedure in PROCEDURES.values():
             assert_that(procedure.commands(), has_length(len(procedure.steps)))
-        assert_that({*re.findall(r"manual\.([A-Z_]+)", scenarios)}, equal_to({*PROCEDURES}))
+        followed = {*re.findall(r"manual\.([A-Z_]+)", scenarios)}
+        assert_that(PROCEDURES.keys() - followed, empty())
 
     def test_services_guide_has_the_sections_that_its_scenarios_read(self):
-        source = "".join((HOSTS / name).read_text() for name in ("database.py", "services.py"))
-        headings = re.findall(r'guide\("(.*?)"\)', source)
+        headings = re.findall(r'guide\("(.*?)"\)', _source("database.py", "services.py"))
         assert_that(headings, is_not(empty()))
         for heading in headings:
             assert_that(manual.blocks("guides/services.md", heading), is_not(empty()), heading)
