@@ -15,6 +15,7 @@ from flip.errors import HookNotFound
 from flip.programs import hooks
 from tests.cli.case import CommandCase
 from tests.importer.test_keepalived import instance
+from tests.patching import replaced
 
 NODES = "--node web1=192.0.2.1 --node web2=192.0.2.2"
 PAIR = f"{NODES} --witness 192.0.2.254"
@@ -53,8 +54,7 @@ class ImportCase(CommandCase):
         self.patch(paths.Paths, "_state_dir", lambda _: state)
         self.patch(socket, "gethostname", lambda: "host")
         self.patch(socket, "if_nameindex", lambda: [(1, self.interface)])
-        for module in (identity, init, import_settings):
-            self.patch(module, "is_local", lambda ip: ip == self.address)
+        self.enterContext(replaced(identity.is_local, lambda ip: ip == self.address))
         self.path.write_text(FILE.replace("SCRIPT", "/bin/true"))
         self.move_to("192.0.2.1")
 

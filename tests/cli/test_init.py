@@ -21,10 +21,11 @@ from unittest import SkipTest
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, starts_with
 
 import flip
-from flip.cli.installation import init, init_settings, invitation
+from flip.cli.installation import init_settings, invitation
 from flip.config import identity, paths
 from flip.config.loading import read_document
 from tests.cli.case import CommandCase
+from tests.patching import replaced
 from tests.required import require
 
 PAIR = "--node web1=192.0.2.1 --node web2=192.0.2.2 --vip 192.0.2.10"
@@ -44,8 +45,7 @@ class InitTests(CommandCase):
         self.patch(socket, "if_nameindex", lambda: [*enumerate(self.interfaces)])
         self.patch(init_settings, "interfaces_for", lambda ip: self.interfaces)
         self.patch(init_settings, "default_gateways", lambda version: self.gateways)
-        for module in (identity, init):
-            self.patch(module, "is_local", lambda ip: ip == self.address)
+        self.enterContext(replaced(identity.is_local, lambda ip: ip == self.address))
         self.move_to("192.0.2.1")
 
     def move_to(self, address):

@@ -10,15 +10,14 @@ from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass
 from ipaddress import ip_interface
 from typing import NamedTuple
-from unittest.mock import patch
 
 from flip.cli import main
-from flip.cli.installation import import_settings
 from flip.cli.installation.keygen import new_key
 from flip.config import identity
 from flip.config.loading import assemble
 from tests.differential.generator import address
 from tests.differential.settings import Holder, Notify, Vip, Watch, probe_of
+from tests.patching import replaced
 
 WITNESS = "10.77.0.3"
 ROUTE_WORDS = ("kind", "from", "to", "via", "dev", "table", "metric", "priority")
@@ -78,8 +77,7 @@ def run_import(case):
     args += [f"--witness={WITNESS}"] * (len(case.files) == 2)
     args += ["--script-users"] * case.script_users
     with (
-        patch.object(identity, "is_local", address("a").__eq__),
-        patch.object(import_settings, "is_local", address("a").__eq__),
+        replaced(identity.is_local, address("a").__eq__),
         redirect_stdout(io.StringIO()) as output,
         redirect_stderr(io.StringIO()) as errors,
     ):
