@@ -217,10 +217,11 @@ class SideBySideTests(SynchronousTestCase):
         return (self.directory / "a" / "import-report.txt").read_text()
 
     def instances_in(self, report, topic):
-        """Return the instances at whose lines the report has a difference with this topic."""
+        """Return the instances in whose lines the report has a difference with this topic."""
         lines = self.file.read_text().splitlines()
         places = re.findall(rf"- {topic} \(\S+:([0-9, ]+)\)", " ".join(report.split()))
-        return {lines[int(n) - 1].split()[1] for found in places for n in found.split(",")}
+        above = ("\n".join(lines[: int(n)]) for found in places for n in found.split(","))
+        return {re.findall(r"(?m)^vrrp_\w+ (\w+)", text)[-1] for text in above}
 
     def act(self, verb, id):
         for site in (self.old, self.new):
