@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from socket import AF_INET, AF_INET6
 from typing import TYPE_CHECKING, Any
 
-from flip.config import Config
+from flip.config import Config, Problem
 from flip.config.locations import ValidationIssue
 from flip.errors import CheckFailed, ConfigError, TlsFileInvalid, TlsFileUnreadable
 from flip.process import preflight
@@ -120,7 +120,8 @@ async def examine(reactor: Any, file: str, id: str | None) -> Rehearsal:
         config = loaded.config
         issues = [*missing_permissions(config), *tls_warnings(config, expiry=False)]
     except ConfigError as error:
-        return Rehearsal(tuple(error.problems), (), own_user())
+        placed = (Problem(one.place or error.path, one.message) for one in error.problems)
+        return Rehearsal(tuple(placed), (), own_user())
     issues += (issue for issue, _ in unit_faults(config, Systemd(), permissions=True))
     problems = tuple(one.problem for one in issues)
     prober = Probes(config, reactor, HookRunner(reactor, os.environ), loaded.hooks)

@@ -54,6 +54,11 @@ class ProgramTests(RehearsalCase):
         (problem,) = self.successResultOf(Deferred.fromCoroutine(examined)).problems
         assert_that(problem.message, contains_string("/nonexistent/hook"))
 
+    def test_problem_of_the_whole_file_names_the_file(self):
+        examined = service_check.examine(Clock(), str(self.path), None)
+        (problem,) = self.successResultOf(Deferred.fromCoroutine(examined)).problems
+        assert_that(str(problem), contains_string(f"{self.path}: no such file"))
+
     def test_check_with_a_long_timeout_is_cut_short_and_a_role_check_is_left_out(self):
         class Hanging:
             def probe(self, system, name):
