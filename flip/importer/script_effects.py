@@ -13,8 +13,9 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 
-from flip.importer import shell
-from flip.importer.shell import SimpleCommand, Statement
+from flip.importer import script_control, shell
+from flip.importer.script_control import MAY_CONTROL
+from flip.importer.shell import Compound, SimpleCommand, Statement
 from flip.importer.source import ImportRefused, Location, Obstacle, read_text
 
 ACCOUNT = "flip"  # of the service
@@ -39,27 +40,17 @@ _WRAPPERS = re.compile(
 _WRAPPER_OPTION = re.compile(r"-.*|[0-9.]+[smh]?|\w+=.*")
 _WRITABLE = ("/var/lib/flip/", "/run/flip/")  # in the sandbox
 _PRIVATE = ("/tmp/", "/var/tmp/")  # the sandbox has its own
-_HOME = re.compile(r"(?<![\w/])(?:/root|/home|~|\$HOME|\$\{HOME\})/")
+_HOME = re.compile(r"(?<![\w/])(?:/root|/home|~|\$HOME|\$\{HOME\})/[\w./-]*")
 _PATH = re.compile(r"(?<![^\s=<@])/[\w./@+-]+")
 _LOCAL_PROGRAMS = ("/usr/local/sbin", "/usr/local/bin")
 _PROCESS_OPTION = re.compile(r"-[A-Za-z]*p[A-Za-z]*|--pro(?:cess|gram)\w*")  # of ss and netstat
 _IP_QUERY = re.compile(r"ip(?: -\S+)* \w+(?: (?:s|sh|show|l|ls|list|get)(?: .*)?)?")
-_DECLARATIONS = ("", "export", "local", "readonly")
+_PROGRAM = re.compile(r"[\w./+-]+")  # other words may be data, such as a token in a request
 
 _NEAR = 20  # statements within which an exit belongs to a command
-_KEEPALIVED = re.compile(
-    r"(?<![\w.-])(?:\[?k\]?eepalived?(?:\.service|\.pid)?|vrrp\.pid)(?![\w/.-])|\$\{?PPID"
-)
-_VERBS = {
-    "restarts": re.compile(r"(?<![\w-])(?:try-|force-|cond)?re(?:start|load)(?!\w)"),
-    "starts": re.compile(r"(?<![\w-])start(?![\w-])"),
-    "stops": re.compile(r"(?<![\w-])(?:stop|--now|p?kill(?:all|proc)?(?! +-(?:s *)?0))(?![\w-])"),
-}
-_DAEMON = re.compile(r"(?:(?:sudo|nohup|exec) )*(?:\S*/s?bin/)?keepalived(?: -.*)?")
-_VARIABLE = re.compile(r"\$\{?(\w+)")
-_BINDING = re.compile(r"(?:export |local |readonly |for )?(\w+)(?: ?=| in )")
-_SINKS = ("logger", "mail", "mailx", "curl", "tee")  # their arguments reach no other command
-_MESSAGES = (*_SINKS, "echo", "printf", *_DECLARATIONS)
+_LONGEST_FUNCTION = 100  # statements that are searched for the use of an argument
+_PARAMETER = re.compile(r"\$\{?[1-9@*]")
+_BINDING = re.compile(r"^for (\w+) in |(?<![\w-])read (?:-\w+ )*(\w+)|^(\w+) =")
 _FAILS = re.compile(r"(?:sys\.)?exit[ (]+-?[1-9]")
 _KEEPS_STATUS = re.compile(r"exit(?: \$\?)?")
 _GUARDED = re.compile(r"FLIP_NODE.*exit[ (]+([0-9])")
@@ -71,6 +62,7 @@ class Source:
     """The text of a script.
 
     :ivar path: None for a command line.
+    :ivar around: the innermost compound command around each statement.
     :ivar commands: those of each statement, with the variables that have a constant value expanded.
     :ivar callers: the statements that run it as a process of its own, by script and position.
     """
@@ -78,6 +70,8 @@ class Source:
     path: str | None
     text: str
     statements: Sequence[Statement]
+    around: Sequence[Compound | None]
+    functions: Mapping[str, Compound]
     commands: list[list[SimpleCommand]] = field(default_factory=list)
     callers: list[tuple[Source, int]] = field(default_factory=list)
 
@@ -112,18 +106,22 @@ class Effects:
     closed: list[str] = field(default_factory=list)
 
     @property
+    def files(self) -> list[str]:
+        """The paths of the scripts that were read."""
+        return [source.path for source in self.sources if source.path]
+
+    @property
     def only_probes(self) -> bool:
         """Whether it changes nothing on any host. A file does not show that: hosts can differ."""
-        files = [source for source in self.sources if source.path]
         others = self.unread or self.unknown or self.privileged
-        return not (files or others or causes_failover(self))
+        return not (self.files or others or causes_failover(self))
 
 
 @dataclass(frozen=True, slots=True)
 class Mention:
     """A statement that concerns keepalived itself.
 
-    :ivar verb: "stops", "starts", "restarts" (also for a reload) or "tests".
+    :ivar verb: "stops", "starts", "restarts" (also for a reload), "tests" or `MAY_CONTROL`.
     :ivar at: the position of the statement in the source.
     :ivar guard: the status with which the script exits just before it under flip, or None.
     :ivar fails: whether the script exits with a status other than 0 after it.
@@ -140,10 +138,20 @@ class Mention:
         """The statement itself."""
         return self.source.statements[self.at]
 
+    @property
+    def place(self) -> str:
+        """Where it is, for a message."""
+        return self.source.place(self.statement)
+
+    @property
+    def text(self) -> str:
+        """The statement for a message, or a placeholder if it might contain a password."""
+        is_quotable = script_control.is_quotable(self.source.commands[self.at])
+        return self.statement.text if is_quotable else "COMMAND"
+
     def remedy(self, status: int) -> str:
         """Return the edit that makes the script exit here under flip, but not under keepalived."""
-        source, statement = self.source, self.statement
-        place = source.place(statement)
+        source, statement, place = self.source, self.statement, self.place
         if source.path is None:
             weight = ", and remove its weight" if status else ""
             return f"Replace that with 'exit {status}' in a copy of the file{weight}"
@@ -152,7 +160,7 @@ class Mention:
                 f"On every node, make the script exit with status {status} just before {place} if"
                 " the environment has FLIP_NODE"
             )
-        new = f"{{ {GUARD} {status}; {statement.text}; }}"
+        new = f"{{ {GUARD} {status}; {self.text}; }}"
         if statement is source.statements[-1] and source.statements[-2:][0].end == "&&":
             new += "; exit 0"  # or it would fail while the service is healthy
         return f"On every node, replace that command at {place} with: {new}"
@@ -180,10 +188,11 @@ class _Reader:
         if len(sources) == MAX_SOURCES:
             self.found.unknown.append(path or "sh")
             return None
-        sources.append(source := Source(path, text, shell.statements(text)))
+        code = shell.statements(text)
+        sources.append(source := Source(path, text, code, *shell.compounds(code)))
         if not source.is_shell:
             self.found.unknown.append(path or "sh")
-        self._functions.update(shell.functions(source.statements))
+        self._functions.update(source.functions)
         for at, statement in enumerate(source.statements):
             source.commands.append([_expanded(one, variables) for one in statement.commands()])
             _assign(statement, source.commands[at][0], variables)
@@ -197,13 +206,13 @@ class _Reader:
         place, privileged = source.place(source.statements[at]), self.found.privileged
         privileged += (f"{place} {problem}" for problem in _file_problems(command))
         wrappers, words = _unwrapped(command.words)
-        if "sudo" in wrappers and not _KEEPALIVED.search(" ".join(words)):
-            privileged.append(f"{place} runs {' '.join(command.words[:3])}")
+        if "sudo" in wrappers and not script_control.is_named(" ".join(words)):
+            privileged.append(f"{place} runs sudo {_shown(words)}".rstrip())
         if not words or words[0] in self._functions or _is_reader(words):
             return
         if _is_privileged(words):
-            if not _KEEPALIVED.search(" ".join(words)):  # those are `mentions`
-                privileged.append(f"{place} runs {' '.join(words[:3])}")
+            if not script_control.is_named(" ".join(words)):  # those are `mentions`
+                privileged.append(f"{place} runs {_shown(words)}")
             return
         is_sourced = bool({".", "source"}.intersection(wrappers))
         inherited = variables if is_sourced else {**variables}
@@ -229,9 +238,18 @@ class _Reader:
                 return self.read(path, read_text(path), variables)
             except ImportRefused:  # a binary
                 found.unknown.append(program)
+        elif caller.path is None:
+            found.unread.append(program)
         else:
-            (found.unknown if caller.path else found.unread).append(program)
+            found.unknown.append(program if _PROGRAM.fullmatch(program) else caller.path)
         return None
+
+
+def _shown(words: Sequence[str]) -> str:
+    """Return the start of a command for a message; only its program if a password may follow."""
+    has_options = words and os.path.basename(words[0]) in ("ss", "netstat", "docker", "podman")
+    is_quotable = script_control.is_quotable([SimpleCommand(tuple(words))])
+    return " ".join(words[: 3 if is_quotable else 2 if has_options else 1])
 
 
 def _expanded(command: SimpleCommand, variables: Mapping[str, str]) -> SimpleCommand:
@@ -244,7 +262,9 @@ def _expanded(command: SimpleCommand, variables: Mapping[str, str]) -> SimpleCom
 
 def _assign(statement: Statement, first: SimpleCommand, variables: dict[str, str]) -> None:
     """Record a statement that assigns a constant, and forget a variable that gets anything else."""
-    if first.name in _DECLARATIONS and (assignment := shell.ASSIGNMENT.fullmatch(statement.text)):
+    if first.name in shell.DECLARATIONS and (
+        assignment := shell.ASSIGNMENT.fullmatch(statement.text)
+    ):
         name, value = assignment.groups()
         if "$(" in value or "`" in value:
             variables.pop(name, None)
@@ -291,8 +311,8 @@ def _file_problems(command: SimpleCommand) -> Iterator[str]:
     name = os.path.basename(words[0]) if words else ""
     if name in ("echo", "printf", "logger") or shell.inline_script(words) is not None:
         words = ()
-    if home := next(filter(_HOME.search, words), None):
-        yield f"uses {home}"
+    if home := _HOME.search(" ".join(words)):
+        yield f"uses {home[0]}"
     named = [path for word in words[1:] for path in _PATH.findall(word)]
     for path in (*named, *command.outputs):
         if path.startswith(_PRIVATE):
@@ -347,34 +367,72 @@ def why_closed(path: str, access: int = os.R_OK | os.X_OK) -> str | None:
 def mentions(found: Effects) -> Iterator[Mention]:
     """Yield the statements that control or test keepalived, by name or through a variable."""
     variables: set[str] = set()
-
-    def concerns(text: str) -> bool:
-        return bool(_KEEPALIVED.search(text) or variables.intersection(_VARIABLE.findall(text)))
-
+    functions = {
+        name: _with_parameters(source, body)
+        for source in found.sources
+        for name, body in source.functions.items()
+    }
     for source in found.sources:
         code = source.statements
         for at, (statement, commands) in enumerate(zip(code, source.commands, strict=True)):
-            variable = _BINDING.match(statement.text)
-            if variable and concerns(statement.text):
-                variables.add(variable[1])
-            words = (word for one in commands if one.name not in _SINKS for word in one.words)
-            if concerns(" ".join(words)) and (verb := _verb(commands)):
+            text = statement.text
+            if binding := shell.ASSIGNMENT.match(text) or _BINDING.search(text):
+                value = [] if "$(" in text or "`" in text else [SimpleCommand(tuple(text.split()))]
+                if script_control.concerns([*commands, *value], variables):
+                    variables.add(next(filter(None, binding.groups())))
+            if verb := _verb(commands, variables, functions, is_shell=source.is_shell):
                 before = [one.text for one in code[max(at - _NEAR, 0) : at] if one.text]
                 guard = _GUARDED.search(" ".join(before[-2:]))
                 status = int(guard[1]) if guard else None
                 yield Mention(source, at, verb, status, _fails(code[at : at + _NEAR]))
 
 
-def _verb(commands: Sequence[SimpleCommand]) -> str | None:
-    commands = [one for one in commands if one.name not in _MESSAGES]
-    lines = [" ".join(one.words) for one in commands if shell.inline_script(one.words) is None]
-    if any(map(_DAEMON.fullmatch, lines)):
-        return "starts"
-    for verb, pattern in _VERBS.items():
-        if any(map(pattern.search, lines)):
-            return verb
-    testers = ("pgrep", "pidof", "ps", "kill", "killall", "pkill", "systemctl", "service")
-    return "tests" if any(one.name in testers for one in commands) else None
+def _verb(
+    commands: Sequence[SimpleCommand],
+    variables: set[str],
+    functions: Mapping[str, Sequence[Sequence[SimpleCommand]]],
+    *,
+    is_shell: bool = True,
+) -> str | None:
+    """Return what a pipeline does to keepalived. A function is followed with its arguments."""
+    own = [one for one in commands if one.name not in functions]
+    verbs = []
+    if script_control.concerns(own, variables):
+        verbs.append(script_control.verb(own, is_shell=is_shell))
+    for call in (one for one in commands if one.name in functions):
+        for inner in functions[call.name]:
+            bound = _verb([_called(one, call) for one in inner], variables, {})
+            if bound and bound != _verb(inner, variables, {}):  # or it is a mention itself
+                verbs.append(bound)
+    unknown = (one for one in own if not _is_harmless(one))
+    if not any(verbs) and any(script_control.may_control(one, variables) for one in unknown):
+        return MAY_CONTROL
+    return min(filter(None, verbs), key=("tests", MAY_CONTROL).__contains__, default=None)
+
+
+def _with_parameters(source: Source, body: Compound) -> list[list[SimpleCommand]]:
+    """Return the pipelines of a function that use its arguments."""
+    end = min(body.end or 0, body.start + _LONGEST_FUNCTION)
+    return [
+        commands
+        for commands in source.commands[body.start : end + 1]
+        if any(_PARAMETER.search(word) for one in commands for word in one.words)
+    ]
+
+
+def _called(command: SimpleCommand, call: SimpleCommand) -> SimpleCommand:
+    """Return a command of a function with the arguments of a call."""
+    arguments = {str(number): word for number, word in enumerate(call.words)}
+    words: list[str] = []
+    for word in command.words:
+        words += call.words[1:] if word in ("$@", "$*") else [shell.expanded(word, arguments)]
+    return SimpleCommand(tuple(words))
+
+
+def _is_harmless(command: SimpleCommand) -> bool:
+    """Return whether a command only reads, or is a shell whose script is a source of its own."""
+    _, words = _unwrapped(command.words)
+    return not words or _is_reader(words) or shell.inline_script(words) is not None
 
 
 def _fails(code: Sequence[Statement]) -> bool:
@@ -409,25 +467,40 @@ def _passes_on(code: Sequence[Statement], at: int, keywords: tuple[str, ...]) ->
 
 
 def _ignoring_statements(
-    source: Source, at: int, seen: set[Source]
+    source: Source, at: int, seen: set[Source | Compound]
 ) -> Iterator[tuple[Source, int]]:
-    """Yield the subshells and calls around a statement at which the status of its exit is lost."""
-    code = source.statements
-    opened: list[tuple[int, tuple[str, ...]]] = []
-    for position, statement in enumerate(code if source.is_shell else ()):
-        if ")" in statement.keywords and opened:
-            start, keywords = opened.pop()
-            if start <= at < position and not _passes_on(code, position, keywords):
-                yield source, position
-        words = statement.keywords
-        opened += ((position, words[:n]) for n, word in enumerate(words) if word == "(")
-    seen.add(source)
-    for caller, call in source.callers:
-        code = caller.statements
-        if caller.is_shell and not _passes_on(code, call, code[call].keywords):
-            yield caller, call
-        elif caller not in seen:
-            yield from _ignoring_statements(caller, call, seen)
+    """Yield the subshells and calls around a statement at which the status of its exit is lost.
+
+    :param seen: the scripts and compound commands whose surroundings have been examined.
+    """
+    pending = [(source, source.around[at] if source.is_shell else None)]
+    while pending:
+        source, inner = pending.pop()
+        if (inner or source) in seen:
+            continue
+        seen.add(inner or source)
+        code = source.statements
+        # Each way out: its script and position, whether it passes the status on, and what follows.
+        exits: list[tuple[Source, int, bool, Compound | None]] = []
+        if inner is None:
+            for caller, call in source.callers:
+                keywords = caller.statements[call].keywords
+                passes = not caller.is_shell or _passes_on(caller.statements, call, keywords)
+                exits.append((caller, call, passes, caller.around[call]))
+        elif inner.function:
+            for call, commands in enumerate(source.commands):
+                if any(one.name == inner.function for one in commands):
+                    forks = code[call].is_piped or code[call].end == "&"
+                    exits.append((source, call, not forks, source.around[call]))
+        else:
+            end = inner.end or inner.start
+            passes = not inner.forks or _passes_on(code, end, inner.keywords)
+            exits.append((source, end, passes, inner.parent))
+        for script, position, passes, outer in exits:
+            if passes:
+                pending.append((script, outer))
+            else:
+                yield script, position
 
 
 def causes_failover(found: Effects) -> bool:
@@ -441,24 +514,54 @@ def lost_failovers(argv: Sequence[str]) -> list[Obstacle]:
     flip sees only the exit status, so a check has to fail where it stopped keepalived. It must
     never start keepalived, which would claim the VIPs.
     """
-    return [*dict.fromkeys(it for one in mentions(effects(argv)) for it in _obstacles(one))]
+    seen: set[Source | Compound] = set()
+    return [*dict.fromkeys(it for one in mentions(effects(argv)) for it in _obstacles(one, seen))]
 
 
-def _obstacles(one: Mention) -> Iterator[Obstacle]:
-    subject = f"{one.source.place(one.statement)} {one.verb} keepalived ({one.statement.text})"
+def unwanted_starts(argv: Sequence[str]) -> list[Obstacle]:
+    """Return the places at which a notify script would start keepalived beside flip."""
+    starts = (one for one in mentions(effects(argv)) if one.verb in ("starts", "restarts"))
+    return [_unwanted_start(one) for one in starts if one.guard is None]
+
+
+def remarks(found: Effects, *, notifies: bool) -> Iterator[tuple[str, str]]:
+    """Yield a topic and a text for each mention of keepalived that the user must review."""
+    for one in mentions(found):
+        if one.verb == "tests":
+            text = f"keepalived will not be running; adapt {one.place}."
+            yield "scripts that test keepalived", text
+        elif one.verb == "stops" and notifies:
+            text = f"Under flip, {one.place} moves no address. If it should, add a check that fails"
+            yield "notify scripts that stop keepalived", f"{text} in that case."
+        elif one.verb == MAY_CONTROL and one.guard is None:
+            yield (
+                "scripts that may control keepalived",
+                f"The import cannot tell what {one.place} does to keepalived. Under flip, it must"
+                " not start it, and only a check that fails causes a failover.",
+            )
+
+
+def _unwanted_start(one: Mention) -> Obstacle:
+    problem = f"{one.place} {one.verb} keepalived, which would claim the VIPs beside flip"
+    return Obstacle(one.source.location(one.statement), f"{problem}. {one.remedy(0)}")
+
+
+def _obstacles(one: Mention, seen: set[Source | Compound]) -> Iterator[Obstacle]:
+    subject = f"{one.place} {one.verb} keepalived ({one.text})"
     rule = f"{subject}, but flip fails over only if the script exits with a status other than 0"
     if one.verb == "starts" and one.guard is None:
-        problem = f"{subject}, which would claim the VIPs beside flip. {one.remedy(0)}"
-        yield Obstacle(one.source.location(one.statement), problem)
-    elif one.verb in ("starts", "tests"):
+        yield _unwanted_start(one)
+    elif one.verb not in ("stops", "restarts"):
         return
     elif one.guard or (one.fails and one.verb == "stops"):
-        for source, at in _ignoring_statements(one.source, one.at, set()):
+        for source, at in _ignoring_statements(one.source, one.at, seen):
             statement = source.statements[at]
+            forks = statement.is_piped or statement.end == "&"
             yield Obstacle(
                 source.location(statement),
-                f"{rule}, and {source.place(statement)} ignores that status. On every node, follow"
-                " the command or subshell there directly with: || exit 1",
+                f"{rule}, and {source.place(statement)} ignores that status. On every node,"
+                f" {'remove the pipe or & and ' * forks}follow the command or subshell there"
+                " directly with: || exit 1",
             )
     else:
         problem = f"{rule}, and it must exit with 0 while the service is healthy. {one.remedy(1)}"

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 LONGEST_LINE = 4096  # characters that are read of a line
 SHELLS = ("sh", "bash", "dash", "ksh", "zsh")
+DECLARATIONS = ("", "export", "local", "readonly", "declare", "typeset")  # names of commands
 
 _PARENTHESES = r"\((?:[^()]++|\((?:[^()]++|\([^()]*+\))*+\))*+\)"
 _SUBSTITUTION = rf"\${_PARENTHESES}|`[^`]*+`"
@@ -30,7 +31,10 @@ _QUOTES = re.compile(r"""\\(.)|'([^']*)'|"((?:\\.|[^"\\])*+)["]""")
 _SUBSTITUTIONS = re.compile(rf"'[^']*+'|({_SUBSTITUTION})")
 _REDIRECTION = re.compile(r"[0-9&]?>[>&]?")
 _SILENT = re.compile(r"/dev/(?:null|stdout|stderr|tcp/.*)|[0-9-]")
-ASSIGNMENT = re.compile(r"(?:(?:export|local|readonly)\s+)?(\w+)=(.*)", re.DOTALL)
+_CLOSERS = {"(": ")", "{": "}", "if": "fi", "do": "done", "case": "esac"}
+ASSIGNMENT = re.compile(
+    rf"(?:(?:{'|'.join(DECLARATIONS[1:])})\s+(?:-\w+\s+)?)?(\w+)=(.*)", re.DOTALL
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +94,25 @@ class Statement:
                     yield from inner.commands()
 
 
+@dataclass(slots=True, eq=False)
+class Compound:
+    """A subshell, group, loop, `if` or `case`. Positions are those of statements.
+
+    :ivar keywords: those in front of it.
+    :ivar function: the name of the function whose body it is, or "".
+    :ivar end: None if it is never closed.
+    :ivar forks: whether it runs in a process of its own, so that `exit` ends only that.
+    """
+
+    parent: Compound | None
+    closer: str
+    keywords: tuple[str, ...]
+    function: str
+    start: int
+    end: int | None = None
+    forks: bool = False
+
+
 def unquoted(word: str) -> str:
     """Return a word without its quotes."""
     return _QUOTES.sub(lambda found: found[found.lastindex or 0], word)
@@ -137,11 +160,31 @@ def statements(script: str) -> list[Statement]:
     return result
 
 
-def functions(code: Sequence[Statement]) -> Iterator[str]:
-    """Yield the names of the functions that a script defines."""
-    for statement in code:
-        for found in _FUNCTION.finditer(" ".join(statement.keywords)):
-            yield found[1] or found[2]
+def compounds(code: Sequence[Statement]) -> tuple[list[Compound | None], dict[str, Compound]]:
+    """Return the innermost compound command around each statement, and the functions by name."""
+    around: list[Compound | None] = []
+    functions: dict[str, Compound] = {}
+    current: Compound | None = None
+    function = ""
+    for at, statement in enumerate(code):
+        for count, word in enumerate(statement.keywords):
+            before = statement.keywords[max(count - 2, 0) : count]
+            if word == "(" and "".join(statement.keywords[count + 1 : count + 2]).endswith(")"):
+                continue  # the pattern of a `case`
+            if word in _CLOSERS:
+                current = Compound(current, _CLOSERS[word], before, function, at)
+                reads_pipe = word == "do" and at > 0 and code[at - 1].is_piped
+                current.forks = word == "(" or reads_pipe
+                functions |= {function: current} if function else {}
+                function = ""
+            elif current and word == current.closer:
+                current.end = at
+                current.forks |= statement.is_piped or statement.end == "&"
+                current = current.parent
+            elif found := _FUNCTION.search(" ".join((*before[-1:], word))):
+                function = found[1] or found[2]
+        around.append(current)
+    return around, functions
 
 
 def inline_script(argv: Sequence[str]) -> str | None:

@@ -137,17 +137,38 @@ class ImportTests(ImportCase):
         assert_that(self.run_line(line), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("/nowhere/probe does not exist"))
 
-    def test_printed_line_refuses_a_check_that_stops_keepalived_on_its_host(self):
-        script = self.path.with_name("check").absolute()
-        self.path.write_text(FILE.replace("SCRIPT", str(script)))
+    def line_for_script(self, text):
+        """Import on a different host; return the printed line, and the script of the node."""
+        script = self.path.with_name("script").absolute()
+        self.path.write_text(text.replace("SCRIPT", str(script)))
         self.move_to("192.0.2.99")
         assert_that(self.convert(), equal_to(0))
-        line = self.out.getvalue()
         self.move_to("192.0.2.1")
         script.touch(0o755)
+        return self.out.getvalue(), script
+
+    def test_printed_line_refuses_a_check_that_stops_keepalived_on_its_host(self):
+        line, script = self.line_for_script(FILE)
         for end, status in (("", 2), ("exit 1", 0)):
             script.write_text(f"#!/bin/sh\nif ! pidof x; then pkill keepalived; {end}\nfi\n")
             assert_that(self.run_line(line), equal_to(status), self.err.getvalue())
+
+    def test_printed_line_refuses_a_stopping_check_that_would_not_move_all_vips(self):
+        second = instance(name="W", router=2, vips="192.0.2.11").replace(";", "\n")
+        for text in (FILE.replace('--quiet"', '--quiet"\nweight 2'), FILE + second):
+            line, script = self.line_for_script(text)
+            script.write_text("#!/bin/sh\npidof x || { pkill keepalived; exit 1; }\n")
+            assert_that(self.run_line(line), equal_to(2))
+            assert_that(self.err.getvalue(), contains_string("Import again on this host"))
+            script.unlink()
+
+    def test_printed_line_reads_the_notify_scripts_of_its_host(self):
+        text = FILE.replace("SCRIPT", "/bin/true").replace("smtp_alert", "notify SCRIPT")
+        line, script = self.line_for_script(text)
+        for verb, status, message in (("start", 2, "starts keepalived"), ("stop", 0, "no address")):
+            script.write_text(f"#!/bin/sh\nsystemctl {verb} keepalived\n")
+            assert_that(self.run_line(line), equal_to(status))
+            assert_that(self.err.getvalue(), contains_string(message))
 
     def test_service_is_not_given_a_script_that_its_user_cannot_run(self):
         self.patch(import_settings, "service_group", lambda: 1)

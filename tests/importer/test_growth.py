@@ -10,6 +10,7 @@ from hamcrest import assert_that, contains_exactly, contains_string, less_than
 from flip.cli.installation import import_command, import_settings
 from flip.importer.keepalived.conversion import convert
 from flip.importer.keepalived.health import MAX_TRACKERS
+from flip.importer.script_effects import lost_failovers
 from flip.importer.source import ImportRefused
 from tests.importer.files import FileTestCase
 from tests.importer.test_keepalived import PAIR, instance
@@ -48,6 +49,15 @@ class GrowthTests(FileTestCase):
         for name, shape in SHAPES.items():
             self.calls(shape(2))  # loads modules and fills caches
             assert_that(self.calls(shape(3 * SIZE)) / self.calls(shape(SIZE)), less_than(3.1), name)
+
+    def test_work_on_a_script_grows_with_its_length(self):
+        def calls(count):
+            script = self.write("if x; then pkill keepalived; exit 1\n" * count, "check")
+            with cProfile.Profile() as profile:
+                lost_failovers([script])
+            return pstats.Stats(profile).total_calls
+
+        assert_that(calls(3 * SIZE) / calls(SIZE), less_than(3.2))
 
     def test_too_many_trackers_are_refused_at_the_first_surplus_line(self):
         path = self.write(SHAPES["interfaces"](MAX_TRACKERS + 9).replace(";", "\n"))

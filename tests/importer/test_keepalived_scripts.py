@@ -112,6 +112,17 @@ class IdiomTests(ScriptCase):
         ):
             assert_that(probe(argv).settings, equal_to({"run": argv}))
 
+    def test_signal_that_may_never_have_worked_is_reported(self):
+        self.patch(corrections, "DEFAULT_ACCOUNT", "no-such-account")
+        self.system(*tracking("killall -0 web", "user nobody"))
+        self.assert_reported("fails unless the process belongs to nobody")
+        on_node = replace(PAIR, here=next(iter(PAIR.nodes)))
+        self.system(*tracking("/nowhere/killall -0 web"), options=on_node)
+        self.assert_reported("This host lacks /nowhere/killall")
+        for files in (tracking("/nowhere/killall -0 web"), tracking("pidof web", "user nobody")):
+            self.system(*files)
+            self.assert_not_reported("may not have worked")
+
     def test_pgrep_finds_the_processes_that_killall_would(self):
         name = f"a+{os.getpid():07}.b-with-a-long-name"
         program = Path(self.mktemp()).absolute().with_name(name)
@@ -190,6 +201,7 @@ class UnitTests(ScriptCase):
         settings = self.system(*halves(f"notify {self.script(self.CASE)}"), options=UNITS)
         assert_that(settings, has_entries(units=["db.mount", "web.service"]))
         assert_that(settings, not_(has_key("keepalived_notify")))
+        self.assert_reported("Confirm the scripts of the other nodes")
 
     def test_scripts_that_may_do_anything_else_remain(self):
         changes = ("rm /x", "date >/x", "true || exit", "if true; then true; fi")
@@ -218,6 +230,10 @@ class UnitTests(ScriptCase):
 
 
 class DelayTests(ConversionCase):
+    def test_weight_is_reported_to_act_sooner(self):
+        self.system(*tracking("/c", "weight -50"))
+        self.assert_reported("Short failures (a.conf:")
+
     def test_init_fail_becomes_rise_on_start(self):
         (check,) = self.system(*tracking("/c", "init_fail;rise 3"))["check"]
         assert_that(check, has_entries(rise=3, rise_on_start=True))

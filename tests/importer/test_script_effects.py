@@ -8,7 +8,7 @@ from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
 from flip.importer import script_effects
-from flip.importer.script_effects import effects, lost_failovers
+from flip.importer.script_effects import effects, lost_failovers, remarks
 from tests.importer.files import FileTestCase
 
 PRIVATE = "but flip has temporary directories of its own"
@@ -59,6 +59,19 @@ class FailoverTests(ScriptCase):
             "cat <<EOF\nx\nEOF\npkill keepalived",
             "((n = 1 << n))\npkill keepalived",
             '#!/usr/bin/python3\nsubprocess.call(["systemctl", "stop", "keepalived"])',
+            "pkill -9 keep",
+            "killall -r 'keep.*'",
+            'kill $(pgrep -f "keepalived -D")',
+            "ps ax | grep keep | cut -c1-7 | xargs kill",
+            'end() {\n local unit=$1\n service "$unit" stop\n}\nend nginx\nend keepalived',
+            "function unit {\n systemctl $1 keepalived\n}\nunit stop",
+            'run() { "$@" >/dev/null; }\nrun pkill keepalived',
+            "start-stop-daemon --stop --name keepalived",
+            "echo 'systemctl stop keepalived' | at now",
+            "su -c 'stop keepalived'",
+            "declare -r S=${S:-keepalived}\nsystemctl stop $S",
+            "read -r pid </run/keepalived.pid\nkill $pid",
+            "kill -HUP $(pidof keepalived); exit 1",
         ):
             assert_that(lost_failovers(self.script(body)), has_length(1), body)
 
@@ -74,6 +87,15 @@ class FailoverTests(ScriptCase):
             'echo "stop keepalived; now" >> /var/log/keepalived.log',
             "systemctl stop nginx > /etc/keepalived/out",
             "killall -0 keepalived",
+            "killall -q -0 keepalived",
+            "kill -USR1 $(cat /run/keepalived.pid)",
+            "kill -s $(keepalived --signum=DATA) $(cat /run/keepalived.pid)",
+            "keepalived --config-test",
+            'log() { echo "$1" >>/x; }\nlog "run systemctl start keepalived to recover"',
+            'TEXT="keepalived: down"\n/opt/page restart "$TEXT"',
+            "ps ax | grep nginx | grep -v keepalived | xargs kill",
+            "mysqladmin ping | grep alive | xargs kill",
+            '#!/usr/bin/python3\n"""\nUsed by keepalived to start a failover.\n"""',
             "if ! pidof x; then killall keepalived; exit -1; fi",
             "systemctl start nginx 2>&1 | logger -t keepalived",
             "LOG=/var/log/keepalived\nsystemctl stop nginx >>$LOG",
@@ -112,9 +134,44 @@ class FailoverTests(ScriptCase):
                 status = subprocess.run(argv, capture_output=True, check=False).returncode
                 assert_that(bool(lost_failovers(argv)), equal_to(status == 0), body)
 
+    def test_failure_must_leave_groups_loops_and_functions(self):
+        stop = "/bin/true stop keepalived; exit 1"
+        for form in (
+            "{ STOP; }; true",
+            "{ STOP; } | cat",
+            "{ STOP; } &",
+            "if true; then STOP; fi | cat",
+            "for x in 1; do STOP; done; true",
+            "for x in 1; do STOP; done | cat",
+            "echo | while read x; do STOP; done",
+            "echo | while read x; do STOP; done; true",
+            "main() { STOP; }; main; true",
+            "main()\n{\nSTOP\n}\nmain 2>&1 | cat",
+            "main() { STOP; }; main &",
+            "down() { STOP; }; main() { down; main; }; ( main ); true",
+            "main() { case x in (x) STOP;; esac; }; main; true",
+        ):
+            argv = ["/bin/sh", *self.script(form.replace("STOP", stop))]
+            status = subprocess.run(argv, capture_output=True, check=False).returncode
+            assert_that(bool(lost_failovers(argv)), equal_to(status == 0), form)
+
+    def test_unknown_use_of_keepalived_is_remarked(self):
+        for body, count in (
+            ("sv down keepalived", 1),
+            ("docker stop lb-keepalived", 1),
+            ("iptables -I OUTPUT -p vrrp -j DROP", 1),
+            ('systemctl stop "$2"', 1),
+            ('#!/usr/bin/python3\nrun([\n "systemctl",\n "stop",\n "keepalived"])', 1),
+            ('[ -z "${FLIP_NODE-}" ] || exit 1; sv down keepalived', 0),
+            ("cd /etc/keepalived; ./x.sh /var/log/keepalived.log; ls /etc/keepalived", 0),
+            ("/opt/page 'keepalived is unwell' | logger -t keepalived", 0),
+        ):
+            topics = [topic for topic, _ in remarks(effects(self.script(body)), notifies=False)]
+            assert_that(topics, equal_to(["scripts that may control keepalived"] * count), body)
+
     def test_proposed_edit_fails_under_flip_and_still_stops_keepalived(self):
         stop = "systemctl stop keepalived"
-        start = "systemctl() { echo stopped; }\n"
+        start = 'systemctl() { /bin/true "$@"; echo stopped; }\n'
         for body in (f'if [ "$1" = down ]; then\n {stop}\nfi', f'[ "$1" = down ] && {stop}'):
             (obstacle,) = lost_failovers(self.script(start + body))
             edited = self.script(start + body.replace(stop, obstacle.message.split("with: ")[1]))
@@ -142,7 +199,7 @@ class PrivilegeTests(ScriptCase):
             ("CTL=/bin/systemctl; $CTL start x", "runs /bin/systemctl start x"),
             ("LOG=/var/log/x; date >>$LOG", "writes to /var/log/x"),
             ("netstat -lntp | grep nginx", "runs netstat -lntp"),
-            ("sudo -n pidof x", "runs sudo -n pidof"),
+            ("sudo -n pidof x", "runs sudo pidof x"),
             ("[ ! -f /tmp/down ]", f"uses /tmp/down, {PRIVATE}"),
             ("mysql --socket=/tmp/mysql.sock", f"uses /tmp/mysql.sock, {PRIVATE}"),
             ("echo $3 >/var/tmp/state", f"uses /var/tmp/state, {PRIVATE}"),

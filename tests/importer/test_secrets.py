@@ -1,8 +1,9 @@
 """No output of an import depends on a password, so none can show a part of it."""
 
 import json
+import os
 
-from hamcrest import assert_that, contains_string, equal_to, is_not
+from hamcrest import assert_that, contains_string, equal_to, has_length, is_not
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -68,6 +69,25 @@ class SecretTests(FileTestCase):
             conversion.convert([self.write(text)], PAIR)
             path = self.write(f'{{"secret": {json.dumps(secret)}, {VIPPY_REST}}}')
             assert_that(repr(vippy.read_vippy(path)), is_not(contains_string("QZ")))
+
+    def test_passwords_in_scripts_have_no_influence_on_the_output(self):
+        for body in (
+            "sudo mysql -pSECRET",
+            "su -c 'mysql -pSECRET'",
+            "/opt/x 'password=SECRET file=/root/x'",
+            """curl -d '\n{"token":"SECRET"}\n' localhost""",
+            "echo SECRET | sudo -S systemctl stop keepalived",
+            "sshpass -p SECRET ssh peer systemctl start keepalived",
+        ):
+            outputs = set()
+            for secret in ("QZ", "WY"):
+                path = self.write(f"#!/bin/sh\n{body.replace('SECRET', secret)}\n", "script")
+                self.directory.chmod(0o755)
+                os.chmod(path, 0o755)
+                top = f"vrrp_script c {{;script {path};}};"
+                text = (top + instance("track_script { c }")).replace(";", "\n")
+                outputs.add(self.output(conversion.convert, PAIR, text))
+            assert_that(outputs, has_length(1), body)
 
     def test_only_the_password_of_a_line_is_hidden(self):
         text = 'a { auth_pass QZ } b 1\nnotify /bin/x auth_pass 2\nc "auth_pass 3"'

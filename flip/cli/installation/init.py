@@ -7,7 +7,7 @@ import os
 import shlex
 import socket
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -117,7 +117,7 @@ def run(args: argparse.Namespace) -> int:
         else:
             settings, key, imported = _received(args)
         config = _validated(file, settings, key)
-        _check_failovers(config)
+        remarks = _reviewed_scripts(config) if imported else []
         _check_interfaces(config, imported is not None)
         _check_script_users(config, args.script_users)
         find_hooks(config, os.environ.get("PATH", os.defpath))
@@ -128,7 +128,7 @@ def run(args: argparse.Namespace) -> int:
             print(f"flip init: the configuration would be invalid: {problem}", file=sys.stderr)
         return BAD_CONFIGURATION
     write(config, {file: commented(settings, imported or COMMENTS), key_file: f"{key}\n"})
-    _report(config, key_file)
+    _report(config, key_file, remarks)
     others = [id for id in config.servers if id != config.id]
     if others and args.invitation is None:
         print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
@@ -315,14 +315,41 @@ def _check_interfaces(config: Config, imported: bool) -> None:
         )
 
 
-def _check_failovers(config: Config) -> None:
-    """Refuse a check that relies on keepalived. The import could not read this host's scripts."""
-    from flip.importer.script_effects import lost_failovers
+def _reviewed_scripts(config: Config) -> list[str]:
+    """Read this host's scripts, which the import could not, and return the warnings about them.
 
-    for check in (one for name in config.me.systems for one in config.systems[name].checks):
-        argv = (check.target, *(check.arguments or ()))
-        if check.kind == "run" and (lost := lost_failovers(argv)):
-            raise UnusableOption("; ".join(escape_line(one.message) for one in lost))
+    :raises UnusableOption: one relies on keepalived, or would start it.
+    """
+    from flip.config.sections.keepalived_notify import programs_of
+    from flip.importer import script_effects
+
+    problems: list[str] = []
+    remarks: list[tuple[str, str]] = []
+    stopping: list[str] = []  # the titles of checks
+    unmoved = {*config.me.systems}  # the systems that no such check fails over
+    for name in config.me.systems:
+        system = config.systems[name]
+        for check in (one for one in system.checks if one.kind == "run"):
+            argv = (check.target, *(check.arguments or ()))
+            found = script_effects.effects(argv)
+            problems += (one.message for one in script_effects.lost_failovers(argv))
+            remarks += script_effects.remarks(found, notifies=False)
+            if script_effects.causes_failover(found):
+                stopping.append(check.title)
+                unmoved -= set() if check.penalty else {name}
+        for _, _, program in programs_of(system, config.id):
+            argv = (program,) if isinstance(program, str) else program
+            problems += (one.message for one in script_effects.unwanted_starts(argv))
+            remarks += script_effects.remarks(script_effects.effects(argv), notifies=True)
+    if stopping and unmoved:
+        problems.append(
+            f"on this host, the {stopping[0]} stops keepalived, which moved all VIPs, but its"
+            f" failure would not make this node unhealthy for {', '.join(sorted(unmoved))}. Import"
+            " again on this host, and replace the files on the others"
+        )
+    if problems:
+        raise UnusableOption("; ".join(map(escape_line, dict.fromkeys(problems))))
+    return [escape_line(text) for _, text in dict.fromkeys(remarks)]
 
 
 def write(config: Config, files: Mapping[Path, str]) -> None:
@@ -351,11 +378,11 @@ def write(config: Config, files: Mapping[Path, str]) -> None:
         ) from error
 
 
-def _report(config: Config, key_file: Path) -> None:
+def _report(config: Config, key_file: Path, remarks: Sequence[str]) -> None:
     """Print what was written and detected; standard output is kept for the command line."""
     lines = [f"{config.path} and {key_file.name} configure this host as node {config.id}."]
     lines += (f"  VIP {vip} on {interface}" for vip, interface in _interfaces(config).items())
     if config.witness is not None:
         lines.append(f"  witness {', '.join(config.witness.addresses)}, which must answer pings")
-    lines += (f"warning: {warning}" for warning in config.warnings)
+    lines += (f"warning: {warning}" for warning in (*config.warnings, *remarks))
     print("\n".join(lines), file=sys.stderr)

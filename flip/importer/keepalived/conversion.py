@@ -197,6 +197,13 @@ def _system(
     penalized = [check for check in checks.values() if "penalty" in check]
     if penalized:
         system.comments["check",] = 'A failed check with a "penalty" only demotes the node.'
+        ledger.difference(
+            "short failures",
+            'flip moves the addresses as soon as a check with a "penalty" fails. keepalived\'s'
+            " backups first waited for three advertisements, so a short failure moved nothing. To"
+            ' ride one out, raise the check\'s "fall", or "fall_after" for a link.',
+            *(it.directive for check in penalized for it in tracked[check["name"]].values()),
+        )
     if len(penalized) < len(checks) or _has_partial_faults(plan):
         settings["all_unfit"] = "release"
         system.comments["all_unfit",] = (

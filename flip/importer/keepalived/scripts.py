@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 
@@ -105,6 +106,8 @@ class ScriptConversion:
         line = command.directive
         if caveat := probes.probe(command.argv).caveat:
             ledger.difference("converted checks", caveat, line)
+        if tracker.check.get("run") not in (None, [*command.argv]):
+            self._confirm_signal(command)
         if "run" not in tracker.check:
             return
         found = self._effects(tuple(tracker.check["run"]))
@@ -128,33 +131,33 @@ class ScriptConversion:
             )
         self._review(command, found, notifies=False)
 
+    def _confirm_signal(self, command: Command) -> None:
+        """Report a test with signal 0 that may never have worked, whereas its replacement will."""
+        program, account = command.argv[0], command.account.partition(":")[0]
+        if self._options.here is not None and shutil.which(program) is None:
+            cause = f"This host lacks {program}, so keepalived ignores this check here."
+        elif account != "root":
+            cause = f"In keepalived, this fails unless the process belongs to {account}."
+        else:
+            return
+        self._ledger.action(
+            "checks that may not have worked",
+            f"{cause} flip runs pgrep, which finds the processes of all users, so the addresses"
+            " can move where they did not before.",
+            command.directive,
+        )
+
     def review_notify(self, command: Command) -> None:
         """Review a notify script. Refuse it if it would start keepalived beside flip."""
         self._ledger.converted(command.directive, '"keepalived_notify"')
-        found = self._effects(command.argv)
-        for one in script_effects.mentions(found):
-            place = one.source.place(one.statement)
-            if one.verb in ("starts", "restarts") and one.guard is None:
-                problem = f"{place} {one.verb} keepalived, which would claim the VIPs beside flip"
-                self._ledger.refuse(command.directive.location, f"{problem}. {one.remedy(0)}")
-            elif one.verb == "stops":
-                self._ledger.action(
-                    "notify scripts that stop keepalived",
-                    f"Under flip, {place} moves no address. If it should, add a check that fails"
-                    " in that case.",
-                    command.directive,
-                )
-        self._review(command, found, notifies=True)
+        for obstacle in script_effects.unwanted_starts(command.argv):
+            self._ledger.refuse(command.directive.location, obstacle.message)
+        self._review(command, self._effects(command.argv), notifies=True)
 
     def _review(self, command: Command, found: Effects, *, notifies: bool) -> None:
         ledger, line = self._ledger, command.directive
-        for one in script_effects.mentions(found):
-            if one.verb == "tests":
-                ledger.action(
-                    "scripts that test keepalived",
-                    f"keepalived will not be running; adapt {one.source.place(one.statement)}.",
-                    line,
-                )
+        for topic, text in script_effects.remarks(found, notifies=notifies):
+            ledger.action(topic, text, line)
         if self._options.script_users:
             self._confirm_user(command)
         elif reasons := [*found.closed, *found.privileged]:
@@ -214,6 +217,13 @@ class ScriptConversion:
             " added, so they must listen on all addresses. The cutover can restart them.",
             *lines,
         )
+        if files := [one.directive for one in service.commands if self._effects(one.argv).files]:
+            self._ledger.action(
+                "confirm the scripts of the other nodes",
+                "The import has read only this host's copies, and no node will run them. If a"
+                f" node's copy does more than start and stop {names}, import without --units.",
+                *files,
+            )
         self._ledger.difference(
             "units",
             "flip stops the units whenever it releases the VIPs, restarts one that fails, and fails"

@@ -1,0 +1,122 @@
+"""What a pipeline of a script does to keepalived itself, going by its words."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Container, Iterator, Sequence
+
+from flip.importer import shell
+from flip.importer.shell import SimpleCommand
+
+MAY_CONTROL = "may control"  # the verb for a command that involves keepalived in an unknown way
+
+_VARIABLE = re.compile(r"\$\{?(\w+)")
+_NAME = re.compile(
+    r"(?:(?<![\w.-])|(?<=:-))(?:(?:rc)?\[?k\]?eepalived?(?:\.service|\.pid)?|vrrp\.pid)(?![\w/.-])"
+    r"|\$\{?PPID"
+)
+# A container or unit that is named after it, or its packets in a firewall rule.
+_RELATED = re.compile(r"(?!keepalived_script$)(?:[\w-]*keepalived[\w-]*|vrrp|224\.0\.0\.18)")
+_PATTERN = re.compile(r"[*^.]*\[?k\]?eep(?:al?i?v?)?(?:\.?[*+])?")  # the beginning of the name
+_SEARCHERS = re.compile(r"[efp]?grep|pkill|killall|systemctl")
+_TAKES_COMMAND = re.compile(r"[efp]?grep|awk|pkill|eval|trap|flock|runuser|ssh|su|sudo")
+_SIGNALLERS = ("kill", "pkill", "killall", "killproc")
+_TESTERS = ("pgrep", "pidof", "ps", "systemctl", "service")
+_CONTROLLER = re.compile(
+    r"(?<![\w-])(?:p?kill(?:all|proc)?|systemctl|(?:rc-)?service|init\.d|invoke-rc\.d|docker|podman"
+    r"|supervisorctl|monit)(?![\w-])"
+)
+_SIGNAL = re.compile(
+    r"(?<!\S)(?:-|-[sn] *|--signal[= ])(?:SIG)?(?:(?P<tests>0|1[02]|USR[12]|\$\(.*signum\S*)|1|HUP)"
+    r"(?![\w-])"
+)
+_KILLS = re.compile(rf"(?<![\w-])(?:{'|'.join(_SIGNALLERS)})(?![\w-])")
+_VERBS = {
+    "restarts": re.compile(r"(?<![\w-])(?:try-|force-|cond)?re(?:start|load)(?!\w)"),
+    "starts": re.compile(r"(?<![\w-])(?:--)?start(?![\w-])"),
+    "stops": re.compile(r"(?<![\w-])(?:(?:--|force-|cond)?stop|--now)(?![\w-])"),
+}
+_DAEMON = re.compile(r"(?:(?:sudo|nohup|exec) )*(?:\S*/s?bin/)?keepalived(?: -.*)?")
+_ONLY_PRINTS = re.compile(r" (?:-[tvh]|--(?:config-test|version|help|signum))")
+_SINKS = ("logger", "mail", "mailx", "curl", "tee")  # their arguments reach no other command
+_PRINTERS = ("echo", "printf")
+_RUN_INPUT = (*shell.SHELLS, "at", "batch", "xargs")
+
+
+def is_named(text: str) -> bool:
+    """Return whether a text names keepalived, its unit or its process."""
+    return _NAME.search(text) is not None
+
+
+def concerns(commands: Sequence[SimpleCommand], variables: Container[str]) -> bool:
+    """Return whether commands name keepalived, or search for the beginning of its name.
+
+    :param variables: those whose value came from such commands.
+    """
+    for command in commands:
+        words = _without_messages(command)
+        if command.name in _SINKS or (command.name.endswith("grep") and "-v" in words):
+            continue
+        text = " ".join(words)
+        if is_named(text) or any(name in variables for name in _VARIABLE.findall(text)):
+            return True
+        searches = any(_SEARCHERS.fullmatch(os.path.basename(word)) for word in words[:2])
+        if searches and any(map(_PATTERN.fullmatch, words)):
+            return True
+    return False
+
+
+def verb(commands: Sequence[SimpleCommand], *, is_shell: bool = True) -> str | None:
+    """Return "stops", "starts", "restarts" or "tests" for commands that concern keepalived."""
+    lines = [*_command_lines(commands, is_shell)]
+    for line in filter(_KILLS.search, lines):
+        signal = _SIGNAL.search(line)
+        return "stops" if signal is None else "tests" if signal["tests"] else "restarts"
+    if any(_DAEMON.fullmatch(line) and not _ONLY_PRINTS.search(line) for line in lines):
+        return "starts"
+    for name, pattern in _VERBS.items():
+        if any(map(pattern.search, lines)):
+            return name
+    return "tests" if any(one.name in _TESTERS for one in commands) else None
+
+
+def _command_lines(commands: Sequence[SimpleCommand], is_shell: bool) -> Iterator[str]:
+    """Yield the commands as text, without the messages among their arguments."""
+    runs_input = any(one.name in _RUN_INPUT for one in commands)
+    for one in commands:
+        is_message = one.name in _SINKS or (one.name in _PRINTERS and not runs_input)
+        if is_message or one.name in shell.DECLARATIONS or shell.inline_script(one.words):
+            continue
+        line = " ".join(_without_messages(one))
+        if is_shell or _CONTROLLER.search(line):
+            yield line
+
+
+def _without_messages(command: SimpleCommand) -> list[str]:
+    """Return the words of a command, without those that are sentences for a person."""
+    if _TAKES_COMMAND.fullmatch(command.name):
+        return [*command.words]
+    return [
+        word
+        for word in command.words
+        if " " not in word or word.startswith("$(") or _CONTROLLER.search(word)
+    ]
+
+
+def may_control(command: SimpleCommand, variables: Container[str]) -> bool:
+    """Return whether a command that is not known to be harmless could act on keepalived."""
+    words = _without_messages(command)
+    if command.name in (*_SINKS, *shell.DECLARATIONS, "cd") or _DAEMON.fullmatch(" ".join(words)):
+        return False
+    if command.name in _TESTERS and "stop" in words and any("$" in word for word in words):
+        return True
+    named = concerns([command], variables)
+    return named or any(map(_RELATED.fullmatch, words[1:]))
+
+
+def is_quotable(commands: Sequence[SimpleCommand]) -> bool:
+    """Return whether commands use only programs that take no password as an argument."""
+    plain = (*_SIGNALLERS, *_TESTERS, "keepalived", "cat", "grep", "awk", "cut", "xargs")
+    programs = (one.words[one.name == "sudo" :][:1] for one in commands)
+    return all(os.path.basename(word) in plain for program in programs for word in program)
