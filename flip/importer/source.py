@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import codecs
 import os
 import re
 import stat
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
 
@@ -96,6 +98,13 @@ def read_text(path: str) -> str:
             Location(path, line), "contains a NUL byte, so the file is damaged or is not text"
         )
     return text
+
+
+def has_byte_order_mark(path: str) -> bool:
+    """Return whether a regular file begins with the byte order mark of UTF-8."""
+    with suppress(OSError):
+        return _read_regular_file(path).startswith(codecs.BOM_UTF8)
+    return False
 
 
 def _read_regular_file(path: str) -> bytes:

@@ -7,7 +7,14 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
-from flip.importer.source import MAX_SIZE, ImportRefused, Location, Obstacle, read_text
+from flip.importer.source import (
+    MAX_SIZE,
+    ImportRefused,
+    Location,
+    Obstacle,
+    has_byte_order_mark,
+    read_text,
+)
 from flip.importer.source_includes import IncludeFinder
 from flip.importer.syntax_mistakes import (
     NAME,
@@ -48,6 +55,10 @@ _USAGE = {
     "~SEQ": "~SEQ(NAME, [START, [STEP,]] END) with integers, and a step that leads to the end",
     "~LST": "~LST(NAME, VALUE, ...) or ~LST({NAME, NAME}, {VALUE, VALUE}, ...)",
 }
+_MARK = (
+    "the import skips it, but if the host's own file has one, keepalived ignores the first line"
+    " and the block that it opens"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +137,8 @@ class Preprocessor:
                 "include less",
             )
         refuse_merge_markers(text, path)
+        if _strip_comment(text.partition("\n")[0]) and has_byte_order_mark(path):
+            self.consumed[ConsumedLine(Location(path, 1), "byte order mark", _MARK, True)] = None
         self._open_files.append(identity)
         yield from self._sequence(_content(text, path), depth)
         self._open_files.pop()

@@ -250,3 +250,41 @@ class HostTests(ConversionCase):
     def test_peers_count_towards_the_node_limit(self):
         file = instance("unicast_peer {;~SEQ(I, 1, 20) 10.0.0.${I};}")
         assert_that(self.refusal(file), contains_string("limited to 16"))
+
+
+class MisreadingTests(ConversionCase):
+    """Text that keepalived does not read as it looks."""
+
+    def test_block_that_keepalived_misreads_is_refused(self):
+        for text, effect in (
+            (instance(f"{SCRIPT}priority 150"), "lets its } end the surrounding block"),
+            (instance("track_scripts {;chk;};nopreempt"), "lets its } end"),
+            (f"global_defs {{;mail {{;x;}};vrrp_strict;}};{instance()}", "lets its } end"),
+            (f"global_defs {{;{SCRIPT}{SCRIPT}}};{instance()}", "lets its } end"),
+            (instance("smtp_alert {;};nopreempt"), "lets its } end"),
+            (instance("authentication {;x {;};};nopreempt"), "contains no blocks"),
+            (instance("authentication;auth_type PASS"), "authentication needs a block"),
+            (f"global_defs {{;notification_email a@b;}};{instance()}", "email needs a block"),
+            (instance("options {;priority 150;}"), "reads priority at a.conf:8"),
+            (f"unused {{;{instance(name='W')}}};{instance()}", "reads vrrp_instance at a.conf:2"),
+        ):
+            assert_that(self.refusal(text), contains_string(effect))
+
+    def test_unknown_block_that_changes_nothing_is_only_reported(self):
+        for text in (
+            instance("track_scripts {;chk;};smtp_alert"),
+            f"track_scripts {{;chk;}};{instance()}",
+            f"global_defs {{;track_scripts {{;}};}};global_defs {{;router_id a;}};{instance()}",
+        ):
+            self.system(text)
+            self.assert_reported("Unsupported: track_scripts")
+
+    def test_byte_order_mark_before_a_keyword_is_reported(self):
+        self.system(f"\ufeff{instance()}")
+        self.assert_reported("Confirm (a.conf:1) byte order mark")
+        self.system(f"\ufeff! comment;{instance()}")
+        assert_that(self.report, not_(contains_string("byte order mark")))
+
+    def test_label_is_refused_as_an_interface(self):
+        for text in (instance(interface="eth0:1"), instance(vips="192.0.2.10 dev eth0:1")):
+            assert_that(self.refusal(text), contains_string('"eth0:1" is a label'))

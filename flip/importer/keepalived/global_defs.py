@@ -51,7 +51,7 @@ class GlobalDefs:
         for section in sections:
             ledger.not_needed(section, "see its entries")
         lines = [one for section in sections for one in section.block or ()]
-        block = Block(ledger, lines)
+        block = Block(ledger, lines, sections=sections)
         winners = {"script_user": corrections.unknown_account(lines)} if on_node else {}
         self._lines: dict[str, Directive] = {}
         for keyword, (values, reason) in _SETTINGS.items():

@@ -6,7 +6,7 @@ import re
 from collections.abc import Container, Iterable, Iterator
 
 from flip.config.locations import closest, shown
-from flip.importer.keepalived.vocabulary import DIFFERENCES, KEYWORDS, Vocabulary
+from flip.importer.keepalived.vocabulary import BLOCKS, DIFFERENCES, KEYWORDS, Vocabulary
 from flip.importer.model import Disposition, ReportEntry, ReportNote
 from flip.importer.source import ImportRefused, Location, Obstacle, interface_mistake
 from flip.importer.syntax import Directive
@@ -97,9 +97,15 @@ class Ledger:
             raise ImportRefused(self._obstacles)
 
     def interface(self, directive: Directive, word: str) -> str:
-        """Return a word of a directive that names an interface; refuse it if it is an address."""
+        """Return a word of a directive that names an interface; refuse an address or a label."""
         if mistake := interface_mistake(word):
             self.refuse(directive.location, mistake)
+        elif ":" in word:
+            self.refuse(
+                directive.location,
+                f"{quoted(word)} is a label, and keepalived does not start with it as an interface;"
+                " write the part before the colon, and put 'label NAME' after the address",
+            )
         return word
 
     def number(
@@ -118,9 +124,23 @@ class Ledger:
 class Block:
     """The directives of a block. A reader takes those that it knows, and then calls `finish`."""
 
-    def __init__(self, ledger: Ledger, directives: Iterable[Directive] | None) -> None:
+    def __init__(
+        self,
+        ledger: Ledger,
+        directives: Iterable[Directive] | None,
+        *,
+        sections: Iterable[Directive] = (),
+        is_file: bool = False,
+    ) -> None:
+        """Start with all directives.
+
+        :param sections: the blocks that contain the directives, if several count as one.
+        :param is_file: whether this is the top level, which no brace can end.
+        """
         self._ledger = ledger
         self._left = [*(directives or ())]
+        self._sections = [one.block or () for one in sections] or [self.remaining]
+        self._is_file = is_file
         self._asked: list[str] = []
 
     @property
@@ -133,6 +153,8 @@ class Block:
         self._asked += keywords
         taken = [one for one in self._left if one.keyword in keywords]
         self._left = [one for one in self._left if one.keyword not in keywords]
+        for one in taken:
+            self._require_block(one)
         return taken
 
     def last(
@@ -179,8 +201,10 @@ class Block:
 
     def finish(self, vocabulary: Vocabulary) -> None:
         """Account for the directives that nobody took."""
+        self._refuse_misread_blocks(vocabulary)
         for directive in self._left:
             if directive.keyword in vocabulary:
+                self._require_block(directive)
                 if directive.block is not None or self._is_setting(directive, 0):
                     self._ledger.skip(directive, *vocabulary[directive.keyword])
                 if directive.keyword in DIFFERENCES:
@@ -193,6 +217,39 @@ class Block:
             elif similar:
                 advice += f" If you meant {similar}, correct it and import again."
             self._ledger.skip(directive, Disposition.UNSUPPORTED, advice)
+
+    def _require_block(self, directive: Directive) -> None:
+        """Refuse a missing block, because keepalived would take the following lines for it."""
+        if directive.block is None and directive.keyword in BLOCKS:
+            problem = f"{directive.keyword} needs a block; put its entries between {{ }}"
+            self._ledger.refuse(directive.location, problem)
+
+    def _refuse_misread_blocks(self, vocabulary: Vocabulary) -> None:
+        """Refuse an unknown block unless keepalived's reading of it equals skipping it.
+
+        keepalived ignores only the keyword and the {. The contents count for the surrounding
+        block, which then ends at the }.
+        """
+        known = {*self._asked}
+        for section in self._sections:
+            last = next((it for it in reversed(section) if it.keyword in known or it.block), None)
+            is_followed = last is not None and not self._is_file
+            for one in section:
+                is_followed = is_followed and one is not last
+                is_skipped = one.keyword in vocabulary and one.keyword in BLOCKS
+                if one.block is None or one.keyword in known or is_skipped:
+                    continue
+                if inner := next((it for it in _contents(one) if it.keyword in known), None):
+                    effect = f"reads {inner.keyword} at {inner.location} as if it were outside it"
+                elif is_followed:
+                    effect = "lets its } end the surrounding block, and misreads the rest of that"
+                else:
+                    continue
+                self._ledger.refuse(
+                    one.location,
+                    f"keepalived does not know the block {quoted(one.keyword)} here, so it"
+                    f" {effect}; check its name and the braces above it, or remove it",
+                )
 
     def _is_setting(self, directive: Directive, values: int, options: Container[str] = ()) -> bool:
         """Return whether a directive has the form of one setting; refuse it if not.
@@ -210,3 +267,10 @@ class Block:
             return True
         self._ledger.refuse(directive.location, problem)
         return False
+
+
+def _contents(directive: Directive) -> Iterator[Directive]:
+    """Yield the directives in a block, at all levels."""
+    for inner in directive.block or ():
+        yield inner
+        yield from _contents(inner)

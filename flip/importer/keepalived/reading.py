@@ -139,7 +139,7 @@ def read(
         if line.assumed:
             cause = Directive(line.location, (line.text,))
             ledger.action("confirm", f"{line.text}: {line.outcome}.", cause)
-    top = Block(ledger, parsed.directives)
+    top = Block(ledger, parsed.directives, is_file=True)
     defaults = GlobalDefs(ledger, top, on_node=on_node)
     node = NodeFile(path, host, defaults.value("router_id"), defaults.realtime)
     _NodeReader(ledger, node, defaults, on_node).read(top)
@@ -555,6 +555,9 @@ class _NodeReader:
             for one in section.block or ():
                 if one.keyword in vocabulary.KEYWORDS:
                     problem = f"{one.keyword} is inside authentication; check the braces"
+                    self._ledger.refuse(one.location, problem)
+                elif one.block is not None:
+                    problem = "authentication contains no blocks; check the braces"
                     self._ledger.refuse(one.location, problem)
                 name = one.keyword if one.keyword in ("auth_type", "auth_pass") else "..."
                 self._ledger.enter(one.location, name, Disposition.NOT_NEEDED)

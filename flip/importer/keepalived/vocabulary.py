@@ -17,6 +17,12 @@ KEYWORDS = {
     "unicast_src_ip", "virtual_ipaddress", "virtual_router_id", "vrrp_instance", "vrrp_script",
     "vrrp_sync_group",
 }  # fmt: skip
+# Keywords that open a block whose contents the import skips, or that may be empty.
+BLOCKS = {
+    "SSL", "authentication", "bfd_instance", "garp_group", "global_defs", "linkbeat_interfaces",
+    "notification_email", "static_ipaddress", "static_routes", "static_rules", "track_bfd",
+    "track_file", "track_group", "virtual_server", "virtual_server_group", "vrrp_track_file",
+}  # fmt: skip
 
 
 def _not_needed(keywords: str, reason: str) -> dict[str, tuple[Disposition, str]]:
