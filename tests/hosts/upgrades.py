@@ -12,6 +12,7 @@ from tests.hosts.traffic import Pings
 from tests.waiting import wait_until
 
 LATER = "dpkg --install /mnt/later.deb"
+REMOVE = "dpkg --remove flip-ha"
 FULL_UPGRADE = (
     "DEBIAN_FRONTEND=noninteractive apt-get -y --no-download --auto-remove --purge"
     " -o Dpkg::Options::=--force-confold full-upgrade"
@@ -186,9 +187,31 @@ class ScriptTests(PackageCase):
         packages.repack(self.network.shared / "later.deb", SLOW)
         assert_that(self.host.run(LATER), contains_string("came back late"))
 
+    def test_refused_version_does_not_start_at_a_reboot(self):
+        self.configure({})
+        self.host.run(ENABLE)
+        packages.repack(self.network.shared / "later.deb", packages.FAILS_CHECK)
+        assert_that(self.host.attempt(LATER).stdout, contains_string("was NOT upgraded"))
+        self.host.cut_power()
+        self.host.power_on()
+        self.host.wait_until_booted()
+        self.wait_until_healthy()
+
+    def test_removal_never_leaves_a_node_without_its_files(self):
+        self.configure({})
+        self.host.run(f"systemctl enable --now flip@web1; {FORBID}")
+        assert_that(self.host.attempt(REMOVE).stdout, contains_string("is still running"))
+        self.host.run("flip health; dpkg-query --show --showformat='${Status}' flip-ha | grep 'ok ins'")
+        self.host.run(f"rm /usr/sbin/policy-rc.d; {REMOVE}; ! systemctl is-active flip@web1")
+
+    def test_removal_spares_a_unit_of_another_installation(self):
+        self.host.write("/etc/systemd/system/flip.service", IDLE)
+        self.host.run(f"systemctl daemon-reload; systemctl start flip; {REMOVE}")
+        assert_that(self.host.unit("ActiveState"), equal_to("active"))
+
     def test_enabled_unit_is_started_after_a_removal_but_not_after_a_stop(self):
         self.configure({})
-        self.host.run(f"{ENABLE}; dpkg --remove flip-ha; {INSTALL}; systemctl is-active flip")
+        self.host.run(f"{ENABLE}; {REMOVE}; {INSTALL}; systemctl is-active flip")
         text = self.host.run("systemctl stop flip; dpkg --install /mnt/flip-ha.deb")
         assert_that(text, contains_string("flip.service is enabled, but NOT running"))
         assert_that(self.host.unit("ActiveState"), equal_to("inactive"))

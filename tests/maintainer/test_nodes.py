@@ -36,6 +36,7 @@ class FakeHost:
         self.forbidden = set()
         self.time = 0
         self.said, self.calls = [], []
+        self.current = NEW
 
     def _state(self):
         past = [state for time, state in self.future.items() if self.calls and time <= self.time]
@@ -55,7 +56,11 @@ class FakeHost:
         return self.exits.get(command[0], 0)
 
     def python(self):
-        return NEW
+        return self.current
+
+    def revert(self, python):
+        self.current = python
+        return True
 
     def forbids(self, unit, action):
         return action in self.forbidden
@@ -105,10 +110,15 @@ class UpgradeTests(SynchronousTestCase):
         assert_that(main(self.host, "upgraded"), equal_to(0))
         assert_that((self.host.calls, self.host.said), equal_to(([RESTART], [])))
 
-    def test_daemon_that_is_current_or_was_installed_with_pip_is_left_alone(self):
-        for found in (daemon(python=NEW), daemon(home="/opt/flip"), None):
+    def test_daemon_that_is_current_is_left_alone(self):
+        for found in (daemon(python=NEW), None):
             self.host.present = found, status("first")
             assert_that((main(self.host, "upgraded"), self.host.calls), equal_to((0, [])))
+
+    def test_daemon_that_was_installed_with_pip_is_only_reported(self):
+        self.host.present = daemon(home="/opt/flip"), status("first")
+        self.assert_outcome(0, "does NOT use this package")
+        assert_that(self.host.calls, empty())
 
     def test_daemon_without_the_command_is_restarted_by_systemd(self):
         self.host.exits[FLIP] = restart.UNSUPPORTED
@@ -126,6 +136,16 @@ class UpgradeTests(SynchronousTestCase):
         self.fail_restart({})
         self.assert_outcome(1, "was NOT upgraded")
         assert_that((self.host.calls, self.host.time), equal_to(([RESTART], 0)))
+
+    def test_refused_version_is_not_the_one_that_starts_next(self):
+        self.fail_restart({})
+        self.assert_outcome(1, "also after a reboot")
+        assert_that(self.host.current, equal_to(OLD))
+
+    def test_refusal_warns_if_the_old_version_has_no_runtime(self):
+        self.host.revert = lambda python: False
+        self.fail_restart({})
+        self.assert_outcome(1, "only until it stops")
 
     def test_slow_restart_succeeds(self):
         new = daemon(python=NEW)
@@ -154,11 +174,20 @@ class UpgradeTests(SynchronousTestCase):
         self.fail_restart({0: (daemon(python=NEW), status("second", ready=False))})
         self.assert_outcome(0, "came back late")
 
-    def test_starting_node_is_restarted_once_it_answers(self):
-        self.host.units[UNIT] = "activating"
-        self.host.status = lambda options: status("first") if self.host.time >= 5 else {}
+    def test_starting_node_is_restarted_once_it_has_started(self):
+        self.host.running = lambda: {UNIT: "active" if self.host.time >= 5 else "activating"}
         assert_that(main(self.host, "upgraded"), equal_to(0))
         assert_that((self.host.calls, self.host.time), equal_to(([RESTART], 5)))
+
+    def test_node_that_keeps_crashing_fails(self):
+        self.host.units[UNIT] = "activating"
+        for found in (None, daemon(python=NEW)):
+            self.host.present, self.host.said = (found, {}), []
+            self.assert_outcome(1, "does NOT start")
+
+    def test_starting_node_that_gives_up_fails(self):
+        self.host.running = lambda: {} if self.host.time >= 5 else {UNIT: "activating"}
+        self.assert_outcome(1, "does NOT start")
 
     def test_update_of_python_restarts_nothing(self):
         """A restart would move exclusive resources during an unattended security update."""

@@ -66,6 +66,13 @@ class RuntimeTests(SynchronousTestCase):
         assert_that([path.read_text() for path in texts], equal_to(["1", "2"]))
         assert_that((self.home / "runtimes/library" / MODULE).read_text(), equal_to("2"))
 
+    def test_earlier_runtime_can_become_current_again(self):
+        first, _ = self.upgrade("1"), self.upgrade("2")
+        self.runtimes.select(first / "bin/python3.11")
+        self.runtimes.prune()
+        assert_that((self.current(), self.existing()), equal_to((first, {first})))
+        assert_that((self.home / "runtimes/library" / MODULE).read_text(), equal_to("1"))
+
     def test_every_user_can_enter_a_runtime(self):
         assert_that(self.upgrade().stat().st_mode & 0o777, equal_to(0o755))
 

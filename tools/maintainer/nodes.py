@@ -67,6 +67,12 @@ class Host:
         """Return the executable of the current runtime."""
         return Path(HOME, "bin/python3").resolve()
 
+    def revert(self, python: Path) -> bool:
+        """Make the runtime of an executable the current one; return False if it has none."""
+        script = f"{HOME}/maintainer/runtime.py"
+        is_runtime = python.is_relative_to(Path(HOME, "runtimes").resolve())
+        return is_runtime and self.call(sys.executable, "-IB", script, "select", str(python)) == 0
+
     def forbids(self, unit: str, action: str) -> bool:
         """Return whether the host's policy forbids packages to start or restart a unit."""
         return os.access(POLICY, os.X_OK) and self.call(POLICY, unit, action) == FORBIDDEN
@@ -118,30 +124,37 @@ def upgrade(host: Host, *, python_only: bool = False) -> bool:
             f"{' and '.join(running)} conflict, so systemd will not start them together again."
             " Run each node as flip@ID.service."
         )
-    for unit, state in running.items():
+    for unit in running:
+        if not _has_started(host, unit):
+            host.say(f"{unit} does NOT start. See 'journalctl -u {unit}', or stop the unit.")
+            return False
         daemon = host.daemon(unit)
-        if daemon is None or not any(word.startswith(f"{HOME}/") for word in daemon.argv[:3]):
-            continue  # for example, an installation with pip
-        if daemon.python == host.python():
+        if daemon is None or daemon.python == host.python():
             continue
-        if python_only and daemon.python.name == host.python().name:
+        if not any(word.startswith(f"{HOME}/") for word in daemon.argv[:3]):
+            host.say(f"{unit} does NOT use this package; see 'systemctl cat {unit}'.")
+        elif python_only and daemon.python.name == host.python().name:
             host.say(f"Python was updated. Run 'flip restart' for {unit} to use the update.")
         elif host.forbids(unit, "restart"):
             host.say(f"policy-rc.d forbids restarting {unit}. Run 'flip restart' to upgrade it.")
-        elif not _restart(host, unit, daemon.options, starting=state == "activating"):
+        elif not _restart(host, unit, daemon):
             return False
     return True
 
 
-def _restart(host: Host, unit: str, options: list[str], *, starting: bool) -> bool:
+def _has_started(host: Host, unit: str) -> bool:
+    """Wait for a unit that is starting. One whose daemon keeps crashing never leaves that state."""
+    return _wait(host, lambda: host.running().get(unit) != "activating") and unit in host.running()
+
+
+def _restart(host: Host, unit: str, old: Daemon) -> bool:
     """Replace the daemon of a unit, and return whether the new one runs in the end."""
+    options = old.options
 
     def replaced() -> bool:
         daemon = host.daemon(unit)
         return daemon is not None and daemon.python == host.python()
 
-    if starting and _wait(host, lambda: replaced() or bool(host.status(options))) and replaced():
-        return True
     before = host.status(options)
     result = host.call(FLIP, "restart", *options)
     if result == UNSUPPORTED:
@@ -152,9 +165,11 @@ def _restart(host: Host, unit: str, options: list[str], *, starting: bool) -> bo
     after = host.status(options)
     refused = all(after.get(field) == before.get(field) for field in ("boot", "status"))
     if refused and not replaced():
+        # Otherwise the next crash or reboot would start the version that has just failed.
+        until = "also after a reboot" if host.revert(old.python) else "but only until it stops"
         host.say(
             f"{unit} was NOT upgraded: the new version failed its check or the node refused (see"
-            " above). The old version keeps running."
+            f" above). The old version keeps running, {until}."
         )
         return False
 

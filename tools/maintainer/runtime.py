@@ -1,4 +1,4 @@
-"""``runtime.py update|prune``: maintain the runtimes of the installed Debian package.
+"""``runtime.py update|prune|select PYTHON``: maintain the runtimes of the installed Debian package.
 
 A runtime is a directory of hard links to the host's Python, its standard library and the package's
 library, with bytecode. It never changes, so dpkg can replace or delete any of the originals while a
@@ -61,9 +61,17 @@ class Runtimes:
         except BaseException:
             shutil.rmtree(runtime)
             raise
+        self.select(python)
+
+    def select(self, python: Path) -> None:
+        """Make the runtime of an executable the current one.
+
+        :raises FileNotFoundError: it does not exist.
+        """
+        python = python.resolve(strict=True)
         # A link to the directory would not do: Python resolves only links to its executable.
         self._point("python3", python)
-        self._point("library", runtime / SITE)
+        self._point("library", python.parents[1] / SITE)
 
     def prune(self) -> None:
         """Delete the runtimes that are not current, and that no process uses."""
@@ -80,7 +88,7 @@ class Runtimes:
     def _point(self, name: str, target: Path) -> None:
         new = self._directory / f"{name}.new"
         new.unlink(missing_ok=True)
-        new.symlink_to(target.relative_to(self._directory))
+        new.symlink_to(target.relative_to(self._directory.resolve()))
         new.replace(self._directory / name)
 
     def _hooks(self) -> Path:
@@ -162,13 +170,15 @@ def _keep_only_links(tree: Path) -> None:
                 path.rmdir()
 
 
-def main(command: str) -> None:
+def main(command: str, *arguments: str) -> None:
     """Run a command for the package that this script is a part of."""
     os.umask(0o022)
     runtimes = Runtimes(Path(__file__).resolve().parent.parent)
     try:
         if command == "update":
             runtimes.update(build_runtime)
+        elif command == "select":
+            runtimes.select(Path(*arguments))
         else:
             runtimes.prune()
     except (Unusable, OSError) as error:
@@ -176,4 +186,4 @@ def main(command: str) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(*sys.argv[1:])
