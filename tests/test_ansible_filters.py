@@ -5,7 +5,7 @@ from runpy import run_path
 from hamcrest import assert_that, empty, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.alarms import AlarmCode
+from flip.alarms import AlarmCode, Severity
 from tests.playbooks import EXAMPLES
 
 PLUGIN = run_path(str(EXAMPLES / "roles/flip/filter_plugins/flip.py"))
@@ -48,6 +48,20 @@ class HealthTests(SynchronousTestCase):
     def test_new_failure_counts_on_a_node_that_was_running(self):
         assert_that(obstacles(status("check-failed"), status()), has_length(1))
         assert_that(obstacles(status("check-failed"), DOWN), empty())
+
+    def test_setting_that_does_not_work_counts_on_a_new_node_and_in_a_second_run(self):
+        for code in ("witness-unreachable", "sync-failed", "hook-failed", "guard-unavailable"):
+            for before in (DOWN, status(code)):
+                assert_that(obstacles(status(code), before, "final"), has_length(1), code)
+
+    def test_alarm_of_a_later_version_counts(self):
+        now = status("paused")
+        now["troubles"][0]["code"] = "unheard-of"
+        assert_that(obstacles(now, DOWN), has_length(1))
+
+    def test_no_critical_alarm_is_tolerated(self):
+        tolerated = PLUGIN["CIRCUMSTANCES"] | PLUGIN["REGRESSIONS"]
+        assert_that({AlarmCode(code).severity for code in tolerated}, equal_to({Severity.WARNING}))
 
     def test_old_alarm_counts_once_the_node_has_the_new_file(self):
         for code in ("unserved", "config-uncommitted"):

@@ -8,7 +8,7 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, is_not
 
 from tests.hosts import packages
-from tests.hosts.cluster import VIPS, ClusterCase, report
+from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.machines import ROOT, output
 from tests.hosts.traffic import Pings
 from tests.package import built_package
@@ -30,6 +30,8 @@ flip status --json 2>/dev/null | grep -E '^  "boot"|^    "revision"' || true
 FILES = "cd /etc/flip; stat -c '%n %U:%G %a' $(ls -A)"
 DAEMON_STATUS = "cat /proc/$(systemctl show --value --property=MainPID flip)/status"
 WORKER = "[Service]\nExecStart=sleep infinity\n"
+OVERRIDE = "/etc/systemd/system/flip.service.d/override.conf"
+OTHER_INSTALLATION = "cp -a $(realpath /usr/lib/flip-ha/runtimes/library/../../..) /opt/other"
 
 
 class PlaybookCase(ClusterCase):
@@ -196,6 +198,55 @@ class PackageTests(PlaybookCase):
         self.system["data"].append("192.0.2.21")
         self.play("new VIP while all nodes are stopped")
         assert_that(self.holders("192.0.2.21"), is_not(empty()))
+
+
+class AdoptionTests(PlaybookCase):
+    """The role with a cluster that was built by hand."""
+
+    def build(self, count):
+        self.set_up_inventory(count, count)
+        self.first, self.later = self.hosts[0], self.network.directory / "later.deb"
+        packages.repack(self.later)
+        self.everywhere(INSTALL)
+        for host in self.hosts:
+            host.write("/etc/flip/flip.json", json.dumps(self.config))
+        self.everywhere(ENABLE)
+        self.wait_until_healthy()
+
+    def run_as(self, command):
+        self.first.write(OVERRIDE, f"[Service]\nExecStart=\nExecStart={command}\n")
+        self.first.run("systemctl daemon-reload; systemctl restart flip")
+
+    def test_role_keeps_a_stopped_nodes_key_and_configures_but_does_not_upgrade_beside_it(self):
+        self.build(3)
+        self.first.run("flip key --rotate --yes")
+        self.everywhere("flip key --save")
+        self.first.run("systemctl stop flip")
+        before = self.first.run("cat /etc/flip/flip.json")
+        self.assert_stops("outdated key, stopped node", "a different key", "--limit", "web1")
+        assert_that(self.first.run("cat /etc/flip/flip.json"), equal_to(before))
+
+        self.config["key"] = self.first.run("flip key --show")
+        self.hosts[2].cut_power()
+        self.wait_for_failover(self.hosts[2])
+        self.play("installed version, dead peer", "--limit", "web1")
+        for what in ("new version, dead peer", "the same again"):
+            self.assert_stops(what, "unsafe now", flip_package=str(self.later))
+        assert_that(self.first.run("flip version"), is_not(contains_string(packages.LATER)))
+
+    def test_role_notices_a_unit_with_another_file_or_installation(self):
+        self.build(1)
+        arguments = "-n --pidfile= flip -c"
+        self.first.run("cp /etc/flip/flip.json /etc/cluster.json")
+        self.run_as(f"/usr/lib/flip-ha/bin/twistd {arguments} /etc/cluster.json")
+        self.assert_stops("another file", "reads /etc/cluster.json")
+        self.first.run("systemctl stop flip")
+        self.assert_stops("another file, stopped node", "reads /etc/cluster.json")
+
+        self.first.run(f"{OTHER_INSTALLATION}; cp /usr/lib/flip-ha/bin/twistd /opt/other/bin")
+        twistd = "/opt/other/bin/python3.11 /opt/other/bin/twistd"
+        self.run_as(f"{twistd} {arguments} /etc/flip/flip.json")
+        self.assert_stops("another flip", "another installation", flip_package=str(self.later))
 
 
 class WheelTests(PlaybookCase):

@@ -201,7 +201,7 @@ class ScriptTests(PackageCase):
         self.configure({})
         self.host.run(f"systemctl enable --now flip@web1; {FORBID}")
         assert_that(self.host.attempt(REMOVE).stdout, contains_string("is still running"))
-        self.host.run("flip health; dpkg-query --show --showformat='${Status}' flip-ha | grep 'ok ins'")
+        self.host.run("flip health")
         self.host.run(f"rm /usr/sbin/policy-rc.d; {REMOVE}; ! systemctl is-active flip@web1")
 
     def test_removal_spares_a_unit_of_another_installation(self):

@@ -8,23 +8,20 @@ from typing import Any
 
 Status = Mapping[str, Any]  # the output of `flip status --json`; empty if no node answered
 
-# Critical alarms always count. A warning counts only if it is in one of these sets.
-NOT_IN_EFFECT = {
-    "config-mismatch", "config-uncommitted", "http-unavailable", "join-incomplete",
-    "kernel-unavailable", "key-outdated", "no-watchdog", "node-outdated", "node-rejected",
-    "node-removed", "not-ready", "program-missing", "realtime-denied", "revision-unusable",
-    "starting", "stopping", "tls-unusable", "unit-unusable",
+PEER_OFFLINE = {"node-down", "node-stopped"}
+NO_SPARE = {"no-standby", "quorum-at-risk", "voters-at-risk"}
+# Every alarm counts, including those of later versions, except for these.
+CIRCUMSTANCES = PEER_OFFLINE | NO_SPARE | {
+    "node-confirmed-down", "node-slow", "node-unreachable", "paused", "voters-unreachable",
 }  # fmt: skip
-# These count if they have appeared since the role began to change the node.
+# These count only if they have appeared since the role began to change a running node.
 REGRESSIONS = {
-    "address-conflict", "check-failed", "hook-failed", "no-healthy-node", "not-eligible",
-    "quarantined", "release-failed", "route-failed", "voter-hold-down",
+    "address-conflict", "address-unmanaged", "check-failed", "host-setting", "no-healthy-node",
+    "not-eligible", "notify-failed", "unclassified", "voter-hold-down",
 }  # fmt: skip
 # Hosts that come later in the play may end these: by starting a node, or by getting the file.
 NEEDS_PEERS = {"no-quorum", "node-rejected", "not-ready", "starting", "config-uncommitted"}
 NEEDS_ALL_PEERS = {"unserved", "replica-missing"}
-PEER_OFFLINE = {"node-down", "node-stopped"}
-NO_SPARE = {"no-standby", "quorum-at-risk", "voters-at-risk"}
 
 
 def parse(output: str) -> Status:
@@ -42,13 +39,13 @@ def obstacles(now: Status, before: Status, stage: str, ignored: Collection[str])
     if not now:
         return ["the node does not answer; see its journal"]
     known = {(one["code"], one["subject"]) for one in before.get("troubles", ())}
-    excused = {*ignored} if stage == "final" else {*ignored} | _premature(now, before)
+    excused = {*ignored} | CIRCUMSTANCES | (set() if stage == "final" else _premature(now, before))
 
     def counts(trouble: Status) -> bool:
         is_new = bool(before) and (trouble["code"], trouble["subject"]) not in known
-        if trouble["severity"] == "critical" or trouble["code"] in NOT_IN_EFFECT:
-            return is_new or stage != "prepared"  # the new file may be the remedy
-        return is_new and trouble["code"] in REGRESSIONS
+        if trouble["code"] in REGRESSIONS or stage == "prepared":  # the new file may be the remedy
+            return is_new
+        return True
 
     moving = [
         f"{name}: a handover is under way" for name, one in now["data"].items() if one["moving"]

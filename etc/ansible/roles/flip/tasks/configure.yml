@@ -2,26 +2,6 @@
 - name: Inspect the host
   ansible.builtin.import_tasks: inspect.yml
 
-# An outdated inventory would otherwise undo a rotation, and bring back a key that has leaked.
-- name: Keep the cluster's key
-  when: flip_before | length > 0 and not flip_rotate_key
-  block:
-    - name: Read the node's key
-      ansible.builtin.command:
-        argv: "{{ [flip_command, 'key', '--show'] + flip_id_option }}"
-      register: flip_present_key
-      changed_when: false
-      check_mode: false
-      no_log: true
-
-    - name: Require that the inventory has this key
-      ansible.builtin.assert:
-        that: flip_present_key.stdout.split() == lookup('template', 'flip.key.j2').split()
-        fail_msg: >-
-          The node has a different key than the inventory. Put the output of 'flip key --show' into
-          the inventory, or set flip_rotate_key to replace the cluster's key.
-        quiet: true
-
 - name: Review the configuration
   vars:
     flip_answer: "{{ flip_review.stdout | default('') | flip_parse }}"

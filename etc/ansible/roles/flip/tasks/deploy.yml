@@ -1,12 +1,12 @@
 ---
-- name: Back up the running node's files
+- name: Back up the node's files
   ansible.builtin.command:
     argv: [cp, --preserve=all, "{{ item.file }}", "{{ item.backup }}"]
-    removes: "{{ item.file }}"  # a node may have no key file yet
+    removes: "{{ item.file }}"  # a host may not have it yet
   loop: "{{ flip_backup_paths }}"
   register: flip_backups
   changed_when: false
-  when: flip_before | length > 0 and not ansible_check_mode
+  when: not ansible_check_mode
 
 - name: Replace the files, and put them into effect
   block:
@@ -40,6 +40,24 @@
       when: flip_installed.stat.exists or not ansible_check_mode
       tags: [flip_systemd]
 
+    # Only now can a node that was stopped tell these. A start never changes the cluster's key.
+    - name: Examine the started node
+      when: flip_before | length == 0 and not ansible_check_mode
+      block:
+        - name: Read the started node's status
+          ansible.builtin.command:
+            argv: "{{ flip_commands.status }}"
+          register: flip_started
+          changed_when: false
+
+        - name: Require that the node reads the role's file
+          ansible.builtin.import_tasks: file.yml
+          vars:
+            flip_node: "{{ flip_started.stdout | flip_parse }}"
+
+        - name: Keep the cluster's key
+          ansible.builtin.import_tasks: key.yml
+
     # Not a handler: only the node knows whether it has accepted the file.
     - name: Reload the node
       ansible.builtin.command:
@@ -60,7 +78,7 @@
 
     - name: Stop the play
       ansible.builtin.fail:
-        msg: "The task '{{ ansible_failed_task.name }}' failed; see above. A running node keeps its files."
+        msg: "The task '{{ ansible_failed_task.name }}' failed; see above. The host keeps the files that it had."
 
   always:
     - name: Remove the backups

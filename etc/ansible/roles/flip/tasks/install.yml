@@ -1,27 +1,4 @@
 ---
-# This also keeps a second run from taking a version that broke one host to the next.
-- name: Refuse to upgrade an impaired cluster
-  vars:
-    flip_risks: "{{ flip_before | flip_restart_obstacles(false, flip_ignore_alarms) }}"
-  when: flip_risks | length > 0
-  block:
-    - name: Look for a new package or wheel
-      ansible.builtin.copy:
-        src: "{{ flip_package or flip_wheel }}"
-        dest: "{{ flip_upload_path }}"
-        mode: "0644"
-      register: flip_pending
-      check_mode: true
-      diff: false
-
-    - name: Require that there is none
-      ansible.builtin.assert:
-        that: flip_pending is not changed
-        fail_msg: >-
-          An upgrade is unsafe now: {{ flip_risks | join('; ') }}. Correct this, or list the codes in
-          flip_ignore_alarms.
-        quiet: true
-
 - name: Create the directory for the package or wheel
   ansible.builtin.file:
     path: "{{ flip_cache }}"
@@ -36,26 +13,48 @@
   register: flip_upload
   diff: false
 
+- name: Look for an unfinished installation
+  ansible.builtin.command: dpkg --audit flip-ha
+  register: flip_audit
+  changed_when: false
+  failed_when: false
+  check_mode: false
+  when: flip_package | length > 0
+
+# What counts is the installed version: an upload may be new to a host that has it, and the reverse.
+- name: Examine an upgrade of an impaired cluster
+  when: flip_upgrade_risks | length > 0
+  block:
+    - name: Compare the package with the installed one
+      ansible.builtin.apt:
+        deb: "{{ flip_upload_path }}"
+        allow_downgrade: true
+      register: flip_other_package
+      check_mode: true
+      when: flip_package | length > 0 and flip_is_uploaded
+
+    - name: Require that nothing would be upgraded
+      ansible.builtin.import_tasks: guard.yml
+      vars:
+        flip_is_new_package: >-
+          {{ not flip_is_uploaded or flip_other_package is changed or flip_audit.stdout | length > 0 }}
+        flip_is_new_wheel: "{{ (flip_wheel | basename).split('-')[1] != flip_before.version }}"
+      when: (flip_is_new_package if flip_package else flip_is_new_wheel) | bool
+
 - name: Install the package
-  when: flip_package | length > 0 and not (ansible_check_mode and flip_upload is changed)
+  when: flip_package | length > 0 and flip_is_uploaded
   block:
     - name: Install flip-ha
       ansible.builtin.apt:
         deb: "{{ flip_upload_path }}"
         allow_downgrade: true
+      register: flip_apt
 
     # The apt module accepts a package whose upgrade was refused or interrupted.
-    - name: Look for an unfinished installation
-      ansible.builtin.command: dpkg --audit flip-ha
-      register: flip_audit
-      changed_when: false
-      failed_when: false
-      check_mode: false
-
     - name: Finish the installation
       ansible.builtin.command: dpkg --configure flip-ha
       changed_when: true
-      when: flip_audit.stdout | length > 0
+      when: flip_audit.stdout | length > 0 and flip_apt is not changed
 
 # The pip module needs further libraries on the host. The service must be able to read the files.
 - name: Install the wheel

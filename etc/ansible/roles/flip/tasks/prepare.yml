@@ -45,13 +45,33 @@
       check_mode: false
 
     # The package does this itself, unless policy-rc.d forbids it or it was interrupted.
-    - name: Restart the node without a failover
-      ansible.builtin.command:
-        argv: "{{ [flip_command, 'restart'] + flip_id_option }}"
-      changed_when: true
-      when: >-
-        (flip_versions.results[0].stdout | from_json).flip
-        != (flip_versions.results[1].stdout | from_json).version
+    - name: Run the installed version
+      vars:
+        flip_version: "{{ (flip_versions.results[0].stdout | from_json).flip }}"
+      when: flip_version != (flip_versions.results[1].stdout | from_json).version
+      block:
+        - name: Require a cluster that can bear it
+          ansible.builtin.import_tasks: guard.yml
+
+        - name: Restart the node without a failover
+          ansible.builtin.command:
+            argv: "{{ [flip_command, 'restart'] + flip_id_option }}"
+          changed_when: true
+
+        - name: Read the node's new version
+          ansible.builtin.command:
+            argv: "{{ flip_commands.status }}"
+          register: flip_restarted
+          changed_when: false
+
+        - name: Require that it is the installed one
+          ansible.builtin.assert:
+            that: (flip_restarted.stdout | from_json).version == flip_version
+            fail_msg: >-
+              {{ flip_unit }} does not run {{ flip_command }}, but another installation. See
+              'systemctl cat {{ flip_unit }}'.
+            quiet: true
+          when: not ansible_check_mode
 
     - name: Put the permissions into effect
       ansible.builtin.import_tasks: sandbox.yml

@@ -22,8 +22,10 @@ flip_backup_paths:
 
 # The node before the present stage changed anything; empty if it was not running.
 flip_before: "{{ flip_status.stdout | default('') | flip_parse }}"
+flip_upgrade_risks: "{{ flip_before | flip_restart_obstacles(false, flip_ignore_alarms) }}"
+flip_is_uploaded: "{{ not (ansible_check_mode and flip_upload is changed) }}"
 # Check mode has left out an upgrade or a permission, which the configuration may need.
 flip_is_unprepared: >-
   {{ ansible_check_mode
-     and [flip_upload | default({}), flip_grant | default({}), flip_allow | default({})]
+     and [flip_upload | default({}), flip_apt | default({}), flip_grant | default({}), flip_allow | default({})]
      | select('changed') | list | length > 0 }}
