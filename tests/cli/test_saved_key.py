@@ -6,6 +6,7 @@ import json
 import os
 import stat
 import sys
+from contextlib import redirect_stdout
 
 from hamcrest import assert_that, contains_string, equal_to
 from twisted.trial.unittest import SkipTest
@@ -45,7 +46,7 @@ class SaveCase(CommandCase):
         if command == "status":
             return {"config": {"path": str(self.file)}}
         if command == "config":
-            return {"file": {"key": self.keys[0]}, "key_file": self.loaded}
+            return {"file": {"key": self.keys[0]}, "key_file": self.loaded, "revision": 1}
         assert request["dry"]
         if len(self.outcomes) == 1:
             return {"outcome": self.outcomes[0]}
@@ -110,11 +111,33 @@ class PlaceTests(SaveCase):
         assert_that((self.save(), self.key.read_text()), equal_to((0, "newer\n")))
 
 
+class RedirectionTests(SaveCase):
+    """Commands that print the key into a file of the shell."""
+
+    def warns(self, mode, *words):
+        self.err.seek(0)
+        self.err.truncate()
+        with self.key.open("w") as file, redirect_stdout(file):
+            self.key.chmod(mode)
+            assert_that(self.flip(*words), equal_to(0))
+        return "world-readable" in self.err.getvalue()
+
+    def test_only_a_world_readable_file_causes_a_warning(self):
+        node = "--socket", str(self.socket)
+        for words in (("keygen",), ("key", "--show", *node), ("config", *node)):
+            found = [self.warns(mode, *words) for mode in (0o644, 0o640)]
+            assert_that(found, equal_to([True, False]), words[0])
+
+    def test_configuration_without_the_key_causes_none(self):
+        self.loaded = str(self.key)
+        assert_that(self.warns(0o644, "config", "--socket", str(self.socket)), equal_to(False))
+
+
 class RefusalTests(SaveCase):
     """Nothing changes unless the node would read the right key afterwards."""
 
     def test_key_that_no_majority_confirms_is_refused(self):
-        self.outcomes = ["unchanged"]
+        self.keys, self.outcomes = ["old", "new"], ["unchanged", "in force"]  # it asks only once
         self.assert_refused("No majority")
 
     def test_empty_pipe_from_a_failed_command_is_refused(self):

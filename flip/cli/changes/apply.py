@@ -9,6 +9,7 @@ from typing import Any
 
 from flip.cli.arguments import add_node, control_socket, invalid, load_json
 from flip.cli.help_text import add_command
+from flip.cli.installation.private_files import warn_if_output_is_public
 from flip.cli.page import when
 from flip.config.locations import printable
 from flip.control import client
@@ -209,6 +210,8 @@ def show(args: argparse.Namespace) -> int:
         print(f"# revision {number}" if number else f"# {own}", file=sys.stderr)
     for line in json.dumps(file, indent=2, ensure_ascii=False).split("\n"):
         print(printable(line))  # JSON's own escapes, so that the output can be applied again
+    if "key" in file:
+        warn_if_output_is_public()
     return 0
 
 

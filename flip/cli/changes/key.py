@@ -13,7 +13,7 @@ from flip.cli.changes import saved_key
 from flip.cli.changes.apply import REQUEST_TIMEOUT, add_answers, propose, report_outcome
 from flip.cli.help_text import add_command
 from flip.cli.installation.keygen import new_key
-from flip.cli.installation.private_files import Account, service_account
+from flip.cli.installation.private_files import Account, service_account, warn_if_output_is_public
 from flip.config import paths
 from flip.config.parsing.encoding import UndecodableFile
 from flip.config.sections import key_file
@@ -72,6 +72,7 @@ def run(args: argparse.Namespace) -> int:
 def _show(args: argparse.Namespace) -> int:
     key = client.request(control_socket(args), "config")["file"]["key"]
     print("\n".join(key_file.listed(key)))
+    warn_if_output_is_public()
     return 0
 
 
@@ -110,6 +111,8 @@ def _confirmed_config(socket: Path) -> dict[str, Any]:
         preview = client.request(socket, "apply", timeout=REQUEST_TIMEOUT, **same)
         if preview["outcome"] == "in force":
             return answer
+        if preview["outcome"] != "overtaken":
+            break
     raise NotWritten(
         "No majority confirms that this node has the current key. Try again when 'flip status'"
         " shows a quorum, or pipe 'flip key --show' from a peer into 'flip key --save --stdin'."

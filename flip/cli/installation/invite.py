@@ -13,6 +13,7 @@ from flip.cli.changes.apply import REQUEST_TIMEOUT, propose
 from flip.cli.changes.edit_commands import add_server, with_server
 from flip.cli.help_text import add_command
 from flip.cli.installation import invitation
+from flip.cli.installation.private_files import warn_if_output_is_public
 from flip.config.locations import shown
 from flip.control import client
 from flip.errors import FlipError
@@ -70,6 +71,7 @@ def run(args: argparse.Namespace) -> int:
     print(f"Invitation for 'flip join' on {args.server} (contains the key):", file=sys.stderr)
     file["key"] = answer["file"]["key"]
     print(invitation.write(_needed(args.server, file, client.request(path, "status")["witness"])))
+    warn_if_output_is_public()
     return 0
 
 

@@ -8,6 +8,7 @@ import secrets
 from typing import Any
 
 from flip.cli.help_text import add_command
+from flip.cli.installation.private_files import warn_if_output_is_public
 
 
 def add(subparsers: Any) -> None:
@@ -28,4 +29,5 @@ def new_key() -> str:
 
 def run(args: argparse.Namespace) -> int:
     print(new_key())
+    warn_if_output_is_public()
     return 0

@@ -7,6 +7,7 @@ import grp
 import os
 import pwd
 import stat
+import sys
 import tempfile
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
@@ -104,6 +105,21 @@ def replace(path: Path, content: bytes, reader: Account | None) -> None:
         os.fsync(directory)
     finally:
         os.close(directory)
+
+
+def warn_if_output_is_public() -> None:
+    """Warn after a command has printed the key, if the shell has put it into a public file.
+
+    The file keeps its mode, because a node may be among the others that read it.
+    """
+    with suppress(AttributeError, OSError):  # standard output is closed, or is no file
+        mode = os.fstat(sys.stdout.fileno()).st_mode
+        if stat.S_ISREG(mode) and mode & stat.S_IROTH:
+            print(
+                "warning: the output has the cluster key, and its file is world-readable. Run"
+                " 'chmod o-r' on it.",
+                file=sys.stderr,
+            )
 
 
 def has_content(path: Path, text: str) -> bool:
