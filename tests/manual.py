@@ -51,7 +51,9 @@ LOSE_MAJORITY = Procedure(
     "Two of three nodes are lost",
     ("confirm-down web2 web3", "status", "config", "$EDITOR", "apply", "health"),
 )
-RESTORE = Procedure(RECOVERY, "Backup and restore", ("flip config", "install", "--save", START))
+RESTORE = Procedure(
+    RECOVERY, "Backup and restore", ("flip config", "install", "--save", "flip allow", START)
+)
 ADD_NODE = Procedure(CHANGES, "Add a node", ("flip invite web3", START))
 GROW_PAIR = Procedure(CHANGES, "Grow a pair", ("$EDITOR", "reload", "health"))
 REMOVE_NODE = Procedure(CHANGES, "Remove a node", ("server remove web3", "systemctl disable"))

@@ -157,6 +157,7 @@ class KeyTests(ProcedureCase):
         backup, *restore = manual.RESTORE.commands()
         self.web1.run("flip data remove --yes ip " + VIPS[2])  # now no host's file is current
         self.type(self.web1, backup)
+        assert_that(self.web1.run("stat -c %a /root/flip-backup.json"), equal_to("600"))
         self.web1.run(f"cp /root/flip-backup.json {KEY} /mnt")
         self.everywhere(f"{WIPE}; {INSTALL}; cp /mnt/flip-backup.json /mnt/flip.key /root")
         for host in self.hosts:
