@@ -7,6 +7,7 @@ so they also see late imports inside functions.
 from __future__ import annotations
 
 import ast
+import re
 import sys
 from collections import Counter
 from collections.abc import Iterator
@@ -336,6 +337,16 @@ class StructureTests(SynchronousTestCase):
         }
         assert_that(len(sizes), greater_than(40))
         assert_that({name: size for name, size in sizes.items() if size > MAX_LINES}, empty())
+
+    def test_no_pattern_repeats_a_group_possessively(self) -> None:
+        """Debian 12's Python 3.11.2 matches such a group incorrectly; use an atomic one."""
+        found = [
+            f"{name}:{node.lineno}"
+            for name, _, tree in modules()
+            for node in ast.walk(tree)
+            if isinstance(node, ast.Constant) and re.search(r"(?<!\\)\)[*+?]\+", str(node.value))
+        ]
+        assert_that(found, empty())
 
     def test_public_class_names_are_unique_and_imports_are_not_aliased(self) -> None:
         classes = Counter(

@@ -11,23 +11,26 @@ LONGEST_LINE = 4096  # characters that are read of a line
 SHELLS = ("sh", "bash", "dash", "ksh", "zsh")
 DECLARATIONS = ("", "export", "local", "readonly", "declare", "typeset")  # names of commands
 
-_PARENTHESES = r"\((?:[^()]++|\((?:[^()]++|\([^()]*+\))*+\))*+\)"
+# A repeated group is atomic: before Python 3.11.5, a possessive one matches incorrectly.
+_PARENTHESES = r"\((?>(?:[^()]++|\((?>(?:[^()]++|\([^()]*+\))*)\))*)\)"
 _SUBSTITUTION = rf"\${_PARENTHESES}|`[^`]*+`"
-_QUOTED = rf"""\\.|'[^']*+'|"(?:\\.|{_SUBSTITUTION}|[^"])*+"|{_SUBSTITUTION}"""
+_QUOTED = rf"""\\.|'[^']*+'|"(?>(?:\\.|{_SUBSTITUTION}|[^"])*)"|{_SUBSTITUTION}"""
 _STATEMENT = re.compile(
-    r"\s*+(?P<keywords>(?:(?:if|then|elif|else|fi|while|until|do|done|esac|[{}!])(?![^\s;])\s*+"
+    r"\s*+(?P<keywords>(?>(?:(?:if|then|elif|else|fi|while|until|do|done|esac|[{}!])(?![^\s;])\s*+"
     r"|case\s++\S++\s++in\b\s*+|[\w*|\"'-]++\)\s*+|\((?!\()\s*+"
-    r"|(?:function\s++)?[\w-]++\s*+\(\)\s*+|function\s++[\w-]++\s*+)*+)"
-    rf"(?P<text>(?:{_QUOTED}|[<>]&|&>|\|(?!\|)|(?<=\S)#|[^;&|#])*+)"
+    r"|(?:function\s++)?[\w-]++\s*+\(\)\s*+|function\s++[\w-]++\s*+)*))"
+    rf"(?P<text>(?>(?:{_QUOTED}|[<>]&|&>|\|(?!\|)|(?<=\S)#|[^;&|#])*))"
     r"(?P<end>;;|&&|\|\||[;&]|#.*|$)"
 )
-_SUBSHELL_END = re.compile(rf"((?:{_QUOTED}|{_PARENTHESES}|[^)])*+)\)(.*)")
-_HERE_DOCUMENT = re.compile(rf"""(?:{_QUOTED}|<<<|[^<#]|<(?!<))*+<<-?\s*+["'\\]?([A-Za-z_]\w*)""")
+_SUBSHELL_END = re.compile(rf"((?>(?:{_QUOTED}|{_PARENTHESES}|[^)])*))\)(.*)")
+_HERE_DOCUMENT = re.compile(
+    rf"""(?>(?:{_QUOTED}|<<<|[^<#]|<(?!<))*)<<-?\s*+["'\\]?([A-Za-z_]\w*)"""
+)
 _RUNS_INPUT = re.compile(rf"(?<![\w.-])(?:{'|'.join(SHELLS)}|su|sudo)\s")
 _VARIABLE = re.compile(r"\$(?:\{(\w+)\}|([0-9]|[A-Za-z_]\w*))")
 _FUNCTION = re.compile(r"function ([\w-]++)|(?<![\w-])([\w-]++) ?\(\)")
-_WORD = re.compile(rf"\||[0-9&]?>[>&]?|(?:{_QUOTED}|[^\s|>])++")
-_QUOTES = re.compile(r"""\\(.)|'([^']*)'|"((?:\\.|[^"\\])*+)["]""")
+_WORD = re.compile(rf"\||[0-9&]?>[>&]?|(?>(?:{_QUOTED}|[^\s|>])+)")
+_QUOTES = re.compile(r"""\\(.)|'([^']*)'|"((?>(?:\\.|[^"\\])*))["]""")
 _SUBSTITUTIONS = re.compile(rf"'[^']*+'|({_SUBSTITUTION})")
 _REDIRECTION = re.compile(r"[0-9&]?>[>&]?")
 _SILENT = re.compile(r"/dev/(?:null|stdout|stderr|tcp/.*)|[0-9-]")

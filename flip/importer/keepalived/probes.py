@@ -18,8 +18,8 @@ SHELL = "/bin/sh"
 
 _TCP = re.compile(r"<\s*/dev/tcp/([\w.-]+)/([0-9]{1,5})\s*")
 _REGEX_SYNTAX = re.compile(r"[][\\.^$*+?(){}|]")
-_SILENCED = re.compile(r"(?:\s++[12&]?>\s*+(?:/dev/null|&[12]))++\s*+$")
-_PLAIN_WORDS = re.compile(r"""(?:[\w\s./:=@+,-]|'[^']*+'|"[^"$`\\]*+")++""")
+_SILENCED = re.compile(r"(?>(?:\s++[12&]?>\s*+(?:/dev/null|&[12]))+)\s*+$")
+_PLAIN_WORDS = re.compile(r"""(?>(?:[\w\s./:=@+,-]|'[^']*+'|"[^"$`\\]*+")+)""")
 _PID_FILE = re.compile(
     r"""\s*(?:/usr)?(?:/bin/)?kill\s+-(?:s\s*)?0\s+"?(?:\$\(|`)\s*(?:cat\s|<)\s*"""
     r"""((?:/var)?/run/[\w./@-]+)\s*[)`]"?\s*"""
