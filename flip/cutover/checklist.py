@@ -12,9 +12,10 @@ from pathlib import Path
 from flip.config import Config
 from flip.cutover.daemons import FlipDaemon, ManagedDaemon, processes
 from flip.cutover.firewall import may_masquerade
-from flip.cutover.keepalived import Keepalived, read_process
+from flip.cutover.keepalived import DEFAULT_FILES, Keepalived, read_process
 from flip.cutover.preflight import CutoverScope, check_scripts
 from flip.cutover.scripts import ScriptComparison
+from flip.cutover.service import check_dependencies, unit_of
 from flip.cutover.uplinks import yielding
 from flip.cutover.vrrp import Advertisers, VrrpListener
 from flip.errors import CutoverFailed
@@ -64,9 +65,13 @@ class Checklist:
         """
         config, scope = self._config, self._scope
         self._check_daemons()
+        running = _keepalived() if self._old.name == "keepalived" else None
+        installed = running and self._read(running)
         if self._to_flip or not run_scripts:  # a missing program must not block the way back
             hooks = find_hooks(config, os.environ.get("PATH", os.defpath))
-            check_scripts(hooks, () if run_scripts else {name for name, _ in scope.vips.values()})
+            if not run_scripts:
+                others = _notify_commands(installed if self._to_flip else self._next_keepalived())
+                check_scripts(hooks, {name for name, _ in scope.vips.values()}, others)
         scope.check_absent_servers()
         if not self._to_flip:
             return False
@@ -74,8 +79,10 @@ class Checklist:
         self._check_sources()
         if omits:
             scope.check_advertisers(self._masters())
-        running = _keepalived() if self._old.name == "keepalived" else None
-        scripts = ScriptComparison(config, running, running and self._read(running))
+        if by_unit and (unit := unit_of(processes(self._old.name))):
+            managed = {one for name in config.me.systems for one in config.systems[name].units}
+            check_dependencies(unit, f"{self._new.unit}.service", managed)
+        scripts = ScriptComparison(config, running, installed)
         scripts.check_failovers()
         service = self._rehearse(by_unit)
         scripts.check_health(service, partial(rehearse, None, config.path, config.id), self._say)
@@ -114,7 +121,10 @@ class Checklist:
             )
 
     def _read(self, running: Keepalived) -> Installed | None:
-        """Return what keepalived does, or None if its file is unreadable; refuse LVS."""
+        """Return what keepalived does, or None if its file is unreadable.
+
+        :raises CutoverFailed: its stop would delete something that flip does not replace.
+        """
         try:
             installed = read_installed(running.file, running.id)
         except ImportRefused as error:
@@ -128,7 +138,20 @@ class Checklist:
                 " virtual servers. Move them to a second keepalived that runs with --check, or to"
                 " HAProxy."
             )
+        if installed and installed.static:
+            raise CutoverFailed(
+                f"keepalived deletes its {few(installed.static)} when it stops. While this host is"
+                f" a backup, remove them from {running.file} and reload keepalived, which deletes"
+                " them. Then add them to the host's network configuration."
+            )
         return installed
+
+    def _next_keepalived(self) -> Installed | None:
+        """Return what keepalived will do, if its unit starts it with a readable default file."""
+        if self._new.name == "keepalived" and self._new.uses_systemd:
+            with suppress(ImportRefused):
+                return read_installed(DEFAULT_FILES[0])
+        return None
 
     def _rehearse(self, by_unit: bool) -> Rehearsal:
         path, id, unit = self._config.path, self._config.id, self._new.unit
@@ -161,6 +184,10 @@ class Checklist:
             time.sleep(LISTENING)
             listener.read()
         return sorted(advertisers.take())
+
+
+def _notify_commands(installed: Installed | None) -> list[tuple[str, ...]]:
+    return [one.argv for one in installed.scripts if one.check is None] if installed else []
 
 
 def _has_virtual_servers() -> bool:

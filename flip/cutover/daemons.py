@@ -7,16 +7,18 @@ import shlex
 import shutil
 import socket
 import struct
-from collections.abc import Collection, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import Any
 
 from flip.control.client import request
+from flip.cutover import service
 from flip.cutover.keepalived import options
 from flip.errors import ControlUnavailable, CutoverFailed, NoExitStatus, RequestRefused
 from flip.guard.interface import Point
+from flip.hooks import units
 from flip.log import few
 from flip.subprocesses import run_command
 
@@ -86,6 +88,14 @@ class ManagedDaemon:
         """Return whether one of its processes is in this network namespace."""
         return runs_here(self.name)
 
+    def spare_services(self, points: Collection[Point], cleanup: ExitStack) -> None:
+        """Make what it has started outlast its stop, in a cutover that keeps these data points.
+
+        :raises CutoverFailed: that is not possible.
+        :raises SystemdUnavailable: systemd does not answer.
+        """
+        service.spare_jobs([*processes(self.name)])
+
     def awaited(self, points: Collection[Point]) -> str | None:
         """Return what the daemon lacks to serve these data points, apart from their addresses."""
         return None
@@ -99,6 +109,7 @@ class FlipDaemon(ManagedDaemon):
     """flip on this host.
 
     :param control: its control socket.
+    :param spared: the units of each system that may keep running without flip.
     """
 
     def __init__(
@@ -107,9 +118,11 @@ class FlipDaemon(ManagedDaemon):
         start: Sequence[str] | None,
         stop: Sequence[str] | None,
         unit: str | None = None,
+        spared: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
         super().__init__("flip", start, stop, unit)
         self._control = control
+        self._spared = spared or {}
         self._pid: int | None = None
 
     def is_running(self) -> bool:
@@ -123,6 +136,19 @@ class FlipDaemon(ManagedDaemon):
         with suppress(OSError):
             return bool(Path(f"/proc/{self._pid}/cmdline").read_bytes())  # empty for a zombie
         return False
+
+    def spare_services(self, points: Collection[Point], cleanup: ExitStack) -> None:
+        """Keep the node from stopping the units of these data points until `cleanup` is closed."""
+        names = sorted({unit for system, _ in points for unit in self._spared.get(system, ())})
+        file = Path(units.SPARED)
+        try:
+            file.unlink(missing_ok=True)  # that of a command which was killed
+            if names:
+                cleanup.callback(file.unlink, missing_ok=True)
+                file.write_text("\n".join(names))
+                file.chmod(0o644)
+        except OSError as error:
+            raise CutoverFailed(f"Cannot write {file}: {error.strerror}.") from error
 
     def awaited(self, points: Collection[Point]) -> str | None:
         """Return why the node is not ready, or does not hold one of these data points."""

@@ -18,6 +18,7 @@ from typing import Protocol, TypeVar
 from flip.cutover.firewall import may_masquerade, mute
 from flip.cutover.hold import Hold, hold, remove
 from flip.cutover.masquerade import keep_masqueraded
+from flip.cutover.routes import keepalived_routes, lasting_routes
 from flip.cutover.vrrp import Advertisers, VrrpListener
 from flip.kernel.blocking import listed
 from flip.kernel.interface import Address
@@ -69,6 +70,12 @@ class CutoverHost(Protocol):
     def permanent_ips(self) -> set[str]:
         """Return the host's IP addresses, except dynamic and link-local ones."""
 
+    def keepalived_routes(self) -> set[str]:
+        """Describe the routes and rules that keepalived has added."""
+
+    def lasting_routes(self) -> set[str]:
+        """Describe all routes and rules in the same way, except the copies that `hold` makes."""
+
 
 class LinuxHost:
     """Implements `CutoverHost`.
@@ -79,6 +86,8 @@ class LinuxHost:
     may_masquerade = staticmethod(may_masquerade)
     keep_masqueraded = staticmethod(keep_masqueraded)
     remove = staticmethod(remove)
+    keepalived_routes = staticmethod(keepalived_routes)
+    lasting_routes = staticmethod(lasting_routes)
 
     def __init__(self, sock: socket.socket) -> None:
         self._sock = sock

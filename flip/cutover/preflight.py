@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import os
 import socket
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from flip.addresses.unmanaged import CUTOVER_INTERFACE
@@ -160,12 +160,22 @@ class CutoverScope:
         return False
 
 
-def check_scripts(hooks: Mapping[str, Mapping[str, Hook]], systems: Collection[str]) -> None:
+def check_scripts(
+    hooks: Mapping[str, Mapping[str, Hook]],
+    systems: Collection[str],
+    others: Iterable[Sequence[str]] = (),
+) -> None:
     """Check that the scripts which react to a change of role will ignore the cutover.
 
+    :param others: the notify commands of the other daemon.
     :raises CutoverFailed: one does not mention the cutover's interface.
     """
-    scripts = dict.fromkeys(_unguarded(hooks, systems))
+    # Name each with the files among its arguments; the other arguments may be secret.
+    scripts = dict.fromkeys(
+        " ".join((words[0], *filter(os.path.isfile, words[1:])))
+        for words in (*_role_commands(hooks, systems), *others)
+        if not any(map(_mentions_cutover, words))
+    )
     if scripts:
         raise CutoverFailed(
             f"The daemons run these scripts as they stop and start: {few(list(scripts))}. One that"
@@ -174,14 +184,14 @@ def check_scripts(hooks: Mapping[str, Mapping[str, Hook]], systems: Collection[s
         )
 
 
-def _unguarded(hooks: Mapping[str, Mapping[str, Hook]], systems: Collection[str]) -> Iterator[str]:
-    """Yield each script with the files among its arguments; the other arguments may be secret."""
+def _role_commands(
+    hooks: Mapping[str, Mapping[str, Hook]], systems: Collection[str]
+) -> Iterator[tuple[str, ...]]:
+    """Yield the programs that flip runs when its role changes, without a user's launcher."""
     for system in sorted(systems):
         for setting, hook in hooks.get(system, {}).items():
             if setting.startswith(("on_acquire", "on_release", "keepalived_notify")):
-                words = (hook.argv[-1], *(hook.arguments or ()))  # without a user's launcher
-                if not any(map(_mentions_cutover, words)):
-                    yield " ".join(filter(os.path.isfile, words))
+                yield (hook.argv[-1], *(hook.arguments or ()))
 
 
 def _mentions_cutover(word: str) -> bool:

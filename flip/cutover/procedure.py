@@ -105,6 +105,7 @@ class Cutover:
         self._advertisers = Advertisers(scope.vips, clock)
         self._vrrp_stopped = False  # whether every advertisement comes from an omitted host
         self._rivals: dict[str, set[str]] = {}  # the VIPs that such hosts have taken, by address
+        self._routes: set[str] = set()  # the routes and rules that flip must have too
         self._to_stop = {old}  # the daemons that may be running
         self._offset = 0  # ROLLBACK during a rollback
 
@@ -193,6 +194,9 @@ class Cutover:
     def _hold(self, cleanup: ExitStack) -> None:
         if not isinstance(self._old, FlipDaemon):
             self._host.overhear(self._advertisers, cleanup)
+            self._routes = self._attended(self._host.keepalived_routes)
+        for daemon in (self._old, self._new):
+            self._attended(partial(daemon.spare_services, self._points, cleanup))
         self._attended(partial(self._host.hold, self._addresses, cleanup))
         if self._addresses:
             self._say(f"Keeping {few([one.ip for one in self._addresses])} up.")
@@ -228,7 +232,18 @@ class Cutover:
         self._complete(STARTED)
         self._settle()
         self._await(lambda: self._awaited(new))
+        self._check_routes()
         self._complete(DONE)
+
+    def _check_routes(self) -> None:
+        """Fail if a route or rule would vanish with its copy."""
+        if self._offset or not self._routes:
+            return
+        if lost := self._routes - self._attended(self._host.lasting_routes):
+            raise CutoverFailed(
+                f"{self._old.name} also provided {few(sorted(lost))}, which flip's configuration"
+                " lacks."
+            )
 
     def _settle(self) -> None:
         """Give a late handover, or a keepalived on an omitted host, the time to show."""

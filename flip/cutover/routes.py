@@ -7,8 +7,9 @@ a slightly higher metric, so it neither blocks nor overrides the route that the 
 from __future__ import annotations
 
 import errno
+import socket
 from collections.abc import Collection, Iterator, Mapping
-from ipaddress import ip_interface
+from ipaddress import ip_address, ip_interface
 
 from flip.errors import AddressError
 from flip.kernel.blocking import BlockingRequests
@@ -27,6 +28,7 @@ from flip.kernel.netlink.route_messages import (
     ON_LINK,
     ORIGIN,
     ROUTE_HEADER,
+    TABLE,
     route_attributes,
     route_dump,
 )
@@ -40,10 +42,14 @@ from flip.kernel.netlink.rtnetlink import (
     attribute,
     unpack,
 )
+from flip.kernel.sockets import HostSockets
 
 COPY = PROTOCOL + 1  # the protocol number of the copies
-DAEMONS = (18, 112, PROTOCOL)  # keepalived, its earlier versions, and flip
+KEEPALIVED = (18, 112)  # its protocol number, and that of its earlier versions
+DAEMONS = (*KEEPALIVED, PROTOCOL)
 BEHIND = 2  # added to the metric; flip itself installs a route of metric 0 with metric 1
+RULE_SOURCE = 2  # FRA_SRC
+MAIN = 254  # RT_TABLE_MAIN
 CACHE_INFO = 12  # an attribute that only the kernel sets
 
 _Entry = tuple[tuple[int, ...], dict[int, bytes]]  # the header fields and attributes
@@ -84,6 +90,40 @@ def remove_copies(kernel: BlockingRequests) -> None:
     requests += [Request(DELETE_ROUTE, ACK, _payload(*route)) for route in _routes(kernel, COPY)]
     for request in requests:
         kernel.execute([request])  # it fails if the entry has just vanished with its interface
+
+
+def keepalived_routes() -> set[str]:
+    """Describe keepalived's routes and rules by their networks and table.
+
+    :raises AddressError: netlink fails.
+    """
+    with BlockingRequests(HostSockets()) as kernel:
+        routes = [route for protocol in KEEPALIVED for route in _routes(kernel, protocol)]
+        return _described(routes, _rules(kernel, KEEPALIVED))
+
+
+def lasting_routes() -> set[str]:
+    """Describe all routes and rules in the same way, except the copies.
+
+    :raises AddressError: netlink fails.
+    """
+    with BlockingRequests(HostSockets()) as kernel:
+        routes = [route for route in _dump(kernel, GET_ROUTE, 0) if route[0][5] != COPY]
+        return _described(routes, _rules(kernel, {*range(256)} - {COPY}))
+
+
+def _described(routes: list[_Entry], rules: list[_Entry]) -> set[str]:
+    described = set()
+    for kind, entries in (("route", routes), ("rule", rules)):
+        for (family, to, origin, _, table, *_), found in entries:
+            words = [f"the IPv{4 if family == socket.AF_INET else 6} {kind}"]
+            for word, key, prefix in (("from", RULE_SOURCE, origin), ("to", DESTINATION, to)):
+                words += [f"{word} {ip_address(found[key])}/{prefix}"] if key in found else []
+            words += ["to default"] if kind == "route" and DESTINATION not in found else []
+            (number,) = NUMBER.unpack(found[TABLE]) if TABLE in found else (table,)
+            words += [f"of table {number}"] if number not in (0, MAIN) else []
+            described.add(" ".join(words))
+    return described
 
 
 def _copy(header: tuple[int, ...], found: dict[int, bytes], parents: Mapping[int, int]) -> bytes:

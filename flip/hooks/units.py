@@ -20,6 +20,8 @@ PROPERTIES = f"{STATE},Triggers,ConsistsOf,BoundBy,Before"
 FIRST_POLL, LONGEST_POLL = 0.01, 0.25  # seconds between two queries while a unit stops
 CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")
 BOOTED = "/run/systemd/system"  # exists if systemd manages this host
+# While its interface exists, `flip cutover` lists the units that stay with this host's VIPs.
+CUTOVER, SPARED = "/sys/class/net/flip-cutover", "/run/flip-cutover.units"
 UNKNOWN_COUNT = str(2**64 - 1)
 
 TYPE_CHECKING = False  # importing `typing` would slow down every check
@@ -92,12 +94,22 @@ class Unit:
 
 def main(event: str, datum: str, arguments: list[str]) -> int:
     """Handle `alive`, `down` or `check`, and return the exit status."""
+    if event == "down" and _spared().issuperset(arguments):
+        return 0
     try:
         run(handle(event, datum, arguments))
     except HookError as failure:
         print(failure, file=sys.stderr)
         return failure.status
     return 0
+
+
+def _spared() -> set[str]:
+    try:
+        with open(SPARED) as file:
+            return set(file.read().split() if os.path.exists(CUTOVER) else ())
+    except OSError:
+        return set()
 
 
 def run(steps: Steps[T]) -> T:

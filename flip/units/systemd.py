@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from flip.errors import NoExitStatus, SystemdUnavailable
@@ -68,6 +68,16 @@ class Systemd(NamedTuple):
         status, _, error = self._run(("systemctl", verb, "--", name))
         if status:
             raise SystemdUnavailable(first_line(error))
+
+    def adopt(self, scope: str, description: str, pids: Collection[int]) -> None:
+        """Move processes out of their units into a new scope, and wait until they are there."""
+        method = (*MANAGER, f"{MANAGER[0]}.Manager", "StartTransientUnit", "ssa(sv)a(sa(sv))")
+        members = ("PIDs", "au", str(len(pids)), *map(str, pids))
+        arguments = (scope, "fail", "2", "Description", "s", description, *members, "0")
+        status, _, error = self._run(("busctl", "call", *method, *arguments))
+        if status:
+            raise SystemdUnavailable(first_line(error))
+        self.control("start", scope)
 
     def as_service(self) -> Systemd:
         """Return a copy for the user of flip.service, if there is one and this process is root."""

@@ -12,6 +12,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 from flip.config import Problem
 from flip.cutover import checklist, daemons, preflight, scripts
 from flip.cutover.keepalived import Keepalived
+from flip.hooks.units import Unit
 from flip.programs import hooks
 from flip.units import rehearsal
 from flip.units.rehearsal import FailedCheck, Rehearsal
@@ -65,6 +66,7 @@ class CutoverCase(CommandCase):
         self.patch(checklist, "listed", lambda: self.table)
         self.patch(checklist, "_keepalived", lambda: self.keepalived)
         self.patch(checklist, "rehearse", self.rehearse)
+        self.patch(checklist, "unit_of", lambda _: None)
         self.patch(checklist.Checklist, "_masters", lambda _: self.masters)
         self.patch(rehearsal, "service_of", lambda *_: self.installed)
         self.patch(daemons, "_systemctl", self.systemctl)
@@ -182,6 +184,23 @@ class RefusalTests(CutoverCase):
         self.keepalived = self.keepalived._replace(lvs=False)
         self.accepted()
 
+    def test_keepalived_that_would_delete_static_entries_is_refused(self):
+        for block in ("static_ipaddress", "static_routes", "static_rules"):
+            self.configure(outside=f"{block} {{\n10.1.0.1\n}}\n")
+            self.refused(f"deletes its {block} when it stops")
+            self.configure(outside=f"{block} {{\n}}\n")
+            self.accepted()
+
+    def test_script_that_only_keepalived_runs_needs_the_guard_line_in_both_directions(self):
+        script = self.script("systemctl stop haproxy")
+        self.configure(f"notify_stop {script}")
+        self.refused(f"stop and start: {script}.")
+        self.accepted("--run-scripts")
+        self.running ^= {"keepalived", "flip"}
+        self.patch(checklist, "DEFAULT_FILES", [str(self.conf)])
+        back = "cutover", "--to=keepalived", "--check", "-c", self.write()
+        assert_that([self.flip(*back), self.flip(*back, "--run-scripts")], equal_to([1, 0]))
+
     def test_kernel_tells_of_lvs_if_the_file_is_unreadable(self):
         self.conf.unlink()
         self.patch(checklist, "VIRTUAL_SERVERS", table := Path(self.mktemp()))
@@ -213,6 +232,11 @@ class UnitTests(CutoverCase):
             self.commands, self.installed, self.rehearsed = words, installed, []
             self.accepted()
             assert_that(self.rehearsed, equal_to([expected]))
+
+    def test_dependencies_of_the_old_unit_are_checked(self):
+        self.commands = ()
+        self.patch(checklist, "unit_of", lambda _: Unit("keepalived.service", "BoundBy=a.service"))
+        self.refused("a.service has BindsTo=keepalived.service")
 
     def test_standby_whose_service_cannot_start_is_refused(self):
         self.commands, self.addresses[:] = (), []

@@ -125,7 +125,7 @@ class FakeHost:
         self.omitted, self.preempts, self.deaf_to = False, True, lambda datagram: False
         self.steps, self.faults, self.lines, self.queue = [], {}, [], []
         self.status = self.error = self.bug = self.cutover = self.advertisers = self._serve = None
-        self.dead = False
+        self.routes, self.spared, self.dead = {OLD: set(), NEW: set()}, set(), False
         self.turn = Lock()
         self.turn.acquire()
 
@@ -207,6 +207,8 @@ class FakeHost:
         if verb == "start":
             self.running.add(name)
         else:
+            if name not in self.spared:
+                self.lan.violations.add(f"the services of {name} have stopped on {self.id}")
             self.running.discard(name)
             if name == OLD:
                 self._advertise(self.added, 0)
@@ -252,6 +254,12 @@ class FakeHost:
     def permanent_ips(self):
         return self.added | self.held
 
+    def keepalived_routes(self):
+        return self.routes[OLD]
+
+    def lasting_routes(self):
+        return {route for name in self.running for route in self.routes[name]}
+
     # CutoverScope
 
     def present(self):
@@ -287,6 +295,9 @@ class FakeKeepalived(ManagedDaemon):
     def is_running(self):
         return OLD in self._host.running
 
+    def spare_services(self, points, cleanup):
+        self._host.spared.add(OLD)
+
 
 class FakeFlip(FlipDaemon):
     def __init__(self, host):
@@ -295,6 +306,9 @@ class FakeFlip(FlipDaemon):
 
     def is_running(self):
         return NEW in self._host.running
+
+    def spare_services(self, points, cleanup):
+        self._host.spared.add(NEW)
 
     def awaited(self, points):
         return None

@@ -83,6 +83,13 @@ class ProcedureTests(ProcedureCase):
         a.vips = b.vips = {SECOND: ("ip", SECOND)}
         self.assert_untouched(lan)
 
+    def test_route_that_the_file_lacks_is_rolled_back(self):
+        for routes, status in (({"x", "y"}, 0), ({"y"}, 1)):
+            lan, _, b = pair()
+            b.routes = {OLD: {"x"}, NEW: routes}
+            self.assert_ends(lan, status)
+        assert_that(b.error, contains_string("also provided x"))
+
     def test_vip_that_the_file_lacks_is_rolled_back(self):
         lan = Lan(a=[VIP, SECOND], b=[])
         for host in lan.hosts.values():

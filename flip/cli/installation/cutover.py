@@ -129,7 +129,8 @@ def run(args: argparse.Namespace) -> int:
     if not unit and not (args.start_flip and args.stop_flip):
         with suppress(SystemdUnavailable):  # the checks report that, with the remedy
             unit = (service_of(config.path, config.id) or "").removesuffix(".service")
-    node = FlipDaemon(config.control, args.start_flip, args.stop_flip, unit)
+    spared = {name: one.units for name, one in cluster.systems.items() if not one.exclusive}
+    node = FlipDaemon(config.control, args.start_flip, args.stop_flip, unit, spared)
     other = ManagedDaemon(args.old or args.new, args.start_other, args.stop_other)
     old, new = (other, node) if args.old else (node, other)
     addresses = scope.present()

@@ -11,6 +11,8 @@ from flip.importer.keepalived.trackers import Command
 from flip.importer.model import unique_name
 from flip.importer.source import Location
 
+STATIC = ("static_ipaddress", "static_routes", "static_rules")
+
 
 @dataclass(frozen=True, slots=True)
 class Script:
@@ -35,11 +37,13 @@ class Installed:
     """What a keepalived.conf on this host does, besides VRRP.
 
     :ivar watched: the names of the checks that an import makes of tracked processes and interfaces.
+    :ivar static: the blocks of addresses, routes and rules that exist only while keepalived runs.
     """
 
     scripts: tuple[Script, ...]
     manages_lvs: bool
     watched: frozenset[str] = frozenset()
+    static: tuple[str, ...] = ()
 
 
 def read_installed(path: str, host: str | None = None) -> Installed:
@@ -61,7 +65,10 @@ def read_installed(path: str, host: str | None = None) -> Installed:
             watched |= {unique_name(one.name, ()) for one in owner.trackers if not one.command}
             scripts += (_script(command, None) for command in owner.commands.values())
     lvs = any(one.keyword == "virtual_server" for one in parsed.directives)
-    return Installed(tuple(dict.fromkeys(scripts)), lvs, frozenset(watched))
+    static = (one.keyword for one in parsed.directives if one.keyword in STATIC and one.block)
+    return Installed(
+        tuple(dict.fromkeys(scripts)), lvs, frozenset(watched), tuple(dict.fromkeys(static))
+    )
 
 
 def _script(command: Command, check: str | None) -> Script:

@@ -105,8 +105,8 @@ TOP: Vocabulary = {
     ),
     **_unsupported(
         "static_ipaddress static_routes static_rules",
-        "flip manages only what moves. Put these into the host's network configuration before"
-        " the cutover, because keepalived removes them when it stops.",
+        "flip manages only what moves. Move these from keepalived's file to the host's network"
+        " configuration before the cutover, because keepalived deletes them when it stops.",
     ),
 }
 

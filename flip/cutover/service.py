@@ -1,0 +1,139 @@
+"""What systemd does together with the daemon that flip replaces.
+
+It kills the jobs that the daemon's scripts have started, and it follows the dependencies between
+the daemon's unit and other services. Neither is visible in the daemon's configuration.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from flip.errors import CutoverFailed, SystemdUnavailable
+from flip.hooks.units import BOOTED, Unit
+from flip.log import few
+from flip.units.systemd import Systemd
+
+PROC = Path("/proc")
+# The settings by which another unit starts the daemon or stops with it, by their inverse property.
+INCOMING = {
+    "WantedBy": "Wants",
+    "RequiredBy": "Requires",
+    "RequisiteOf": "Requisite",
+    "BoundBy": "BindsTo",
+    "ConsistsOf": "PartOf",
+    "UpheldBy": "Upholds",
+    "PropagatesStopTo": "StopPropagatedFrom",
+}
+STOPPED_BY = ("Requires", "Requisite", "BindsTo", "PartOf", "StopPropagatedFrom")
+STARTS = ("Wants", "Upholds")
+PROPERTIES = ",".join(("MainPID", "KillMode", *INCOMING, *STOPPED_BY, *STARTS))
+ATTEMPTS = 5  # to move jobs that fork or exit meanwhile
+
+
+def unit_of(processes: Iterable[Path]) -> Unit | None:
+    """Return the service whose main process is one of these, if there is one.
+
+    :raises SystemdUnavailable: systemd does not answer.
+    """
+    groups = {one.name: _control_group(one) for one in processes} if os.path.isdir(BOOTED) else {}
+    names = {os.path.basename(group) for group in groups.values() if group}
+    units = Systemd().show(sorted(names), PROPERTIES).values()
+    return next((unit for unit in units if unit["MainPID"] in groups), None)
+
+
+def check_dependencies(old: Unit, new: str, managed: Collection[str]) -> None:
+    """Check that no other service relies on the old unit, and that the new one has its relations.
+
+    :param managed: the units that flip itself starts and stops.
+    :raises CutoverFailed: a dependency would break the cutover, a failover or the next boot.
+    :raises SystemdUnavailable: systemd does not answer.
+    """
+    for inverse, setting in INCOMING.items():
+        if names := _services(old, inverse):
+            raise CutoverFailed(
+                f"{few(names)} has {setting}={old.name}, so it would stop with that unit or start"
+                " it again. Remove the dependency, and run 'systemctl daemon-reload'."
+            )
+    own = Systemd().show([new], PROPERTIES)[new]
+    lost = [
+        (setting, name)
+        for setting in (*STOPPED_BY, *STARTS)
+        for name in _services(old, setting)
+        if name not in own.names(setting) and name not in managed
+    ]
+    others = Systemd().show((name for _, name in lost), "ActiveState,UnitFileState")
+    for setting, name in lost:
+        remedy = f"Add that line under [Unit] with 'systemctl edit {new}', or"
+        if setting in STOPPED_BY:
+            raise CutoverFailed(
+                f"{old.name} has {setting}={name}, so stopping that service moves the VIPs."
+                f" {remedy} replace it with a health check."
+            )
+        if others[name].active and not others[name]["UnitFileState"].startswith("enabled"):
+            raise CutoverFailed(
+                f"{old.name} has {setting}={name}, which would no longer start at boot. {remedy}"
+                f" enable {name}."
+            )
+
+
+def spare_jobs(processes: Collection[Path]) -> None:
+    """Move what the scripts of a daemon have left behind out of its unit, into scopes.
+
+    :raises CutoverFailed: some remain, so that stopping the unit would kill them.
+    :raises SystemdUnavailable: systemd does not answer.
+    """
+    unit, own = unit_of(processes), {one.name for one in processes}
+    if unit is None or unit["KillMode"] in ("process", "none"):
+        return
+    reason = "they keep starting others"
+    for _ in range(ATTEMPTS):
+        if not (jobs := list(_jobs(unit["MainPID"], own))):
+            return
+        name = f"{unit.name.removesuffix('.service').replace('@', '-')}-jobs-{secrets.token_hex(4)}"
+        try:
+            Systemd().adopt(f"{name}.scope", f"Jobs that {unit.name} has started", jobs)
+        except SystemdUnavailable as error:
+            reason = error.details
+    if jobs := list(_jobs(unit["MainPID"], own)):
+        raise CutoverFailed(
+            f"Stopping {unit.name} would kill the processes {few(jobs)}, which its scripts have"
+            f" started, and they cannot be moved ({reason}). Set KillMode=process with 'systemctl"
+            f" edit {unit.name}'."
+        )
+
+
+def _jobs(main: str, own: Collection[str]) -> Iterator[int]:
+    """Yield the processes in the daemon's control group, except itself and its running scripts.
+
+    keepalived's other processes run the scripts; the main one adopts what they leave behind.
+    """
+    group = _control_group(PROC / main)
+    parents: dict[str, str] = {}
+    for pid in filter(str.isdigit, os.listdir(PROC)) if group else ():
+        with suppress(OSError):  # the process has exited
+            if pid != main and _control_group(PROC / pid) == group:
+                state, parent, *_ = (PROC / pid / "stat").read_bytes().rpartition(b")")[2].split()
+                parents |= {} if state == b"Z" else {pid: parent.decode()}
+    for pid in parents:
+        eldest = pid
+        while parents[eldest] in parents:
+            eldest = parents[eldest]
+        if eldest not in own:
+            yield int(pid)
+
+
+def _control_group(process: Path) -> str:
+    """Return the control group of a process's service in any hierarchy, or "" if it has none."""
+    with suppress(OSError):  # the process has exited
+        for line in os.fsdecode((process / "cgroup").read_bytes()).splitlines()[::-1]:  # v2 is last
+            if line.endswith(".service"):
+                return line.split(":", 2)[2]
+    return ""
+
+
+def _services(unit: Unit, key: str) -> list[str]:
+    return [name for name in unit.names(key) if name.endswith(".service")]
