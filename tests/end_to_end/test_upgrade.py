@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from itertools import product
 from pathlib import Path
 from signal import SIGTERM
 
@@ -291,7 +292,12 @@ class RestartTests(ReleaseTestCase):
             seen, placement = self.nodes.observe(), self.placement()
             return not placement["flip2"] and all(seen.held(id) == placement[id] for id in IDS)
 
+        def known():  # a node runs `down` once for a new data point that it does not own
+            ran = {(run.node, run.datum) for run in self.nodes.runs()}
+            return ran.issuperset(product(IDS, self.data))
+
         self.await_agreement(*self.data)
+        self.nodes.wait(known, 10, "every node has run a hook for every data point")
         self.nodes.wait(stable, 10, "the drained node serves nothing")
         self.await_agreement(*self.data)
 
