@@ -54,6 +54,13 @@ class PackageCase(ClusterCase):
         wait_until(lambda: all(len(host.addresses()) == 2 for host in self.hosts), "one VIP each")
         return systems
 
+    def power_cycle(self, host):
+        """Cut a host's power, boot it, and wait until the cluster is healthy."""
+        host.cut_power()
+        host.power_on()
+        host.wait_until_booted()
+        self.wait_until_healthy()
+
     def add_late_imports(self, systems):
         """Add systems for which a running daemon imports more modules and starts its watchdog."""
         address = {"provider": "address", "config": {"interface": "eth0"}, "exclusive": True}
@@ -148,6 +155,25 @@ class EarlierPackageTests(PackageCase):
     def test_clients_do_not_notice_an_upgrade_from_the_last_virtual_environment(self):
         self.assert_upgrade_and_downgrade_go_unnoticed("d1187353")
 
+    def test_old_version_starts_after_a_power_loss_until_an_upgrade_has_succeeded(self):
+        self.serve_with("7c2254b")
+        unpacked, refused, _ = self.hosts
+        placement, version = self.placement(), unpacked.run("flip version")
+        packages.repack(self.network.shared / "later.deb", packages.FAILS_CHECK)
+        unpacked.run("dpkg --unpack /mnt/flip-ha.deb")
+        assert_that(refused.attempt(LATER).stdout, contains_string("also after a reboot"))
+        for host in (unpacked, refused):
+            self.power_cycle(host)
+            wait_until(lambda: self.placement() == placement, f"{host} has its VIP again")
+            assert_that(host.run("flip version"), equal_to(version))
+        pings = Pings(self.network, VIPS)
+        for host, command in ((unpacked, "--configure -a"), (refused, "-i /mnt/flip-ha.deb")):
+            assert_that(host.run(f"dpkg {command}"), contains_string(f"{host} was restarted"))
+        self.wait_until_healthy()
+        wait_until(lambda: self.placement() == placement, "each host has its VIP")
+        pings.stop()
+        report(str(pings))
+
     def test_daemon_that_may_not_be_restarted_keeps_its_own_modules(self):
         systems = self.serve_with("7c2254b")
         for text in self.everywhere(f"{FORBID}; {INSTALL}"):
@@ -192,10 +218,7 @@ class ScriptTests(PackageCase):
         self.host.run(ENABLE)
         packages.repack(self.network.shared / "later.deb", packages.FAILS_CHECK)
         assert_that(self.host.attempt(LATER).stdout, contains_string("was NOT upgraded"))
-        self.host.cut_power()
-        self.host.power_on()
-        self.host.wait_until_booted()
-        self.wait_until_healthy()
+        self.power_cycle(self.host)
 
     def test_removal_never_leaves_a_node_without_its_files(self):
         self.configure({})

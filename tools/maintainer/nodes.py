@@ -68,10 +68,12 @@ class Host:
         return Path(HOME, "bin/python3").resolve()
 
     def revert(self, python: Path) -> bool:
-        """Make the runtime of an executable the current one; return False if it has none."""
+        """Make the runtime of a daemon's executable the current one; return False if it is gone."""
+        runtimes = Path(HOME, "runtimes").resolve()
+        if not python.is_relative_to(runtimes):  # a virtual environment, which preinst has saved
+            python = runtimes / "former/bin" / python.name.removesuffix(" (deleted)")
         script = f"{HOME}/maintainer/runtime.py"
-        is_runtime = python.is_relative_to(Path(HOME, "runtimes").resolve())
-        return is_runtime and self.call(sys.executable, "-IB", script, "select", str(python)) == 0
+        return self.call(sys.executable, "-IB", script, "select", str(python)) == 0
 
     def forbids(self, unit: str, action: str) -> bool:
         """Return whether the host's policy forbids packages to start or restart a unit."""

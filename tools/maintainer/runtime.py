@@ -2,7 +2,8 @@
 
 A runtime is a directory of hard links to the host's Python, its standard library and the package's
 library, with bytecode. It never changes, so dpkg can replace or delete any of the originals while a
-node runs. bin/python3 leads to the latest one. This script needs only the standard library.
+node runs. bin/python3 always leads to a complete one, so a node can start at any moment of an
+upgrade. This script needs only the standard library.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from tempfile import mkdtemp
@@ -93,16 +94,21 @@ class Runtimes:
 
     def _hooks(self) -> Path:
         """Return the path under which the nodes of this host know the bundled hooks."""
-        for former in self._directory.glob("former/*/site-packages/flip/hooks"):
-            return self._home / "lib" / former.relative_to(self._directory / "former")
+        for _, original in self._former_libraries():
+            return original / "flip/hooks"
         link = self._directory / "library" / HOOKS_LINK
         return link.readlink() if link.is_symlink() else self._home / HOOKS
 
     def _restore_former_library(self) -> None:
         """Return the files that preinst has saved to the daemons of a package without runtimes."""
+        for saved, original in self._former_libraries():
+            link_tree(saved, original)
+
+    def _former_libraries(self) -> Iterator[tuple[Path, Path]]:
+        """Yield the library of a virtual environment that preinst has saved, and where it was."""
         former = self._directory / "former"
-        if former.exists():
-            link_tree(former, self._home / "lib")
+        for saved in former.glob("lib/*/site-packages"):
+            yield saved, self._home / saved.relative_to(former)
 
     def _paths_in_use(self) -> str | None:
         """Return a text with the paths that processes use; None if that cannot be determined."""
