@@ -234,6 +234,12 @@ class AdoptionTests(PlaybookCase):
             self.assert_stops(what, "unsafe now", flip_package=str(self.later))
         assert_that(self.first.run("flip version"), is_not(contains_string(packages.LATER)))
 
+    def test_role_upgrades_and_repairs_a_node_that_has_failed(self):
+        self.build(1)
+        self.first.run("echo {} > /etc/flip/flip.json; ! systemctl restart flip")
+        self.play("new version, failed node", flip_package=str(self.later))
+        assert_that(self.versions(), equal_to({packages.LATER}))
+
     def test_role_notices_a_unit_with_another_file_or_installation(self):
         self.build(1)
         arguments = "-n --pidfile= flip -c"

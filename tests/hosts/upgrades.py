@@ -239,6 +239,15 @@ class ScriptTests(PackageCase):
         assert_that(text, contains_string("flip.service is enabled, but NOT running"))
         assert_that(self.host.unit("ActiveState"), equal_to("inactive"))
 
+    def test_upgrade_fails_until_a_failed_node_starts(self):
+        self.host.write("/etc/flip/flip.json", "{}")
+        self.host.attempt(ENABLE)
+        result = self.host.attempt("dpkg --install /mnt/flip-ha.deb")
+        assert_that(result.stdout, contains_string("flip.service does NOT start"))
+        assert_that(result.returncode, equal_to(1))
+        self.configure({})
+        self.host.run("dpkg --configure flip-ha; systemctl is-active flip")
+
     def test_each_unit_refuses_to_start_beside_the_other(self):
         self.configure({})
         for first, second in (("flip", "flip@web1"), ("flip@web1", "flip")):

@@ -33,7 +33,7 @@ class FakeHost:
         self.present = daemon(), status("first")
         self.future = {}
         self.exits = {}
-        self.forbidden = set()
+        self.forbidden, self.failed = set(), set()
         self.time = 0
         self.said, self.calls = [], []
         self.current = NEW
@@ -70,6 +70,9 @@ class FakeHost:
 
     def enabled(self):
         return [UNIT]
+
+    def has_failed(self, unit):
+        return unit in self.failed
 
     def daemon(self, unit):
         return self._state()[0]
@@ -228,6 +231,18 @@ class EnabledUnitTests(SynchronousTestCase):
         self.assert_reported("installed")
         assert_that(self.host.calls, empty())
 
-    def test_failed_start_is_reported(self):
+    def test_upgrade_starts_it_if_it_has_failed(self):
+        self.host.failed.add(UNIT)
+        assert_that(main(self.host, "upgraded"), equal_to(0))
+        assert_that(self.host.calls, equal_to([("systemctl", "start", UNIT)]))
+
+    def test_update_of_python_does_not_start_it(self):
+        self.host.failed.add(UNIT)
+        assert_that((main(self.host, "python"), self.host.calls), equal_to((0, [])))
+
+    def test_failed_start_fails_the_installation(self):
+        self.host.failed.add(UNIT)
         self.host.exits["systemctl"] = 1
-        self.assert_reported("installed")
+        for change in ("installed", "upgraded"):
+            assert_that(main(self.host, change), equal_to(1))
+            assert_that(self.host.said.pop(), contains_string("does NOT start"))

@@ -90,6 +90,10 @@ class Host:
         wanted = (Path("/etc/systemd/system").glob(f"*.wants/{pattern}") for pattern in UNITS)
         return list(dict.fromkeys(link.name for links in wanted for link in sorted(links)))
 
+    def has_failed(self, unit: str) -> bool:
+        """Return whether a unit has ended with an error."""
+        return _output("systemctl", "is-failed", unit).strip() == "failed"
+
     def daemon(self, unit: str) -> Daemon | None:
         """Return the main process of a unit, if it has one."""
         pid = _output("systemctl", "show", "--property=MainPID", "--value", unit)
@@ -128,7 +132,7 @@ def upgrade(host: Host, *, python_only: bool = False) -> bool:
         )
     for unit in running:
         if not _has_started(host, unit):
-            host.say(f"{unit} does NOT start. See 'journalctl -u {unit}', or stop the unit.")
+            host.say(_does_not_start(unit))
             return False
         daemon = host.daemon(unit)
         if daemon is None or daemon.python == host.python():
@@ -198,25 +202,39 @@ def _wait(host: Host, condition: Callable[[], bool]) -> bool:
     return True
 
 
-def attend_to_enabled(host: Host, *, start: bool) -> None:
-    """Name the enabled units that do not run.
+def start_enabled(host: Host, *, after_removal: bool) -> bool:
+    """Start the enabled units that are down, and return False at the first that does not start.
 
-    :param start: first try to start them, because the removal of the package has stopped them.
+    A unit that an operator has stopped stays stopped, because a start would move resources to a
+    host that may be under maintenance. Its next start runs the new version.
     """
     for unit in host.enabled():
         if unit in host.running():
             continue
-        if start and not host.forbids(unit, "start") and host.call("systemctl", "start", unit) == 0:
+        should_run = after_removal or host.has_failed(unit)
+        if not should_run or host.forbids(unit, "start"):
+            host.say(f"{unit} is enabled, but NOT running. Run 'systemctl start {unit}'.")
+        elif host.call("systemctl", "start", unit) == 0:
             host.say(f"started {unit}, which is enabled.")
         else:
-            host.say(f"{unit} is enabled, but NOT running. Run 'systemctl start {unit}'.")
+            host.say(_does_not_start(unit))
+            return False
+    return True
+
+
+def _does_not_start(unit: str) -> str:
+    return (
+        f"{unit} does NOT start. See 'journalctl -u {unit}'. To do without this node, run"
+        f" 'systemctl disable --now {unit}'."
+    )
 
 
 def main(host: Host, change: str) -> int:
     """Return the exit status for a change."""
-    succeeded = upgrade(host, python_only=change == "python")
-    if succeeded and change != "python":
-        attend_to_enabled(host, start=change == "installed")
+    if change == "python":
+        succeeded = upgrade(host, python_only=True)
+    else:
+        succeeded = upgrade(host) and start_enabled(host, after_removal=change == "installed")
     return 0 if succeeded else 1
 
 

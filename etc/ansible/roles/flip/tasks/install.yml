@@ -44,6 +44,14 @@
 - name: Install the package
   when: flip_package | length > 0 and flip_is_uploaded
   block:
+    # The package would insist on starting it, but the new configuration may be the remedy.
+    - name: Leave a failed node stopped until it is configured
+      ansible.builtin.command:  # noqa: command-instead-of-module (the module cannot do this)
+        argv: [systemctl, reset-failed, "{{ flip_unit }}"]
+      changed_when: false
+      failed_when: false  # a fresh host has no unit
+      when: flip_before | length == 0
+
     - name: Install flip-ha
       ansible.builtin.apt:
         deb: "{{ flip_upload_path }}"
