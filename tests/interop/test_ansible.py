@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -129,3 +130,29 @@ class RoleTests(SynchronousTestCase):
 
     def test_play_without_serial_is_refused(self):
         assert_that(failures(self.play(hosts=("web1", "web2"))), contains_string("serial: 1"))
+
+
+class LastHostTests(SynchronousTestCase):
+    """The choice of the host that verifies the cluster, without the role's other tasks."""
+
+    def test_host_that_runs_last_verifies_those_that_have_run(self):
+        require("ansible-playbook")
+        directory = Path(self.mktemp()).resolve()
+        directory.mkdir()
+        report = {"debug": {"msg": "{{ inventory_hostname }} checks {{ flip_other_hosts | sort }}"}}
+        tasks = [CONFIGURE, report | {"when": "flip_is_last", "tags": "always"}]
+        play = {"hosts": "flip", "gather_facts": False}
+        failure = {"fail": {}, "when": "inventory_hostname == 'web4'", "tags": "always"}
+        plays = [play | {"tasks": [failure]}] + [
+            play | {"name": order, "order": order, "serial": 1, "tasks": tasks}
+            for order in ("reverse_inventory", "inventory")
+        ]
+        playbook = directory / "playbook.json"
+        playbook.write_text(json.dumps(plays))
+        hosts = {f"web{number}": HOST for number in range(1, 6)}
+        options = "--tags=flip_turn", "--limit=!web5"
+        run = run_playbook(directory, playbook, hosts, {"flip_config": {}}, *options)
+        assert_that(
+            re.findall(r'"msg": "(web. checks .*)"', run.output),
+            equal_to(["web1 checks ['web2', 'web3']", "web3 checks ['web1', 'web2']"]),
+        )

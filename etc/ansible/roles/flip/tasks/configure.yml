@@ -48,10 +48,15 @@
   when: flip_before | length > 0 and not flip_is_unprepared
   tags: [flip_systemd]
 
+- name: Record this host's turn
+  ansible.builtin.set_fact:
+    flip_configured_in: "{{ ansible_play_name }}"
+  tags: [flip_turn]
+
 # The first hosts of a new cluster have no quorum yet, so the last one verifies them all again.
 - name: Verify the result
   ansible.builtin.include_tasks: verify.yml
-  loop: "{{ ansible_play_hosts_all | reverse | list if flip_is_last and not ansible_check_mode else [inventory_hostname] }}"
+  loop: "{{ [inventory_hostname] + (flip_other_hosts if flip_is_last and not ansible_check_mode else []) }}"
   loop_control:
     loop_var: flip_host
   # Check mode can verify only a file that is already in place, and that the node finds outdated.

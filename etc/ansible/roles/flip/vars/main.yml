@@ -9,7 +9,13 @@ flip_command: "{{ flip_venv ~ '/bin/flip' if flip_wheel else '/usr/bin/flip' }}"
 flip_upload_path: "{{ flip_cache }}/{{ 'flip-ha.deb' if flip_package else flip_wheel | basename }}"
 flip_unit: "flip{{ '@' ~ flip_instance if flip_instance else '' }}.service"
 flip_id_option: "{{ ['--id', flip_instance] if flip_instance else [] }}"
-flip_is_last: "{{ inventory_hostname == ansible_play_hosts_all | last }}"
+
+# The play's other hosts that have not failed. Ansible does not tell in which order they run, so each
+# records its turn in flip_configured_in.
+flip_other_hosts: "{{ ansible_play_hosts | reject('eq', inventory_hostname) | list }}"
+flip_is_last: >-
+  {{ flip_other_hosts | map('extract', hostvars, 'flip_configured_in') | map('default', '')
+     | reject('eq', ansible_play_name) | list | length == 0 }}
 
 flip_file: "{{ flip_directory }}/flip.json"
 flip_key_file: "{{ [flip_directory, flip_settings.key_file] | path_join }}"
