@@ -35,6 +35,11 @@ class Daemon(NamedTuple):
     python: Path
 
     @property
+    def is_packaged(self) -> bool:
+        """Whether its interpreter or script is the package's, and not, for example, from pip."""
+        return any(word.startswith(f"{HOME}/") for word in self.argv[:3])
+
+    @property
     def options(self) -> list[str]:
         """The options with which a command of flip selects this node."""
         parser = argparse.ArgumentParser(add_help=False)
@@ -137,7 +142,7 @@ def upgrade(host: Host, *, python_only: bool = False) -> bool:
         daemon = host.daemon(unit)
         if daemon is None or daemon.python == host.python():
             continue
-        if not any(word.startswith(f"{HOME}/") for word in daemon.argv[:3]):
+        if not daemon.is_packaged:
             host.say(f"{unit} does NOT use this package; see 'systemctl cat {unit}'.")
         elif python_only and daemon.python.name == host.python().name:
             host.say(f"Python was updated. Run 'flip restart' for {unit} to use the update.")
@@ -150,7 +155,8 @@ def upgrade(host: Host, *, python_only: bool = False) -> bool:
 
 def _has_started(host: Host, unit: str) -> bool:
     """Wait for a unit that is starting. One whose daemon keeps crashing never leaves that state."""
-    return _wait(host, lambda: host.running().get(unit) != "activating") and unit in host.running()
+    _wait(host, lambda: host.running().get(unit) != "activating")
+    return host.running().get(unit) in ("active", "reloading")
 
 
 def _restart(host: Host, unit: str, old: Daemon) -> bool:

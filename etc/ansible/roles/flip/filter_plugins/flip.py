@@ -39,13 +39,15 @@ def obstacles(now: Status, before: Status, stage: str, ignored: Collection[str])
     if not now:
         return ["the node does not answer; see its journal"]
     known = {(one["code"], one["subject"]) for one in before.get("troubles", ())}
-    excused = {*ignored} | CIRCUMSTANCES | (set() if stage == "final" else _premature(now, before))
+    excused = {*ignored, *CIRCUMSTANCES}
+    if stage != "final":
+        excused |= _premature(now, before)
 
     def counts(trouble: Status) -> bool:
+        # While the node lacks the new file, that may be the remedy for any alarm that it had.
+        must_be_new = stage == "prepared" or trouble["code"] in REGRESSIONS
         is_new = bool(before) and (trouble["code"], trouble["subject"]) not in known
-        if trouble["code"] in REGRESSIONS or stage == "prepared":  # the new file may be the remedy
-            return is_new
-        return True
+        return is_new or not must_be_new
 
     moving = [
         f"{name}: a handover is under way" for name, one in now["data"].items() if one["moving"]

@@ -40,7 +40,8 @@
       when: flip_installed.stat.exists or not ansible_check_mode
       tags: [flip_systemd]
 
-    # Only now can a node that was stopped tell these. A start never changes the cluster's key.
+    # inspect.yml cannot ask a stopped node for its file and key. Starting it is safe, because only a
+    # reload changes the cluster's key.
     - name: Examine the started node
       when: flip_before | length == 0 and not ansible_check_mode
       block:
@@ -51,12 +52,12 @@
           changed_when: false
 
         - name: Require that the node reads the role's file
-          ansible.builtin.import_tasks: file.yml
+          ansible.builtin.import_tasks: require_same_file.yml
           vars:
             flip_node: "{{ flip_started.stdout | flip_parse }}"
 
         - name: Keep the cluster's key
-          ansible.builtin.import_tasks: key.yml
+          ansible.builtin.import_tasks: require_same_key.yml
 
     # Not a handler: only the node knows whether it has accepted the file.
     - name: Reload the node

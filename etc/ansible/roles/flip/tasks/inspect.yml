@@ -40,10 +40,10 @@
   when: flip_installed.stat.exists
 
 - name: Require that the node reads the role's file
-  ansible.builtin.import_tasks: file.yml
+  ansible.builtin.import_tasks: require_same_file.yml
   vars:
     flip_node: "{{ flip_before }}"
 
 - name: Keep the cluster's key
-  ansible.builtin.import_tasks: key.yml
+  ansible.builtin.import_tasks: require_same_key.yml
   when: flip_before | length > 0 and not flip_rotate_key

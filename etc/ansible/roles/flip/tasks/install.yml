@@ -21,9 +21,10 @@
   check_mode: false
   when: flip_package | length > 0
 
-# What counts is the installed version: an upload may be new to a host that has it, and the reverse.
-- name: Examine an upgrade of an impaired cluster
-  when: flip_upgrade_risks | length > 0
+# An impaired cluster may be configured, but not upgraded. What counts is the installed version, not
+# whether the upload is new.
+- name: Keep the package of an impaired cluster
+  when: flip_package | length > 0 and flip_upgrade_risks | length > 0
   block:
     - name: Compare the package with the installed one
       ansible.builtin.apt:
@@ -31,15 +32,17 @@
         allow_downgrade: true
       register: flip_other_package
       check_mode: true
-      when: flip_package | length > 0 and flip_is_uploaded
+      when: flip_is_uploaded
 
-    - name: Require that nothing would be upgraded
-      ansible.builtin.import_tasks: guard.yml
-      vars:
-        flip_is_new_package: >-
-          {{ not flip_is_uploaded or flip_other_package is changed or flip_audit.stdout | length > 0 }}
-        flip_is_new_wheel: "{{ (flip_wheel | basename).split('-')[1] != flip_before.version }}"
-      when: (flip_is_new_package if flip_package else flip_is_new_wheel) | bool
+    - name: Refuse a different or unfinished package
+      ansible.builtin.import_tasks: require_safe_upgrade.yml
+      when: not flip_is_uploaded or flip_other_package is changed or flip_audit.stdout | length > 0
+
+- name: Keep the wheel of an impaired cluster
+  ansible.builtin.import_tasks: require_safe_upgrade.yml
+  when:
+    - flip_wheel | length > 0 and flip_before | length > 0
+    - (flip_wheel | basename).split('-')[1] != flip_before.version  # flip-VERSION-py3-none-any.whl
 
 - name: Install the package
   when: flip_package | length > 0 and flip_is_uploaded

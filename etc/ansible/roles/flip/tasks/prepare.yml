@@ -34,24 +34,28 @@
 - name: Bring the running node up to date
   when: flip_before | length > 0
   block:
-    - name: Read the installed and the running version
+    - name: Read the installed version
       ansible.builtin.command:
-        argv: "{{ item }}"
-      loop:
-        - ["{{ flip_command }}", version, --json]
-        - "{{ flip_commands.status }}"
-      register: flip_versions
+        argv: ["{{ flip_command }}", version, --json]
+      register: flip_on_disk
+      changed_when: false
+      check_mode: false
+
+    - name: Read the running version
+      ansible.builtin.command:
+        argv: "{{ flip_commands.status }}"
+      register: flip_running
       changed_when: false
       check_mode: false
 
     # The package does this itself, unless policy-rc.d forbids it or it was interrupted.
     - name: Run the installed version
       vars:
-        flip_version: "{{ (flip_versions.results[0].stdout | from_json).flip }}"
-      when: flip_version != (flip_versions.results[1].stdout | from_json).version
+        flip_version: "{{ (flip_on_disk.stdout | from_json).flip }}"
+      when: flip_version != (flip_running.stdout | from_json).version
       block:
-        - name: Require a cluster that can bear it
-          ansible.builtin.import_tasks: guard.yml
+        - name: Require that an upgrade is safe
+          ansible.builtin.import_tasks: require_safe_upgrade.yml
 
         - name: Restart the node without a failover
           ansible.builtin.command:

@@ -29,6 +29,7 @@ flip_backup_paths:
 # The node before the present stage changed anything; empty if it was not running.
 flip_before: "{{ flip_status.stdout | default('') | flip_parse }}"
 flip_upgrade_risks: "{{ flip_before | flip_restart_obstacles(false, flip_ignore_alarms) }}"
+# Check mode does not upload a new file.
 flip_is_uploaded: "{{ not (ansible_check_mode and flip_upload is changed) }}"
 # Check mode has left out an upgrade or a permission, which the configuration may need.
 flip_is_unprepared: >-
