@@ -25,7 +25,7 @@ def totals(conversion: Conversion) -> str:
 
 def summary(conversion: Conversion, width: int = WIDTH) -> str:
     """Return the actions and the differences."""
-    actions = _merged([*conversion.actions, *_unsupported(conversion.entries)])
+    actions = merged([*conversion.actions, *_unsupported(conversion.entries)])
     lines = [totals(conversion)]
     if actions:
         lines += ("", "Before the cutover")
@@ -33,7 +33,7 @@ def summary(conversion: Conversion, width: int = WIDTH) -> str:
         lines += _paragraph(f"{number:3}. ", note, width)
     if conversion.differences:
         lines += ("", f"Differences from {conversion.program}")
-    for note in _merged(conversion.differences):
+    for note in merged(conversion.differences):
         lines += _paragraph("   - ", note, width)
     return "\n".join(lines) + "\n"
 
@@ -70,7 +70,7 @@ def _unsupported(entries: Iterable[ReportEntry]) -> Iterator[ReportNote]:
         yield ReportNote(f"unsupported: {topic}", advice, tuple(entry.location for entry in group))
 
 
-def _merged(notes: Iterable[ReportNote]) -> list[ReportNote]:
+def merged(notes: Iterable[ReportNote]) -> list[ReportNote]:
     """Combine the notes that differ only in their locations."""
     locations: dict[tuple[str, str], list[Location]] = {}
     for note in notes:
@@ -78,14 +78,18 @@ def _merged(notes: Iterable[ReportNote]) -> list[ReportNote]:
     return [ReportNote(topic, text, tuple(found)) for (topic, text), found in locations.items()]
 
 
-def _paragraph(lead: str, note: ReportNote, width: int) -> Iterator[str]:
+def heading(note: ReportNote) -> str:
+    """Return the topic of a note, followed by its files and lines."""
     places = "; ".join(
         f"{file}:{', '.join(str(one.line) for one in own)}"
         for file, own in groupby(sorted({*note.locations}), key=lambda one: one.file)
     )
-    heading = note.topic[:1].upper() + note.topic[1:] + (f" ({places})" if places else "")
-    indent = " " * len(lead)
-    for text, start in ((heading, lead), (note.text, indent)):
+    return note.topic + (f" ({places})" if places else "")
+
+
+def _paragraph(lead: str, note: ReportNote, width: int) -> Iterator[str]:
+    title, indent = heading(note), " " * len(lead)
+    for text, start in ((title[:1].upper() + title[1:], lead), (note.text, indent)):
         yield from textwrap.wrap(
             escape_line(text),
             width,

@@ -9,15 +9,12 @@ from collections.abc import Container, Iterator, Sequence
 from flip.importer import shell
 from flip.importer.shell import SimpleCommand
 
-MAY_CONTROL = "may control"  # the verb for a command that involves keepalived in an unknown way
-
 _VARIABLE = re.compile(r"\$\{?(\w+)")
 _NAME = re.compile(
     r"(?:(?<![\w.-])|(?<=:-))(?:(?:rc)?\[?k\]?eepalived?(?:\.service|\.pid)?|vrrp\.pid)(?![\w/.-])"
     r"|\$\{?PPID"
 )
-# A container or unit that is named after it, or its packets in a firewall rule.
-_RELATED = re.compile(r"(?!keepalived_script$)(?:[\w-]*keepalived[\w-]*|vrrp|224\.0\.0\.18)")
+_RELATED = re.compile(r"[\w-]*keepalived[\w@-]*")  # such as a container that is named after it
 _PATTERN = re.compile(r"[*^.]*\[?k\]?eep(?:al?i?v?)?(?:\.?[*+])?")  # the beginning of the name
 _SEARCHERS = re.compile(r"[efp]?grep|pkill|killall|systemctl")
 _TAKES_COMMAND = re.compile(r"[efp]?grep|awk|pkill|eval|trap|flock|runuser|ssh|su|sudo")
@@ -104,15 +101,10 @@ def _without_messages(command: SimpleCommand) -> list[str]:
     ]
 
 
-def may_control(command: SimpleCommand, variables: Container[str]) -> bool:
-    """Return whether a command that is not known to be harmless could act on keepalived."""
-    words = _without_messages(command)
-    if command.name in (*_SINKS, *shell.DECLARATIONS, "cd") or _DAEMON.fullmatch(" ".join(words)):
-        return False
-    if command.name in _TESTERS and "stop" in words and any("$" in word for word in words):
-        return True
-    named = concerns([command], variables)
-    return named or any(map(_RELATED.fullmatch, words[1:]))
+def may_concern(commands: Sequence[SimpleCommand]) -> bool:
+    """Return whether commands name keepalived, or something that is named after it."""
+    words = (word for one in commands if one.name not in _SINKS for word in one.words)
+    return concerns(commands, ()) or any(map(_RELATED.fullmatch, words))
 
 
 def is_quotable(commands: Sequence[SimpleCommand]) -> bool:

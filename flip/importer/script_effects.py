@@ -9,12 +9,12 @@ import shlex
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from pathlib import Path
 
 from flip.importer import script_control, shell
-from flip.importer.script_control import MAY_CONTROL
+from flip.importer.model import ReportNote
 from flip.importer.shell import Compound, SimpleCommand, Statement
 from flip.importer.source import ImportRefused, Location, Obstacle, read_text
 
@@ -24,9 +24,9 @@ GUARD = '[ -z "${FLIP_NODE-}" ] || exit'  # flip sets the variable, and keepaliv
 
 # Commands that work for every user, and change nothing but their output.
 _READERS = re.compile(
-    r"\[\[?|:|awk|basename|break|cat|continue|curl|cut|date|dig|dirname|echo|exit|export|expr|false"
-    r"|for|[efp]?grep|head|hostname|let|local|logger|ls|nc|netstat|pidof|ping|printf|ps|read|return"
-    r"|seq|set|shift|sleep|sort|ss|tail|test|tr|true|uniq|wc"
+    r"\[\[?|:|awk|basename|break|cat|cd|continue|curl|cut|date|dig|dirname|echo|exit|export|expr"
+    r"|false|for|[efp]?grep|head|hostname|let|local|logger|ls|nc|netstat|pidof|ping|printf|ps|read"
+    r"|return|seq|set|shift|sleep|sort|ss|tail|test|tr|true|uniq|wc"
 )
 _PRIVILEGED = re.compile(
     r"chmod|chown|conntrackd|cp|crictl|docker|exportfs|halt|ifconfig|ifdown|ifup|ip6?tables|ipvsadm"
@@ -45,15 +45,39 @@ _PATH = re.compile(r"(?<![^\s=<@])/[\w./@+-]+")
 _LOCAL_PROGRAMS = ("/usr/local/sbin", "/usr/local/bin")
 _PROCESS_OPTION = re.compile(r"-[A-Za-z]*p[A-Za-z]*|--pro(?:cess|gram)\w*")  # of ss and netstat
 _IP_QUERY = re.compile(r"ip(?: -\S+)* \w+(?: (?:s|sh|show|l|ls|list|get)(?: .*)?)?")
+# Arguments with which a reader can change something after all.
+_ACTS = re.compile(
+    r'awk .*(?:system *\(|\| *"|> *")'
+    r"|curl.* (?:-[A-Za-z]*[XdFT]|--(?:request|data|form|json|upload))"
+)
+_SIGNAL_0 = re.compile(r"p?kill(?:all)?(?: -q)? -(?:s ?)?0 ")
+_LOG = re.compile(r"(?:^|[/._-])logs?(?:$|[/._-])")
 _PROGRAM = re.compile(r"[\w./+-]+")  # other words may be data, such as a token in a request
+
+_TESTS = ReportNote("scripts that test keepalived", "keepalived will not be running; adapt them.")
+_STOPS = ReportNote(
+    "notify scripts that stop keepalived",
+    "Under flip, that moves no address. If it should, add a check that fails in that case.",
+)
+_MAY_CONTROL = ReportNote(
+    "notify scripts that may control keepalived",
+    "Under flip, they must not start it, and stopping it moves no address.",
+)
+_UNJUDGED = ReportNote(
+    "commands that the import cannot judge",
+    "flip sees only the exit status of a check. If one of these commands causes the failover in a"
+    " different way, as by stopping the host or removing a VIP, remove the check's weight and put"
+    f" this before the command: {GUARD} 1",
+)
 
 _NEAR = 20  # statements within which an exit belongs to a command
 _LONGEST_FUNCTION = 100  # statements that are searched for the use of an argument
 _PARAMETER = re.compile(r"\$\{?[1-9@*]")
 _BINDING = re.compile(r"^for (\w+) in |(?<![\w-])read (?:-\w+ )*(\w+)|^(\w+) =")
-_FAILS = re.compile(r"(?:sys\.)?exit[ (]+-?[1-9]")
+_EXIT = r"exit[ (]+(-?[0-9]{1,18})"
+_EXITS = re.compile(rf"(?:sys\.)?{_EXIT}")
 _KEEPS_STATUS = re.compile(r"exit(?: \$\?)?")
-_GUARDED = re.compile(r"FLIP_NODE.*exit[ (]+([0-9])")
+_GUARDED = re.compile(rf"FLIP_NODE.*{_EXIT}")
 _JUMPS = re.compile(r"(?:sys\.)?exit|return|break|continue|exec")
 
 
@@ -97,6 +121,8 @@ class Effects:
     :ivar unknown: the other programs whose effects are unknown.
     :ivar privileged: what will fail in flip's sandbox, each as a clause with its place.
     :ivar closed: why flip's user cannot run a program, each as a clause.
+    :ivar active: the statements that are not known to leave everything as it is, by script and
+        position. Calls of `sources` and of `unread` programs are not among them.
     """
 
     sources: list[Source] = field(default_factory=list)
@@ -104,6 +130,7 @@ class Effects:
     unknown: list[str] = field(default_factory=list)
     privileged: list[str] = field(default_factory=list)
     closed: list[str] = field(default_factory=list)
+    active: list[tuple[Source, int]] = field(default_factory=list)
 
     @property
     def files(self) -> list[str]:
@@ -113,15 +140,14 @@ class Effects:
     @property
     def only_probes(self) -> bool:
         """Whether it changes nothing on any host. A file does not show that: hosts can differ."""
-        others = self.unread or self.unknown or self.privileged
-        return not (self.files or others or causes_failover(self))
+        return not (self.files or self.unread or self.active)
 
 
 @dataclass(frozen=True, slots=True)
 class Mention:
     """A statement that concerns keepalived itself.
 
-    :ivar verb: "stops", "starts", "restarts" (also for a reload), "tests" or `MAY_CONTROL`.
+    :ivar verb: "stops", "starts", "restarts" (also for a reload) or "tests".
     :ivar at: the position of the statement in the source.
     :ivar guard: the status with which the script exits just before it under flip, or None.
     :ivar fails: whether the script exits with a status other than 0 after it.
@@ -208,12 +234,28 @@ class _Reader:
         wrappers, words = _unwrapped(command.words)
         if "sudo" in wrappers and not script_control.is_named(" ".join(words)):
             privileged.append(f"{place} runs sudo {_shown(words)}".rstrip())
-        if not words or words[0] in self._functions or _is_reader(words):
-            return
-        if _is_privileged(words):
+        if words and words[0] in self._functions:
+            is_passive = True  # the statements of its body count instead
+        elif not words or _is_reader(words):
+            is_passive = _only_looks(wrappers, words)
+        elif _is_privileged(words):
             if not script_control.is_named(" ".join(words)):  # those are `mentions`
                 privileged.append(f"{place} runs {_shown(words)}")
-            return
+            is_passive = _only_looks(wrappers, words)
+        else:
+            is_passive = self._call(source, at, wrappers, words, variables)
+        if not (is_passive and all(map(_LOG.search, command.outputs))):
+            self.found.active.append((source, at))
+
+    def _call(
+        self,
+        source: Source,
+        at: int,
+        wrappers: Sequence[str],
+        words: Sequence[str],
+        variables: dict[str, str],
+    ) -> bool:
+        """Read the script that a command runs, and return whether it is accounted for."""
         is_sourced = bool({".", "source"}.intersection(wrappers))
         inherited = variables if is_sourced else {**variables}
         if (script := shell.inline_script(words)) is not None:
@@ -222,6 +264,7 @@ class _Reader:
             called = self._follow(source, words[0], inherited, is_run=not wrappers)
         if called and not is_sourced:
             called.callers.append((source, at))
+        return called is not None or words[0] in self.found.unread
 
     def _follow(
         self, caller: Source, program: str, variables: dict[str, str], *, is_run: bool
@@ -256,8 +299,21 @@ def _expanded(command: SimpleCommand, variables: Mapping[str, str]) -> SimpleCom
     words = [shell.expanded(word, variables) for word in command.words]
     if words and words[0] != command.words[0]:  # a variable can hold a whole command
         words[:1] = words[0].split()
+    words = _without_account(words)
     outputs = (shell.expanded(word, variables) for word in command.outputs)
     return SimpleCommand(tuple(words), tuple(outputs))
+
+
+def _without_account(words: list[str]) -> list[str]:
+    """Remove the account from a command that changes the user, where it looks like a program."""
+    if not words or os.path.basename(words[0]) not in ("sudo", "su", "runuser"):
+        return words
+    if os.path.basename(words[0]) != "sudo" and "-c" in words and "-u" not in words:
+        return [words[0], *words[words.index("-c") :][:2]]
+    at = 1
+    while at < len(words) and words[at].startswith("-"):
+        at += 2 if words[at] in ("-u", "-g", "--user", "--group") else 1
+    return [words[0], *words[at:]]
 
 
 def _assign(statement: Statement, first: SimpleCommand, variables: dict[str, str]) -> None:
@@ -296,6 +352,16 @@ def _is_reader(words: Sequence[str]) -> bool:
     if name == "ip":
         return bool(_IP_QUERY.fullmatch(" ".join((name, *words[1:]))))
     return bool(_READERS.fullmatch(name)) and not _is_privileged(words)
+
+
+def _only_looks(wrappers: Sequence[str], words: Sequence[str]) -> bool:
+    """Return whether a command is known to change nothing, whatever privileges it needs."""
+    if not words:
+        return {*wrappers} <= {"exec"}  # an interpreter would run its input
+    name = os.path.basename(words[0])
+    line = " ".join((name, *words[1:]))
+    is_query = _is_reader(words) or name in ("ss", "netstat") or _SIGNAL_0.match(line)
+    return bool(is_query) and not _ACTS.match(line)
 
 
 def _is_privileged(words: Sequence[str]) -> bool:
@@ -381,10 +447,18 @@ def mentions(found: Effects) -> Iterator[Mention]:
                 if script_control.concerns([*commands, *value], variables):
                     variables.add(next(filter(None, binding.groups())))
             if verb := _verb(commands, variables, functions, is_shell=source.is_shell):
-                before = [one.text for one in code[max(at - _NEAR, 0) : at] if one.text]
-                guard = _GUARDED.search(" ".join(before[-2:]))
-                status = int(guard[1]) if guard else None
-                yield Mention(source, at, verb, status, _fails(code[at : at + _NEAR]))
+                yield Mention(source, at, verb, _guard(code, at), _fails(code[at : at + _NEAR]))
+
+
+def _guard(code: Sequence[Statement], at: int) -> int | None:
+    """Return the status with which a script exits under flip just before a statement, or None."""
+    before = [one.text for one in code[max(at - _NEAR, 0) : at] if one.text]
+    return _status(_GUARDED.search(" ".join(before[-2:])))
+
+
+def _status(exit: re.Match[str] | None) -> int | None:
+    """Return the status that the parent sees after an `exit` with a number."""
+    return int(exit[1]) % 256 if exit else None
 
 
 def _verb(
@@ -404,10 +478,7 @@ def _verb(
             bound = _verb([_called(one, call) for one in inner], variables, {})
             if bound and bound != _verb(inner, variables, {}):  # or it is a mention itself
                 verbs.append(bound)
-    unknown = (one for one in own if not _is_harmless(one))
-    if not any(verbs) and any(script_control.may_control(one, variables) for one in unknown):
-        return MAY_CONTROL
-    return min(filter(None, verbs), key=("tests", MAY_CONTROL).__contains__, default=None)
+    return min(filter(None, verbs), key="tests".__eq__, default=None)
 
 
 def _with_parameters(source: Source, body: Compound) -> list[list[SimpleCommand]]:
@@ -429,19 +500,13 @@ def _called(command: SimpleCommand, call: SimpleCommand) -> SimpleCommand:
     return SimpleCommand(tuple(words))
 
 
-def _is_harmless(command: SimpleCommand) -> bool:
-    """Return whether a command only reads, or is a shell whose script is a source of its own."""
-    _, words = _unwrapped(command.words)
-    return not words or _is_reader(words) or shell.inline_script(words) is not None
-
-
 def _fails(code: Sequence[Statement]) -> bool:
     """Return whether the first statement always leads to an `exit` with a status other than 0."""
     for last, following in pairwise(code):
         if last.end != ";" or {*following.keywords} - {"fi"}:
             return False
         if _JUMPS.match(following.text):
-            return _FAILS.match(following.text) is not None
+            return bool(_status(_EXITS.match(following.text)))
     return False
 
 
@@ -457,7 +522,7 @@ def _passes_on(code: Sequence[Statement], at: int, keywords: tuple[str, ...]) ->
         return False
     if statement.end == "||" or keywords[-2:] == ("if", "!"):
         keeps = statement.end == "||" and rest and _KEEPS_STATUS.fullmatch(rest[0].text)
-        return bool(keeps or (rest and _FAILS.match(rest[0].text)) or _fails(rest))
+        return bool(keeps or (rest and _status(_EXITS.match(rest[0].text))) or _fails(rest))
     for last, following in pairwise([statement, *rest]):
         if last.end not in (";", ";;") or {*following.keywords} - {"fi", "esac", "}"}:
             return following.keywords == (")",)
@@ -524,21 +589,30 @@ def unwanted_starts(argv: Sequence[str]) -> list[Obstacle]:
     return [_unwanted_start(one) for one in starts if one.guard is None]
 
 
-def remarks(found: Effects, *, notifies: bool) -> Iterator[tuple[str, str]]:
-    """Yield a topic and a text for each mention of keepalived that the user must review."""
+def remarks(found: Effects, *, notifies: bool) -> Iterator[ReportNote]:
+    """Yield a note for each statement that the user must review."""
+    judged = set()
     for one in mentions(found):
+        judged.add((one.source, one.at))
         if one.verb == "tests":
-            text = f"keepalived will not be running; adapt {one.place}."
-            yield "scripts that test keepalived", text
+            yield _note(_TESTS, one.source, one.at)
         elif one.verb == "stops" and notifies:
-            text = f"Under flip, {one.place} moves no address. If it should, add a check that fails"
-            yield "notify scripts that stop keepalived", f"{text} in that case."
-        elif one.verb == MAY_CONTROL and one.guard is None:
-            yield (
-                "scripts that may control keepalived",
-                f"The import cannot tell what {one.place} does to keepalived. Under flip, it must"
-                " not start it, and only a check that fails causes a failover.",
-            )
+            yield _note(_STOPS, one.source, one.at)
+    for source, at in found.active:
+        if (source, at) in judged or _guard(source.statements, at) is not None:
+            continue
+        if not notifies:
+            yield _note(_UNJUDGED, source, at if source.is_shell else 0)
+        elif script_control.may_concern(source.commands[at]):  # it is meant to change other things
+            yield _note(_MAY_CONTROL, source, at)
+
+
+def _note(note: ReportNote, source: Source, at: int) -> ReportNote:
+    """Return a note with the line of a statement, or of the call that contains it."""
+    if source.path is None and source.callers:
+        source, at = source.callers[0]
+    location = source.location(source.statements[at])
+    return replace(note, locations=(location,) if location else ())
 
 
 def _unwanted_start(one: Mention) -> Obstacle:

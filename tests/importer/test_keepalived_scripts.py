@@ -64,15 +64,22 @@ class StoppingTests(ScriptCase):
         assert_that(systems["W"].settings["check"], equal_to(systems["V"].settings["check"]))
 
     def test_ineffective_weight_drops_no_script(self):
-        for script in (self.script("pidof web"), "/nowhere/check", "systemctl restart web"):
+        named = "/bin/sh -c 'pidof web || rm /run/keepalived.pid'"
+        for script in (self.script("pidof web"), "/nowhere/check", "systemctl restart web", named):
             (check,) = self.system(*tracking(script, "weight 2"))["check"]
             assert_that(check, has_entries(penalty=2))
             self.assert_reported("The script may do more than test")
             self.assert_not_reported("never moves")
 
+    def test_unknown_commands_are_reported_even_if_the_script_keeps_its_user(self):
+        path = self.script("pidof web || kill 1")
+        self.system(*tracking(path), options=USERS)
+        self.assert_reported("Commands that the import cannot judge", f"({path}:2)")
+
     def test_unreadable_check_is_left_to_the_nodes(self):
         self.system(*tracking("/nowhere/check"))
         self.assert_reported("Checks that cannot be read here (a.conf:2; b.conf:2)")
+        self.assert_not_reported("cannot judge")
 
     def test_check_must_not_start_keepalived(self):
         path = self.script("pidof web && systemctl start keepalived")

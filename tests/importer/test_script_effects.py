@@ -43,6 +43,10 @@ class FailoverTests(ScriptCase):
             "S=keepalived\nsystemctl stop ${S}",
             "for p in $(pgrep keepalived); do kill $p; done",
             "pkill keepalived && exit 1",
+            "pkill keepalived; exit 256",
+            '[ -z "$FLIP_NODE" ] || exit 256; pkill keepalived',
+            "sudo -u root -n service keepalived stop",
+            "su - root -c 'service keepalived stop'",
             "pkill keepalived; exit 0; exit 1",
             "if x; then pkill keepalived; else exit 1; fi",
             "systemctl restart keepalived; exit 1",
@@ -87,6 +91,9 @@ class FailoverTests(ScriptCase):
             'echo "stop keepalived; now" >> /var/log/keepalived.log',
             "systemctl stop nginx > /etc/keepalived/out",
             "killall -0 keepalived",
+            "sudo -u keepalived service web start",
+            "su -s /bin/sh keepalived -c 'systemctl start web'",
+            "runuser -u keepalived -- service web start",
             "killall -q -0 keepalived",
             "kill -USR1 $(cat /run/keepalived.pid)",
             "kill -s $(keepalived --signum=DATA) $(cat /run/keepalived.pid)",
@@ -119,6 +126,7 @@ class FailoverTests(ScriptCase):
                 "CALL || true",
                 "CALL || exit\ntrue",
                 "CALL || exit 1\ntrue",
+                "CALL || exit 512\ntrue",
                 "CALL || { echo down; exit 1; }\ntrue",
                 "CALL; exit $?; true",
                 "CALL; echo down; exit 2",
@@ -155,19 +163,49 @@ class FailoverTests(ScriptCase):
             status = subprocess.run(argv, capture_output=True, check=False).returncode
             assert_that(bool(lost_failovers(argv)), equal_to(status == 0), form)
 
-    def test_unknown_use_of_keepalived_is_remarked(self):
-        for body, count in (
-            ("sv down keepalived", 1),
-            ("docker stop lb-keepalived", 1),
-            ("iptables -I OUTPUT -p vrrp -j DROP", 1),
-            ('systemctl stop "$2"', 1),
-            ('#!/usr/bin/python3\nrun([\n "systemctl",\n "stop",\n "keepalived"])', 1),
-            ('[ -z "${FLIP_NODE-}" ] || exit 1; sv down keepalived', 0),
-            ("cd /etc/keepalived; ./x.sh /var/log/keepalived.log; ls /etc/keepalived", 0),
-            ("/opt/page 'keepalived is unwell' | logger -t keepalived", 0),
+    def unjudged(self, body, notifies=False):
+        """Return the places that the user is asked to review, without their directory."""
+        notes = remarks(effects(self.script(body)), notifies=notifies)
+        places = {str(location) for note in notes for location in note.locations}
+        return sorted(place.removeprefix(f"{self.directory}/") for place in places)
+
+    def test_every_command_of_a_check_that_is_not_known_to_be_harmless_is_remarked(self):
+        for command in (
+            "kill 1",
+            "supervisorctl stop all",
+            "reboot",
+            "systemctl reboot",
+            "ip addr del 10.0.0.1/24 dev eth0",
+            "sudo -u root never-heard-of-it",
+            "sv down keepalived",
+            "echo b >/proc/sysrq-trigger",
+            "echo reboot | sh",
+            """ps ax | awk '{system("reboot")}'""",
+            "curl -sX POST localhost/power",
+            "x=$(reboot)",
         ):
-            topics = [topic for topic, _ in remarks(effects(self.script(body)), notifies=False)]
-            assert_that(topics, equal_to(["scripts that may control keepalived"] * count), body)
+            body = f"pidof web && exit\n{command}\nsleep 1\n{command}"
+            assert_that(self.unjudged(body), equal_to(["check.sh:3", "check.sh:5"]), command)
+
+    def test_remark_names_the_script_that_has_the_command(self):
+        self.script("#!/usr/bin/python3\nos.sync()\nos.reboot()", "other.py")
+        self.script("reboot", "other.sh")
+        places = self.unjudged("./other.py\nsudo -u root ./other.sh\nsh -c reboot")
+        assert_that(places, equal_to(["check.sh:4", "other.py:2", "other.sh:2"]))
+
+    def test_commands_that_only_look_or_that_flip_skips_are_not_remarked(self):
+        for body in (
+            "killall -0 web || netstat -lntp | awk '{print $4}' | grep -q :80",
+            "exec 2>>/var/log/x; cd /; curl -fsS localhost >>$LOG.log || exit 1",
+            "up() { pidof web; }; up",
+            "pidof web || { pkill keepalived; exit 1; }",
+            '[ -z "${FLIP_NODE-}" ] || exit 1; reboot',
+        ):
+            assert_that(self.unjudged(body), empty(), body)
+
+    def test_notify_script_is_remarked_only_for_unknown_uses_of_keepalived(self):
+        body = "sv up keepalived\nsv up web | logger -t keepalived\ndocker start lb-keepalived"
+        assert_that(self.unjudged(body, notifies=True), equal_to(["check.sh:2", "check.sh:4"]))
 
     def test_proposed_edit_fails_under_flip_and_still_stops_keepalived(self):
         stop = "systemctl stop keepalived"

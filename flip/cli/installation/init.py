@@ -321,10 +321,11 @@ def _reviewed_scripts(config: Config) -> list[str]:
     :raises UnusableOption: one relies on keepalived, or would start it.
     """
     from flip.config.sections.keepalived_notify import programs_of
-    from flip.importer import script_effects
+    from flip.importer import report, script_effects
+    from flip.importer.model import ReportNote
 
     problems: list[str] = []
-    remarks: list[tuple[str, str]] = []
+    remarks: list[ReportNote] = []
     stopping: list[str] = []  # the titles of checks
     unmoved = {*config.me.systems}  # the systems that no such check fails over
     for name in config.me.systems:
@@ -349,7 +350,7 @@ def _reviewed_scripts(config: Config) -> list[str]:
         )
     if problems:
         raise UnusableOption("; ".join(map(escape_line, dict.fromkeys(problems))))
-    return [escape_line(text) for _, text in dict.fromkeys(remarks)]
+    return [escape_line(f"{report.heading(one)}: {one.text}") for one in report.merged(remarks)]
 
 
 def write(config: Config, files: Mapping[Path, str]) -> None:

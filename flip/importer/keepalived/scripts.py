@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import cache
 
 from flip.importer import notify, script_effects
@@ -156,8 +157,8 @@ class ScriptConversion:
 
     def _review(self, command: Command, found: Effects, *, notifies: bool) -> None:
         ledger, line = self._ledger, command.directive
-        for topic, text in script_effects.remarks(found, notifies=notifies):
-            ledger.action(topic, text, line)
+        for note in script_effects.remarks(found, notifies=notifies):
+            ledger.actions.append(replace(note, locations=note.locations or (line.location,)))
         if self._options.script_users:
             self._confirm_user(command)
         elif reasons := [*found.closed, *found.privileged]:
