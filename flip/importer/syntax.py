@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from flip.importer.source import MAX_NESTING, ImportRefused, Location
 from flip.importer.syntax_lines import BLANKS, ConsumedLine, Preprocessor
@@ -27,12 +27,14 @@ class Directive:
     :ivar words: the keyword and the values, without double quotes. It is never empty.
     :ivar block: the directives between the braces that follow, or None if none follow.
     :ivar text: the directive as written, with variables replaced and without comment or block.
+    :ivar password_hash: stands for the `auth_pass` on its line, which the words and text lack.
     """
 
     location: Location
     words: tuple[str, ...]
     block: tuple[Directive, ...] | None = None
     text: str = ""
+    password_hash: int | None = field(default=None, repr=False)
 
     @property
     def keyword(self) -> str:
@@ -83,7 +85,7 @@ def parse(path: str, host: str | None = None) -> KeepalivedFile:
     """
     preprocessor = Preprocessor(path, host)
     try:
-        directives = _tree(_statements(preprocessor.lines()))
+        directives = _tree(preprocessor)
     except ImportRefused:
         # Lines with mistakes were left out, which may be what unbalanced the braces.
         if not preprocessor.obstacles:
@@ -108,11 +110,11 @@ def _statements(lines: Iterator[tuple[Location, str]]) -> Iterator[tuple[Locatio
                 yield location, text
 
 
-def _tree(statements: Iterator[tuple[Location, str]]) -> tuple[Directive, ...]:
+def _tree(preprocessor: Preprocessor) -> tuple[Directive, ...]:
     # The last directive of each outer level owns the next level.
     levels: list[list[Directive]] = [[]]
     count = 0
-    for location, text in statements:
+    for location, text in _statements(preprocessor.lines()):
         level = levels[-1]
         if text == "{":
             if not level or level[-1].block is not None:
@@ -137,7 +139,7 @@ def _tree(statements: Iterator[tuple[Location, str]]) -> tuple[Directive, ...]:
                     location, f"exceeds the limit of {MAX_DIRECTIVES:,} directives; import less"
                 )
             words = tuple(quoted or bare for quoted, bare in _WORD.findall(text))
-            level.append(Directive(location, words, text=text))
+            level.append(Directive(location, words, None, text, preprocessor.password_hash))
     if len(levels) > 1:
         owner = levels[-2][-1]
         raise ImportRefused.at(

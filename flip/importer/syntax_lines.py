@@ -19,6 +19,7 @@ from flip.importer.source_includes import IncludeFinder
 from flip.importer.syntax_mistakes import (
     NAME,
     line_mistakes,
+    password_hash,
     refuse_merge_markers,
     without_passwords,
 )
@@ -101,6 +102,7 @@ class Preprocessor:
     :ivar consumed: the lines that were resolved so far.
     :ivar files: the real paths of the files that were read so far.
     :ivar obstacles: the mistakes so far. Lines that have one are left out.
+    :ivar password_hash: that of the latest line, whose text no longer has the password.
     """
 
     def __init__(self, path: str, host: str | None) -> None:
@@ -108,6 +110,7 @@ class Preprocessor:
         self.consumed: dict[ConsumedLine, None] = {}
         self.obstacles: dict[Obstacle, None] = {}
         self.files: list[str] = []
+        self.password_hash: int | None = None
         self._path = path
         self._host = host
         self._finder = IncludeFinder(path)
@@ -183,7 +186,7 @@ class Preprocessor:
                 iter([(start, text[: last.start()] + first), *others]), depth + 1
             )
             return
-        text = without_passwords(text)
+        text, self.password_hash = without_passwords(text), password_hash(text)
         if mistakes := list(line_mistakes(text, self._is_defined)):
             for mistake in mistakes:
                 self._refuse(location, mistake)

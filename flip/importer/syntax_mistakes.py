@@ -14,6 +14,8 @@ from flip.importer.syntax_scripts import SCRIPT_KEYWORD
 
 NAME = r"[A-Za-z_][A-Za-z0-9_]*"  # of a variable
 
+PASSWORD_SIZE = 8  # bytes of an auth_pass that keepalived uses
+
 _RENDER = "fill it in, or import the file that the daemon runs with"
 
 _MERGE_MARKER = re.compile(r"^(?:<{7}|>{7}|\|{7})(?: |$)", re.MULTILINE)
@@ -43,6 +45,7 @@ _PASSWORD = re.compile(
     r"|(?P<keyword>(?<![^ \t{}])(?i:auth[_-]?pass(?:word)?)|(?:^|(?<=\{))[ \t]*password)(?![\w-])"
     r'(?P<value>(?:"[^"]*"?|[^"}]|\}(?=[^ \t]))*)'
 )
+_AUTH_PASS = re.compile(r'(?<![^ \t{}])auth_pass[ \t]+(?:"([^"]*)|([^ \t"{}]+))')
 _PASSWORD_PART = re.compile(r'(?:"[^"]*"?|[^"{} \t])(?:"[^"]*"?|[^"{}])*')
 
 
@@ -71,6 +74,13 @@ def without_passwords(text: str) -> str:
         return f"{match['keyword']} {_PASSWORD_PART.sub('...', match['value']).lstrip()}"
 
     return _PASSWORD.sub(masked, text)
+
+
+def password_hash(text: str) -> int | None:
+    """Return a number by which this process can compare the `auth_pass` of a line, if any."""
+    found = _AUTH_PASS.search(text)
+    password = found and (found[1] or found[2])
+    return hash(password.encode()[:PASSWORD_SIZE]) if password else None
 
 
 def template_mistakes(text: str) -> Iterator[str]:

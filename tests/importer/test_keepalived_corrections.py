@@ -143,6 +143,26 @@ class CorrectionTests(ConversionCase):
             self.convert(one, other)
             assert_that("both nodes are master" in self.report, equal_to(apart), one)
 
+    def test_passwords_that_differ_in_their_first_8_bytes_are_reported(self):
+        def file(password, lines=""):
+            return instance(f"{lines};authentication {{;auth_type PASS;auth_pass {password};}}")
+
+        for one, other, apart in (
+            (file("QZ"), file("WY"), True),
+            (file("1234567QZ"), file("1234567WY"), True),
+            (file("12345678QZ"), file("12345678WY"), False),
+            (file('"QZ" # one'), "$P=QZ;" + file("$P"), False),
+            (file("QZ", "version 3"), file("WY", "version 3"), False),
+            (file("QZ", "strict_mode"), file("WY", "strict_mode"), False),
+        ):
+            self.convert(one, other)
+            assert_that("both nodes are master" in self.report, equal_to(apart), one)
+            assert_that("QZ" in self.report or "WY" in self.report, equal_to(False))
+
+    def test_prefix_length_of_a_node_address_is_ignored(self):
+        self.system(instance("unicast_src_ip 192.0.2.1/24;unicast_peer { 192.0.2.2/32 }"))
+        assert_that(self.result.nodes, equal_to(NODES))
+
     def test_a_router_id_that_keeps_keepalived_from_starting_is_reported(self):
         for lines, clash in (("", True), ("mcast_dst_ip 224.0.0.19", False)):
             self.convert(instance() + instance(lines, name="W", vips="192.0.2.11"))

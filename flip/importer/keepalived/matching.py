@@ -130,9 +130,9 @@ def _add(ledger: Ledger, router: Router, file: NodeFile, instance: Instance) -> 
     if instance.election.dialect != other.election.dialect:
         ledger.difference(
             "number of owners",
-            "These instances differ in version, advert_int, auth_type, multicast group or use of"
-            " unicast, so in keepalived they miss each other's advertisements, and both nodes are"
-            " master. In flip, one node has the addresses.",
+            "These instances differ in version, advert_int, auth_type, auth_pass, multicast group"
+            " or use of unicast, so in keepalived they miss each other's advertisements, and both"
+            " nodes are master. In flip, one node has the addresses.",
             other.directive,
             instance.directive,
         )

@@ -78,7 +78,7 @@ class Election:
     delay: float | None
     interval: float
     missed: int
-    dialect: tuple[object, ...] = ()
+    dialect: tuple[object, ...] = field(default=(), repr=False)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -326,7 +326,7 @@ class _NodeReader:
         strict = strict_line is not None
         link = self._link(block, directive, interface, strict)
         version = self._version(block, link, strict)
-        election = self._election(block, strict, version, self._read_authentication(block))
+        election = self._election(block, strict, version)
         self._read_accept_mode(block, strict_line, version, election.priority)
         source, peers = self._source(block, link), self._peers(block, link)
         group = self._multicast_group(block, link)
@@ -493,8 +493,9 @@ class _NodeReader:
                 cause,
             )
 
-    def _election(self, block: Block, strict: bool, version: int, auth_type: str) -> Election:
+    def _election(self, block: Block, strict: bool, version: int) -> Election:
         ledger = self._ledger
+        auth_type, password = self._read_authentication(block)
         # Once it is MASTER, keepalived ignores a later BACKUP.
         state = block.last("state", preferred="MASTER")
         master = state is not None and state.words[1] == "MASTER"
@@ -522,7 +523,9 @@ class _NodeReader:
             ledger.converted(line, '"ping_timeout"')
         adverts = int(missed) if missed and not strict else MISSED_ADVERTS
         delay = self._delay(block, master, strict, priority)
-        dialect = (2, used, "" if strict else auth_type) if version == 2 else (3,)
+        dialect = (
+            (2, used, ("", None) if strict else (auth_type, password)) if version == 2 else (3,)
+        )
         return Election(priority, master, delay, used, adverts, dialect)
 
     def _delay(self, block: Block, master: bool, strict: bool, priority: int) -> float | None:
@@ -546,9 +549,9 @@ class _NodeReader:
             return None
         return 0 if master or strict else delay or 0
 
-    def _read_authentication(self, block: Block) -> str:
-        """Take the authentication, and return its type if it has a password."""
-        values: dict[str, str] = {}
+    def _read_authentication(self, block: Block) -> tuple[str, int | None]:
+        """Take the authentication, and return its type and the hash of its password, if valid."""
+        auth_type, password = "", None
         for section in block.take("authentication"):
             reason = "flip encrypts its traffic with a new cluster key"
             self._ledger.enter(section.location, section.keyword, Disposition.NOT_NEEDED, reason)
@@ -561,9 +564,12 @@ class _NodeReader:
                     self._ledger.refuse(one.location, problem)
                 name = one.keyword if one.keyword in ("auth_type", "auth_pass") else "..."
                 self._ledger.enter(one.location, name, Disposition.NOT_NEEDED)
-                values[name] = one.words[-1]
-        known = values.get("auth_type") in ("PASS", "AH")
-        return values["auth_type"] if known and "auth_pass" in values else ""
+                if name == "auth_type":
+                    auth_type = one.words[-1]
+                elif name == "auth_pass":
+                    password = one.password_hash
+        is_valid = auth_type in ("PASS", "AH") and password is not None
+        return (auth_type, password) if is_valid else ("", None)
 
     def _source(self, block: Block, link: InstanceLink) -> tuple[str, Directive] | None:
         line = block.last("unicast_src_ip", "mcast_src_ip")
@@ -588,7 +594,7 @@ class _NodeReader:
         """Return the address of a node, unless it is refused or keepalived ignores it."""
         self._ledger.not_needed(directive, "flip uses one address for each node")
         try:
-            ip = ip_address(word)
+            ip = ip_address(word.partition("/")[0])  # keepalived ignores a prefix length
         except ValueError:
             self._ledger.refuse(directive.location, f"expected an IP address, not {quoted(word)}")
             return None
