@@ -81,6 +81,19 @@ class ReportNote:
     locations: tuple[Location, ...] = ()
 
 
+# What flip does, and none of the programs that it replaces.
+COMMON_DIFFERENCES = (
+    ReportNote(
+        "repeated failures",
+        "A node that goes down again within ten minutes waits 1 to 60 s before it serves.",
+    ),
+    ReportNote(
+        "addresses",
+        "A handover resets the TCP connections to an address, so that clients reconnect at once.",
+    ),
+)
+
+
 @dataclass(slots=True)
 class ImportedSystem:
     """A system of the new cluster.

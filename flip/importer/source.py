@@ -64,10 +64,12 @@ class ImportRefused(FlipError):
 
 
 def interface_mistake(name: str) -> str | None:
-    """Return what is wrong if a file has an IP address in place of an interface name."""
-    if host(name) is None:
-        return None
-    return f"{name} is an IP address; write the name of its interface, such as eth0"
+    """Return what is wrong if a file has an IP address or a label in place of an interface."""
+    if host(name) is not None:
+        return f"{name} is an IP address; write the name of its interface, such as eth0"
+    if ":" in name:
+        return f'"{name}" is a label, not an interface; write only the part before the colon'
+    return None
 
 
 def read_text(path: str) -> str:

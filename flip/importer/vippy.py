@@ -9,6 +9,7 @@ from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 from typing import NamedTuple
 
 from flip.importer.model import (
+    COMMON_DIFFERENCES,
     Conversion,
     Disposition,
     ImportedSystem,
@@ -150,8 +151,8 @@ def convert(paths: Sequence[str], options: ImportOptions) -> Conversion:
         result.settings["log_level"] = level
     for file in files:
         result.entries += _entries(file, newest)
-    result.differences += _differences(newest)
-    result.actions += _actions(newest, interfaces)
+    result.differences += (*_differences(newest), *COMMON_DIFFERENCES)
+    result.actions += _actions(newest, interfaces, options)
     return result
 
 
@@ -312,7 +313,15 @@ def _unconverted(key: str, found: Located) -> ReportEntry:
     return ReportEntry(found.location, key, Disposition.NOT_NEEDED, detail)
 
 
-def _actions(file: VippyFile, interfaces: Mapping[str, str]) -> Iterator[ReportNote]:
+def _actions(
+    file: VippyFile, interfaces: Mapping[str, str], options: ImportOptions
+) -> Iterator[ReportNote]:
+    if unlisted := [id for id in options.nodes if id not in file.nodes]:
+        yield ReportNote(
+            "confirm the servers",
+            f"A --node that the file lacks holds no address: {', '.join(unlisted)}.",
+            (file.keys["nodes"].location,),
+        )
     vips = (vip for group in file.groups for vip in group.addresses)
     if detected := [vip.keys["ip"].location for vip in vips if vip.ip not in interfaces]:
         yield ReportNote(
@@ -323,6 +332,11 @@ def _actions(file: VippyFile, interfaces: Mapping[str, str]) -> Iterator[ReportN
         )
     yield ReportNote(
         "plugins", f"vippyd may also load plugins with -p; check its command line. {_PLUGINS}"
+    )
+    yield ReportNote(
+        "firewall",
+        "flip cannot form a cluster with vippy, and does not use its multicast group. Allow flip's "
+        "port, for UDP and TCP, between the nodes.",
     )
 
 
@@ -338,6 +352,11 @@ def _differences(file: VippyFile) -> Iterator[ReportNote]:
         "in a network partition",
         "Every vippy node that hears no other takes all addresses. A flip node acquires addresses "
         "only while it has quorum, which includes the first start.",
+    )
+    yield ReportNote(
+        "after a failed link",
+        "flip moves the addresses of an interface that loses its link. vippy moved them only if "
+        "its announcements stopped too.",
     )
     if "notify" in file.keys:
         yield ReportNote(

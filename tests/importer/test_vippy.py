@@ -139,6 +139,13 @@ class SeveralFilesTests(VippyTestCase):
         found = self.refusal(convert, paths, OPTIONS)
         assert_that(found, contains_exactly(starts_with("b:1: vips differs from a:1")))
 
+    def test_report_names_the_port_the_links_and_a_node_that_only_votes(self):
+        options = ImportOptions({**OPTIONS.nodes, "green": "10.0.0.3"})
+        result = convert([self.write(EVERYTHING)], options)
+        topics = {note.topic for note in (*result.actions, *result.differences)}
+        expected = {"firewall", "after a failed link", "addresses", "confirm the servers"}
+        assert_that(topics & expected, equal_to(expected))
+
     def test_differing_interfaces_are_omitted_and_reported(self):
         result = convert([self.file([[vip(8)]], "a"), self.file([[vip(8, "em0")]], "b")], OPTIONS)
         assert_that(result.systems["vips"].settings["config"], is_not(has_item("interface")))
@@ -175,6 +182,7 @@ class RefusalTests(VippyTestCase):
             ([[vip("x")]], {}, "ip must be an IP address"),
             ([[vip(8, "10.0.0.1")]], {}, "10.0.0.1 is an IP address"),
             ([[vip(8, 0)]], {}, "interface must be"),
+            ([[vip(8, "net0:1")]], {}, '"net0:1" is a label'),
             ([[vip(8)], [vip(8)]], {}, "10.0.0.8 is already listed"),
             ([[vip(8)]], {"nodes": [1]}, "expected a host name"),
             ([[vip(8)]], {"stale": "soon"}, "stale must be a number"),

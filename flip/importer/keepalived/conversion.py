@@ -16,7 +16,13 @@ from flip.importer.keepalived.nodes import MAX_NODES, Nodes
 from flip.importer.keepalived.reading import Election, NodeFile
 from flip.importer.keepalived.scripts import ScriptConversion
 from flip.importer.keepalived.units import Service
-from flip.importer.model import Conversion, ImportedSystem, ImportOptions, unique_name
+from flip.importer.model import (
+    COMMON_DIFFERENCES,
+    Conversion,
+    ImportedSystem,
+    ImportOptions,
+    unique_name,
+)
 from flip.importer.source import ImportRefused, Location, Obstacle
 
 DEFAULT_TIMING = {"gossip_interval": 1000, "ping_timeout": 1500}  # flip's, and advert_int 1
@@ -260,14 +266,7 @@ def _describe_cluster(ledger: Ledger, count: int) -> None:
         f"A node acquires addresses only while it reaches {needed}. keepalived becomes master"
         " whenever it hears no other.",
     )
-    ledger.difference(
-        "repeated failures",
-        "A node that goes down again within ten minutes waits 1 to 60 s before it serves.",
-    )
-    ledger.difference(
-        "addresses",
-        "A handover resets the TCP connections to an address, so that clients reconnect at once.",
-    )
+    ledger.differences += COMMON_DIFFERENCES
     ledger.action(
         "firewall",
         "flip does not use VRRP, and cannot form a cluster with keepalived or a router. Allow its"

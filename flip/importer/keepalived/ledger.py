@@ -100,12 +100,6 @@ class Ledger:
         """Return a word of a directive that names an interface; refuse an address or a label."""
         if mistake := interface_mistake(word):
             self.refuse(directive.location, mistake)
-        elif ":" in word:
-            self.refuse(
-                directive.location,
-                f"{quoted(word)} is a label, and keepalived does not start with it as an interface;"
-                " write the part before the colon, and put 'label NAME' after the address",
-            )
         return word
 
     def number(
