@@ -13,7 +13,7 @@ from flip.config.values import Check, Program, System
 from flip.cutover.keepalived import Keepalived
 from flip.errors import CutoverFailed, HookNotFound, NoExitStatus
 from flip.importer.keepalived.installed import Installed, Script
-from flip.importer.script_effects import lost_failovers
+from flip.importer.script_review import lost_failovers
 from flip.log import few
 from flip.programs.hooks import find_hook, script_users
 from flip.programs.users import launcher

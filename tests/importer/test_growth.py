@@ -10,7 +10,7 @@ from hamcrest import assert_that, contains_exactly, contains_string, less_than
 from flip.cli.installation import import_command, import_settings
 from flip.importer.keepalived.conversion import convert
 from flip.importer.keepalived.health import MAX_TRACKERS
-from flip.importer.script_effects import lost_failovers
+from flip.importer.script_review import lost_failovers
 from flip.importer.source import ImportRefused
 from tests.importer.files import FileTestCase
 from tests.importer.test_keepalived import PAIR, instance

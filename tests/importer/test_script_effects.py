@@ -8,7 +8,8 @@ from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
 from flip.importer import script_effects
-from flip.importer.script_effects import effects, lost_failovers, remarks
+from flip.importer.script_effects import effects
+from flip.importer.script_review import lost_failovers, remarks
 from tests.importer.files import FileTestCase
 
 PRIVATE = "but flip has temporary directories of its own"

@@ -321,7 +321,7 @@ def _reviewed_scripts(config: Config) -> list[str]:
     :raises UnusableOption: one relies on keepalived, or would start it.
     """
     from flip.config.sections.keepalived_notify import programs_of
-    from flip.importer import report, script_effects
+    from flip.importer import report, script_effects, script_review
     from flip.importer.model import ReportNote
 
     problems: list[str] = []
@@ -333,15 +333,15 @@ def _reviewed_scripts(config: Config) -> list[str]:
         for check in (one for one in system.checks if one.kind == "run"):
             argv = (check.target, *(check.arguments or ()))
             found = script_effects.effects(argv)
-            problems += (one.message for one in script_effects.lost_failovers(argv))
-            remarks += script_effects.remarks(found, notifies=False)
-            if script_effects.causes_failover(found):
+            problems += (one.message for one in script_review.lost_failovers(argv))
+            remarks += script_review.remarks(found, notifies=False)
+            if script_review.causes_failover(found):
                 stopping.append(check.title)
                 unmoved -= set() if check.penalty else {name}
         for _, _, program in programs_of(system, config.id):
             argv = (program,) if isinstance(program, str) else program
-            problems += (one.message for one in script_effects.unwanted_starts(argv))
-            remarks += script_effects.remarks(script_effects.effects(argv), notifies=True)
+            problems += (one.message for one in script_review.unwanted_starts(argv))
+            remarks += script_review.remarks(script_effects.effects(argv), notifies=True)
     if stopping and unmoved:
         problems.append(
             f"on this host, the {stopping[0]} stops keepalived, which moved all VIPs, but its"

@@ -226,16 +226,15 @@ class Block:
         """
         known = {*self._asked}
         for section in self._sections:
-            last = next((it for it in reversed(section) if it.keyword in known or it.block), None)
-            is_followed = last is not None and not self._is_file
-            for one in section:
-                is_followed = is_followed and one is not last
+            relevant = (at for at, it in enumerate(section) if it.keyword in known or it.block)
+            last = max(relevant, default=0)
+            for at, one in enumerate(section):
                 is_skipped = one.keyword in vocabulary and one.keyword in BLOCKS
                 if one.block is None or one.keyword in known or is_skipped:
                     continue
                 if inner := next((it for it in _contents(one) if it.keyword in known), None):
                     effect = f"reads {inner.keyword} at {inner.location} as if it were outside it"
-                elif is_followed:
+                elif at < last and not self._is_file:
                     effect = "lets its } end the surrounding block, and misreads the rest of that"
                 else:
                     continue

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
 
-from flip.importer import notify, script_effects
+from flip.importer import notify, script_effects, script_review
 from flip.importer.keepalived import corrections, health, probes
 from flip.importer.keepalived.election import AFTER_CHECK
 from flip.importer.keepalived.ledger import Ledger
@@ -112,7 +112,7 @@ class ScriptConversion:
         if "run" not in tracker.check:
             return
         found = self._effects(tuple(tracker.check["run"]))
-        for obstacle in script_effects.lost_failovers(command.argv):
+        for obstacle in script_review.lost_failovers(command.argv):
             ledger.refuse(line.location, obstacle.message)
         if tracker.stops:
             ledger.difference(
@@ -151,13 +151,13 @@ class ScriptConversion:
     def review_notify(self, command: Command) -> None:
         """Review a notify script. Refuse it if it would start keepalived beside flip."""
         self._ledger.converted(command.directive, '"keepalived_notify"')
-        for obstacle in script_effects.unwanted_starts(command.argv):
+        for obstacle in script_review.unwanted_starts(command.argv):
             self._ledger.refuse(command.directive.location, obstacle.message)
         self._review(command, self._effects(command.argv), notifies=True)
 
     def _review(self, command: Command, found: Effects, *, notifies: bool) -> None:
         ledger, line = self._ledger, command.directive
-        for note in script_effects.remarks(found, notifies=notifies):
+        for note in script_review.remarks(found, notifies=notifies):
             ledger.actions.append(replace(note, locations=note.locations or (line.location,)))
         if self._options.script_users:
             self._confirm_user(command)

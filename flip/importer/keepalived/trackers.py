@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from flip.importer import script_effects
+from flip.importer import script_effects, script_review
 from flip.importer.keepalived import corrections, vocabulary
 from flip.importer.keepalived.ledger import Block, Ledger, quoted
 from flip.importer.keepalived.probes import SHELL, literal, pgrep, probe
@@ -147,7 +147,7 @@ def read_script(ledger: Ledger, directive: Directive, user: str | None) -> Track
     tracker = Tracker(directive.words[1], directive, check, command=command)
     if "run" in check:
         found = script_effects.effects(check["run"])
-        stops = script_effects.causes_failover(found)
+        stops = script_review.causes_failover(found)
         tracker = replace(tracker, stops=stops, only_probes=found.only_probes)
     return _defined(ledger, tracker, weight, (directive, script, weight, *timing))
 
