@@ -13,9 +13,9 @@ from flip.config import Config
 from flip.cutover.daemons import FlipDaemon, ManagedDaemon, processes
 from flip.cutover.firewall import may_masquerade
 from flip.cutover.keepalived import DEFAULT_FILES, Keepalived, read_process
-from flip.cutover.preflight import CutoverScope, check_scripts
+from flip.cutover.preflight import CutoverScope, check_scripts, check_unedited
 from flip.cutover.scripts import ScriptComparison
-from flip.cutover.service import check_dependencies, unit_of
+from flip.cutover.service import check_dependencies, check_scripts_end, unit_of
 from flip.cutover.uplinks import yielding
 from flip.cutover.vrrp import Advertisers, VrrpListener
 from flip.errors import CutoverFailed
@@ -52,13 +52,14 @@ class Checklist:
         self._addresses = addresses
         self._say = say
         self._to_flip = isinstance(new, FlipDaemon)
+        self._versions = {str(config.path): _version(str(config.path))}
 
     def check(self, *, omits: bool, by_unit: bool, run_scripts: bool, unprivileged: bool) -> bool:
         """Check this host; return whether flip must acquire its VIPs before the standbys start.
 
         :param omits: whether a server is left out.
         :param by_unit: whether systemd starts flip.
-        :param run_scripts: accept scripts that do not skip the cutover.
+        :param run_scripts: accept scripts that do not skip the cutover, or may need keepalived.
         :param unprivileged: accept notify scripts that lose their user.
         :raises CutoverFailed: the cutover must not begin.
         :raises ConfigError: a program is missing.
@@ -67,14 +68,17 @@ class Checklist:
         self._check_daemons()
         running = _keepalived() if self._old.name == "keepalived" else None
         installed = running and self._read(running)
+        scripts = ScriptComparison(config, running, installed)
         if self._to_flip or not run_scripts:  # a missing program must not block the way back
             hooks = find_hooks(config, os.environ.get("PATH", os.defpath))
             if not run_scripts:
                 others = _notify_commands(installed if self._to_flip else self._next_keepalived())
-                check_scripts(hooks, {name for name, _ in scope.vips.values()}, others)
+                doubts = scripts.doubts() if self._to_flip else ()
+                check_scripts(hooks, {name for name, _ in scope.vips.values()}, others, doubts)
         scope.check_absent_servers()
         if not self._to_flip:
             return False
+        check_unedited(config)
         first = scope.check_placement(scope.points(self._addresses))
         self._check_sources()
         if omits:
@@ -82,13 +86,22 @@ class Checklist:
         if by_unit and (unit := unit_of(processes(self._old.name))):
             managed = {one for name in config.me.systems for one in config.systems[name].units}
             check_dependencies(unit, f"{self._new.unit}.service", managed)
-        scripts = ScriptComparison(config, running, installed)
+        if running:
+            check_scripts_end([*processes(self._old.name)], time.sleep)
         scripts.check_failovers()
         service = self._rehearse(by_unit)
         scripts.check_health(service, partial(rehearse, None, config.path, config.id), self._say)
         if not unprivileged:
             scripts.check_privileges(service.user)
         return first
+
+    def confirm(self) -> None:
+        """Check that the files which `check` has read are still the same.
+
+        :raises CutoverFailed: one is not.
+        """
+        if changed := [one for one, version in self._versions.items() if _version(one) != version]:
+            raise CutoverFailed(f"{few(changed)} changed after it was checked. Run this again.")
 
     def check_finished(self) -> None:
         """Check that the cutover is in effect, given that only the new daemon runs here.
@@ -123,7 +136,7 @@ class Checklist:
     def _read(self, running: Keepalived) -> Installed | None:
         """Return what keepalived does, or None if its file is unreadable.
 
-        :raises CutoverFailed: its stop would delete something that flip does not replace.
+        :raises CutoverFailed: it runs other files, or its stop would delete what flip lacks.
         """
         try:
             installed = read_installed(running.file, running.id)
@@ -132,6 +145,14 @@ class Checklist:
                 f"Cannot read {running.file}, so its scripts are taken to run as root: {error}"
             )
             installed = None
+        files = installed.files if installed else (running.file,)
+        self._versions |= {one: _version(one) for one in files}
+        if changed := running.changed(files):
+            raise CutoverFailed(
+                f"{few(changed)} changed after keepalived read its configuration, so a rollback"
+                " might not restore what runs now. Undo any edit that must not take effect, and"
+                " reload keepalived."
+            )
         if running.lvs and (installed.manages_lvs if installed else _has_virtual_servers()):
             raise CutoverFailed(
                 f"keepalived also manages LVS ({running.file}), and stopping it would delete the"
@@ -188,6 +209,12 @@ class Checklist:
 
 def _notify_commands(installed: Installed | None) -> list[tuple[str, ...]]:
     return [one.argv for one in installed.scripts if one.check is None] if installed else []
+
+
+def _version(file: str) -> bytes | None:
+    with suppress(OSError):
+        return Path(file).read_bytes()
+    return None
 
 
 def _has_virtual_servers() -> bool:

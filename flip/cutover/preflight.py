@@ -12,6 +12,11 @@ from flip.addresses.unmanaged import CUTOVER_INTERFACE
 from flip.addresses.view import listings
 from flip.allocation.plan import plan
 from flip.config import Config
+from flip.config.changes.canonical import equivalent
+from flip.config.loading import read_document
+from flip.consensus.active_config import stored
+from flip.consensus.base import base_of
+from flip.consensus.revision import decode, shared
 from flip.errors import CutoverFailed
 from flip.guard.interface import Point
 from flip.kernel.blocking import listed
@@ -107,8 +112,9 @@ class CutoverScope:
         behind = [id for id in self.hosts if id != self.me and self._runs_flip(id) != to_flip]
         if behind and to_flip:
             raise CutoverFailed(
-                f"flip already runs on this host, but not on {few(behind)}. Stop the other daemon"
-                " there and start flip, or leave out a host that is down with --without."
+                f"flip already runs on this host, but not on {few(behind)}. Stop flip here, start"
+                " the other daemon, and repeat the cutover on all hosts. Leave out a host that is"
+                " down with --without."
             )
         if behind:
             raise CutoverFailed(
@@ -164,11 +170,14 @@ def check_scripts(
     hooks: Mapping[str, Mapping[str, Hook]],
     systems: Collection[str],
     others: Iterable[Sequence[str]] = (),
+    doubts: Sequence[str] = (),
 ) -> None:
     """Check that the scripts which react to a change of role will ignore the cutover.
 
     :param others: the notify commands of the other daemon.
-    :raises CutoverFailed: one does not mention the cutover's interface.
+    :param doubts: where scripts may depend on keepalived. The same option accepts both, so one
+        refusal names both.
+    :raises CutoverFailed: one does not mention the cutover's interface, or there are doubts.
     """
     # Name each with the files among its arguments; the other arguments may be secret.
     scripts = dict.fromkeys(
@@ -176,11 +185,38 @@ def check_scripts(
         for words in (*_role_commands(hooks, systems), *others)
         if not any(map(_mentions_cutover, words))
     )
+    refusals = []
     if scripts:
-        raise CutoverFailed(
+        refusals.append(
             f"The daemons run these scripts as they stop and start: {few(list(scripts))}. One that"
             " stops or restarts a service would break its connections. Begin each with the line"
-            f" '{GUARD}', or use --run-scripts if they are harmless."
+            f" '{GUARD}'."
+        )
+    if doubts:
+        refusals.append(
+            f"Scripts may depend on keepalived, which will not run: {few(doubts)}. Make a health"
+            " check exit with a status other than 0 wherever the VIPs must move, and skip those"
+            " commands if FLIP_NODE is set."
+        )
+    if refusals:
+        raise CutoverFailed(" ".join((*refusals, "Use --run-scripts if they are harmless.")))
+
+
+def check_unedited(config: Config) -> None:
+    """Check that the node will not start with the settings of an earlier run instead of its file.
+
+    :raises CutoverFailed: the file has been edited since that run.
+    :raises ConfigError: the state of that run is unreadable.
+    """
+    state = stored(str(config.path), config.state_dir, str)
+    known = [base] if (base := base_of(state)) and "cluster" in base else []
+    known += [decode(state.document).file] if state.number else []
+    file = shared(read_document(str(config.path)).value)
+    if known and not any(equivalent(file, one) for one in known):
+        raise CutoverFailed(
+            f"{config.path} has been edited since flip last ran here, and flip would start with"
+            f" the earlier settings. On every host, make the same edit and move the state"
+            f" directory away (here, {config.state_dir}). That discards changes made by commands."
         )
 
 

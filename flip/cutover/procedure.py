@@ -73,6 +73,7 @@ class Cutover:
     :param first: whether the new daemon must have acquired them before the standbys start.
     :param timeout: seconds for each command, and for a daemon to stop or to become ready.
     :param say: prints a line of progress.
+    :param confirm: raises `CutoverFailed` if this host's checks are outdated once all have met.
     :param clock: returns monotonic seconds.
     :ivar interrupted: set this, for example in a signal handler, to request a rollback.
     """
@@ -88,6 +89,7 @@ class Cutover:
         first: bool,
         timeout: float,
         say: Callable[[str], None],
+        confirm: Callable[[], None] = lambda: None,
         host: CutoverHost | None = None,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
@@ -100,6 +102,7 @@ class Cutover:
         self._first = first
         self._timeout = timeout
         self._say = say
+        self._confirm = confirm
         self._host = host or LinuxHost(peers.sock)
         self._clock = clock
         self._advertisers = Advertisers(scope.vips, clock)
@@ -154,6 +157,7 @@ class Cutover:
         try:
             self._compare()
             self._complete(MET)  # a host whose checks take long holds up the others here
+            self._confirm()
             if set(self._scope.present()) != set(self._addresses):
                 raise CutoverFailed("The VIPs have moved since this command started. Run it again.")
         except FlipError as error:
@@ -394,7 +398,8 @@ class Cutover:
     def _check_peers(self) -> None:
         for id, state in self._peers.states.items():
             if state.failure is not None:
-                raise CutoverFailed(f"On {id}: {state.failure}")
+                relayed = any(state.failure.startswith(f"On {one}: ") for one in self._peers.ips)
+                raise CutoverFailed(state.failure if relayed else f"On {id}: {state.failure}")
 
     def _lost(self) -> list[str]:
         """Return the peers whose command has ended before its last step."""

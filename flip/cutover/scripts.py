@@ -13,7 +13,9 @@ from flip.config.values import Check, Program, System
 from flip.cutover.keepalived import Keepalived
 from flip.errors import CutoverFailed, HookNotFound, NoExitStatus
 from flip.importer.keepalived.installed import Installed, Script
-from flip.importer.script_review import lost_failovers
+from flip.importer.script_control import may_concern
+from flip.importer.script_effects import effects
+from flip.importer.script_review import guard_status, lost_failovers, mentions, unwanted_starts
 from flip.log import few
 from flip.programs.hooks import find_hook, script_users
 from flip.programs.users import launcher
@@ -21,7 +23,7 @@ from flip.subprocesses import run_command
 from flip.units.rehearsal import FailedCheck, Rehearsal
 
 UNPRIVILEGED = "nobody"
-SCRIPT_USERS = "Import again with 'flip import --script-users'"
+SCRIPT_USERS = "Move flip.json away and import again with --script-users"
 
 
 class ScriptComparison:
@@ -41,14 +43,37 @@ class ScriptComparison:
         self._scripts = () if installed is None else installed.scripts
 
     def check_failovers(self) -> None:
-        """Check that no health check relies on keepalived. Call this before any of them is run.
+        """Check that no script is known to rely on keepalived. Call this before any is run.
 
-        :raises CutoverFailed: one does.
+        :raises CutoverFailed: one is.
         """
-        checks = (one for system in self._systems for one in system.checks if one.kind == "run")
-        for check in checks:
+        for check in self._checks():
             for obstacle in lost_failovers(self._argv(check.program)):
                 raise CutoverFailed(f"The {check.title} depends on keepalived: {obstacle.message}")
+        for argv in self._notify_commands():
+            for obstacle in unwanted_starts(argv):
+                raise CutoverFailed(obstacle.message)
+
+    def doubts(self) -> list[str]:
+        """Describe the other places at which a script involves keepalived, also under flip."""
+        scripts = [(self._argv(one.program), False) for one in self._checks()]
+        scripts += [(argv, True) for argv in self._notify_commands()]
+        return [*dict.fromkeys(it for one in scripts for it in _doubts(*one))]
+
+    def _checks(self) -> list[Check]:
+        return [one for system in self._systems for one in system.checks if one.kind == "run"]
+
+    def _notify_commands(self) -> list[tuple[str, ...]]:
+        programs = (self._programs(system).values() for system in self._systems)
+        return [self._argv(program) for own in programs for _, program in own]
+
+    def _programs(self, system: System) -> dict[str, tuple[str, Program]]:
+        """Return the notify scripts and state hooks by hook key, with keepalived's keyword."""
+        imported = programs_of(system, self._config.id)
+        programs = {key: (path[-1], program) for key, path, program in imported}
+        for key, hook in (("on_acquire", system.on_acquire), ("on_release", system.on_release)):
+            programs |= {key: ("", hook)} if hook else {}
+        return programs
 
     def check_health(
         self, service: Rehearsal, as_root: Callable[[], Rehearsal], say: Callable[[str], None]
@@ -109,11 +134,7 @@ class ScriptComparison:
     def _notified(self, system: System) -> Iterator[tuple[str, str, str]]:
         """Yield the hook key, the name and the former user of the programs that keepalived runs."""
         scripts = [one for one in self._scripts if one.check is None]
-        imported = programs_of(system, self._config.id)
-        programs = {key: (path[-1], program) for key, path, program in imported}
-        for key, hook in (("on_acquire", system.on_acquire), ("on_release", system.on_release)):
-            programs |= {key: ("", hook)} if hook else {}
-        for key, (keyword, program) in programs.items():
+        for key, (keyword, program) in self._programs(system).items():
             argv = self._argv(program)
             if keyword and self._installed is None and self._environ is not None:
                 yield key, argv[0], "root"  # keepalived's default
@@ -163,6 +184,17 @@ class ScriptComparison:
             return (name, *arguments)
         directory, base = os.path.split(hook.argv[-1])  # the name of a link may matter to it
         return (os.path.join(os.path.realpath(directory), base), *arguments)
+
+
+def _doubts(argv: tuple[str, ...], notifies: bool) -> Iterator[str]:
+    """Yield the statements that name keepalived, unless `check_failovers` decides on them."""
+    found = effects(argv)
+    verbs = {(one.source, one.at): one.verb for one in mentions(found)}
+    unjudged = (one for one in found.active if may_concern(one[0].commands[one[1]]))
+    for (source, at), verb in (dict.fromkeys(unjudged, "may control") | verbs).items():
+        undecided = verb in ("tests", "may control") or (notifies and verb == "stops")
+        if undecided and guard_status(source.statements, at) is None:
+            yield f"{source.location(source.statements[at]) or argv[0]} {verb} it"
 
 
 def _unnumbered(name: str) -> str:

@@ -8,13 +8,15 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Collection, Iterable, Iterator
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from flip.errors import CutoverFailed, SystemdUnavailable
 from flip.hooks.units import BOOTED, Unit
 from flip.log import few
+from flip.programs import queue
 from flip.units.systemd import Systemd
 
 PROC = Path("/proc")
@@ -32,6 +34,8 @@ STOPPED_BY = ("Requires", "Requisite", "BindsTo", "PartOf", "StopPropagatedFrom"
 STARTS = ("Wants", "Upholds")
 PROPERTIES = ",".join(("MainPID", "KillMode", *INCOMING, *STOPPED_BY, *STARTS))
 ATTEMPTS = 5  # to move jobs that fork or exit meanwhile
+GLANCE = 0.2  # seconds between two looks at a running script
+STARTED = 19  # the position of the start time in /proc/PID/stat, after the name
 
 
 def unit_of(processes: Iterable[Path]) -> Unit | None:
@@ -80,6 +84,31 @@ def check_dependencies(old: Unit, new: str, managed: Collection[str]) -> None:
             )
 
 
+def check_scripts_end(processes: Collection[Path], sleep: Callable[[float], None]) -> None:
+    """Wait until the scripts that keepalived is running have ended, within flip's limit for them.
+
+    :raises CutoverFailed: one runs for longer, as it does with a service in the foreground.
+    """
+    own = {one.name for one in processes}
+    parents = {pid: stat[1] for pid in os.listdir(PROC) if pid.isdigit() and (stat := _stat(pid))}
+    runners = {pid for pid in own if parents.get(pid) in own}  # the main process has only jobs
+    for pid in (pid for pid, parent in parents.items() if parent in runners):
+        with suppress(OSError):  # the script has ended
+            words = os.fsdecode((PROC / pid / "cmdline").read_bytes()).rstrip("\0").split("\0")
+            # The reader of a notify_fifo never ends, and flip does not run it.
+            while not Path(words[-1]).is_fifo() and (stat := _stat(pid)):
+                age = _uptime() - int(stat[STARTED]) / os.sysconf("SC_CLK_TCK")
+                if age > queue.TIMEOUT:
+                    name = " ".join((words[0], *filter(os.path.isfile, words[1:])))
+                    raise CutoverFailed(
+                        f"A script of keepalived has run for {age:.0f} s (process {pid}, {name})."
+                        f" It would end with keepalived, and flip ends scripts after"
+                        f" {queue.TIMEOUT:g} s. On every host, make it start its service with"
+                        " systemctl or &. Then start the service in that way here."
+                    )
+                sleep(GLANCE)
+
+
 def spare_jobs(processes: Collection[Path]) -> None:
     """Move what the scripts of a daemon have left behind out of its unit, into scopes.
 
@@ -114,16 +143,26 @@ def _jobs(main: str, own: Collection[str]) -> Iterator[int]:
     group = _control_group(PROC / main)
     parents: dict[str, str] = {}
     for pid in filter(str.isdigit, os.listdir(PROC)) if group else ():
-        with suppress(OSError):  # the process has exited
-            if pid != main and _control_group(PROC / pid) == group:
-                state, parent, *_ = (PROC / pid / "stat").read_bytes().rpartition(b")")[2].split()
-                parents |= {} if state == b"Z" else {pid: parent.decode()}
+        if pid != main and _control_group(PROC / pid) == group and (stat := _stat(pid)):
+            parents[pid] = stat[1]
     for pid in parents:
         eldest = pid
         while parents[eldest] in parents:
             eldest = parents[eldest]
         if eldest not in own:
             yield int(pid)
+
+
+def _stat(pid: str) -> list[str]:
+    """Return the fields of a process that follow its name, or none if it has exited."""
+    with suppress(OSError):
+        fields = (PROC / pid / "stat").read_bytes().rpartition(b")")[2].decode().split()
+        return [] if fields[:1] == ["Z"] else fields
+    return []
+
+
+def _uptime() -> float:
+    return time.clock_gettime(time.CLOCK_BOOTTIME)  # a container may have its own /proc/uptime
 
 
 def _control_group(process: Path) -> str:

@@ -108,10 +108,12 @@ def mentions(found: Effects) -> Iterator[Mention]:
                 if script_control.concerns([*commands, *value], variables):
                     variables.add(next(filter(None, binding.groups())))
             if verb := _verb(commands, variables, functions, is_shell=source.is_shell):
-                yield Mention(source, at, verb, _guard(code, at), _fails(code[at : at + _NEAR]))
+                yield Mention(
+                    source, at, verb, guard_status(code, at), _fails(code[at : at + _NEAR])
+                )
 
 
-def _guard(code: Sequence[Statement], at: int) -> int | None:
+def guard_status(code: Sequence[Statement], at: int) -> int | None:
     """Return the status with which a script exits under flip just before a statement, or None."""
     before = [one.text for one in code[max(at - _NEAR, 0) : at] if one.text]
     return _status(_GUARDED.search(" ".join(before[-2:])))
@@ -260,7 +262,7 @@ def remarks(found: Effects, *, notifies: bool) -> Iterator[ReportNote]:
         elif one.verb == "stops" and notifies:
             yield _note(_STOPS, one.source, one.at)
     for source, at in found.active:
-        if (source, at) in judged or _guard(source.statements, at) is not None:
+        if (source, at) in judged or guard_status(source.statements, at) is not None:
             continue
         if not notifies:
             yield _note(_UNJUDGED, source, at if source.is_shell else 0)

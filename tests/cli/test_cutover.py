@@ -3,16 +3,23 @@
 import os
 import pwd
 import select
+import signal
 import socket
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgspec
 from hamcrest import assert_that, contains_string, empty, equal_to
 
 from flip.config import Problem
-from flip.cutover import checklist, daemons, preflight, scripts
+from flip.config.loading import read_document
+from flip.consensus.acceptor_store import AcceptorState
+from flip.consensus.revision import shared
+from flip.cutover import checklist, daemons, preflight, procedure, scripts
 from flip.cutover.keepalived import Keepalived
+from flip.errors import CutoverFailed
 from flip.hooks.units import Unit
+from flip.importer import script_review
 from flip.programs import hooks
 from flip.units import rehearsal
 from flip.units.rehearsal import FailedCheck, Rehearsal
@@ -67,6 +74,7 @@ class CutoverCase(CommandCase):
         self.patch(checklist, "_keepalived", lambda: self.keepalived)
         self.patch(checklist, "rehearse", self.rehearse)
         self.patch(checklist, "unit_of", lambda _: None)
+        self.patch(checklist, "processes", lambda _: ())
         self.patch(checklist.Checklist, "_masters", lambda _: self.masters)
         self.patch(rehearsal, "service_of", lambda *_: self.installed)
         self.patch(daemons, "_systemctl", self.systemctl)
@@ -190,6 +198,46 @@ class RefusalTests(CutoverCase):
             self.refused(f"deletes its {block} when it stops")
             self.configure(outside=f"{block} {{\n}}\n")
             self.accepted()
+
+    def test_keepalived_that_has_not_read_its_present_files_is_refused(self):
+        (part := self.conf.with_name("part")).touch()
+        self.configure(outside=f"include {part}\n")
+        loaded = self.conf.stat().st_ctime
+        self.keepalived = running = self.keepalived._replace(loaded=loaded)
+        self.accepted()
+        self.keepalived = running._replace(read=("/nowhere/deleted.conf",))
+        self.refused("/nowhere/deleted.conf changed after keepalived read")
+        self.keepalived = running._replace(loaded=part.stat().st_ctime - 1)
+        self.refused(f"{self.conf.resolve()}, {part.resolve()} changed")
+
+    def test_file_that_changes_while_the_commands_meet_is_refused(self):
+        def edit_and_confirm(cutover):
+            file.write_text(file.read_text() + "\n")
+            cutover._confirm()
+
+        self.patch(procedure.Cutover, "run", edit_and_confirm)
+        self.patch(signal, "signal", lambda *_: None)
+        self.patch(select, "select", lambda *_: None)
+        for file in (self.path, self.conf):
+            words = "cutover", "--from=keepalived", *COMMANDS, "-c", self.write()
+            assert_that(self.flip(*words), equal_to(1))
+            assert_that(self.err.getvalue(), contains_string(f"{file} changed after it was"))
+
+    def test_script_that_keepalived_is_running_must_end(self):
+        def refuse(*_):
+            raise CutoverFailed("It does not end.")
+
+        self.patch(checklist, "check_scripts_end", refuse)
+        self.refused("It does not end.")
+
+    def test_file_that_was_edited_after_an_earlier_run_is_refused(self):
+        base = msgspec.json.encode(shared(read_document(self.write()).value))
+        state = AcceptorState("disk", base=base)
+        self.patch(preflight, "stored", lambda *_: state)
+        self.description["log_level"] = "debug"
+        self.accepted()
+        self.system["failback"] = "manual"
+        self.refused("would start with the earlier settings")
 
     def test_script_that_only_keepalived_runs_needs_the_guard_line_in_both_directions(self):
         script = self.script("systemctl stop haproxy")
@@ -319,6 +367,31 @@ class HealthTests(CutoverCase):
         self.system["check"][0]["run"] = [script]
         self.refused("depends on keepalived")
         assert_that(self.rehearsed, empty())
+
+
+class DependenceTests(CutoverCase):
+    def test_check_that_may_depend_on_keepalived_needs_the_flag(self):
+        for command, verb in (("hactl keepalived", "may control"), ("pidof keepalived", "tests")):
+            self.system["check"] = {"run": [script := self.script(command)]}
+            self.refused(f"{script}:2 {verb} it")
+            self.accepted("--run-scripts")
+            self.system["check"] = {"run": [self.script(f"{script_review.GUARD} 1; {command}")]}
+            self.accepted()
+
+    def test_check_that_fails_where_it_stops_keepalived_is_accepted(self):
+        script = self.script("pidof haproxy && exit 0\nsystemctl stop keepalived\nexit 1")
+        self.system["check"] = {"run": [script]}
+        self.accepted()
+
+    def test_one_refusal_names_all_that_the_flag_accepts(self):
+        self.system["on_acquire"] = [script := self.script("haproxy || systemctl stop keepalived")]
+        self.refused(f"stop and start: {script}.")
+        self.refused(f"{script}:2 stops it")
+
+    def test_notify_script_that_starts_keepalived_is_refused_despite_the_flag(self):
+        script = self.script("systemctl restart keepalived")
+        self.system["keepalived_notify"] = [{"name": "V", "notify_fault": [script]}]
+        self.refused("would claim the VIPs beside flip", "--run-scripts")
 
 
 class PrivilegeTests(CutoverCase):

@@ -126,7 +126,7 @@ class FakeHost:
         self.steps, self.faults, self.lines, self.queue = [], {}, [], []
         self.status = self.error = self.bug = self.cutover = self.advertisers = self._serve = None
         self.routes, self.spared, self.dead = {OLD: set(), NEW: set()}, set(), False
-        self.turn = Lock()
+        self.confirm, self.turn = lambda: None, Lock()
         self.turn.acquire()
 
     def command(self):
@@ -140,6 +140,7 @@ class FakeHost:
             self.cutover = Cutover(
                 self, self.peers, daemons[lan.old], daemons[lan.new], addresses,
                 first=False, timeout=TIMEOUT, say=self.lines.append, host=self, clock=lan.seconds,
+                confirm=self.confirm,
             )  # fmt: skip
             self.cutover.run()
             self.status = 0

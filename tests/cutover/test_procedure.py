@@ -2,11 +2,21 @@
 
 from itertools import product
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_in, less_than
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_item,
+    is_in,
+    less_than,
+    starts_with,
+)
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cutover.host import CutoverHost, LinuxHost
 from flip.cutover.procedure import DONE, NOTICE
+from flip.errors import CutoverFailed
 from tests.cutover.hosts import NEW, OLD, FakeHost, Lan
 from tests.interfaces import verify
 from tests.samples import sampled
@@ -150,6 +160,18 @@ class ProcedureTests(ProcedureCase):
         self.assert_ends(lan, 1)
         assert_that(a.steps, equal_to(["check"]))
         assert_that(b.error, contains_string("On a: The VIPs have moved"))
+
+    def test_outdated_checks_stop_nothing_and_their_host_is_named_once(self):
+        def refuse():
+            raise CutoverFailed("A file has changed.")
+
+        lan = Lan(**LAYOUTS[1])
+        a, b, c = lan.hosts.values()
+        b.confirm = refuse
+        c.deaf_to = lambda sent: b'{"id":"b"' in sent and b"has changed" in sent
+        self.assert_ends(lan, 1)
+        assert_that([one for one in a.steps + c.steps if "stop" in one], empty())
+        assert_that(c.error, starts_with("On b: A file has changed."))
 
     def test_keepalived_on_an_omitted_host_is_rolled_back(self):
         """It may take over late, and with nopreempt it keeps the VIP."""

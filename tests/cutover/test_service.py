@@ -1,5 +1,6 @@
 """What stops or starts together with the daemons."""
 
+import os
 import shutil
 from contextlib import ExitStack
 from pathlib import Path
@@ -33,7 +34,8 @@ class ServiceCase(SynchronousTestCase):
     def process(self, pid, parent, unit=OLD, state="S"):
         (directory := self.proc / str(pid)).mkdir(parents=True)
         (directory / "cgroup").write_text(f"1:name=systemd:/\n0::/system.slice/{unit}\n")
-        (directory / "stat").write_text(f"{pid} (a) b) {state} {parent} 0")
+        (directory / "stat").write_text(f"{pid} (a) b) {state} {parent}" + " 0" * 20)
+        (directory / "cmdline").write_text("haproxy\0-db\0")
         return directory
 
 
@@ -75,6 +77,40 @@ class JobTests(ServiceCase):
         assert_that(self.stop, raises(CutoverFailed, "processes 30.*no bus"))
         self.systemd.set(OLD, KillMode="process")
         self.stop()
+
+
+class RunningScriptTests(ServiceCase):
+    """Every process has started at the time 0."""
+
+    def setUp(self):
+        super().setUp()
+        self.now, self.ends = 1, None
+        self.patch(service, "_uptime", lambda: self.now)
+
+    def sleep(self, seconds):
+        self.now += seconds
+        if self.ends and self.now > self.ends:
+            shutil.rmtree(self.proc / "20")
+
+    def check(self):
+        service.check_scripts_end(self.daemon, self.sleep)
+
+    def test_service_in_the_foreground_is_refused(self):
+        self.process(20, VRRP)
+        assert_that(self.check, raises(CutoverFailed, r"30 s \(process 20, haproxy\)"))
+
+    def test_slow_script_is_awaited(self):
+        self.process(20, VRRP)
+        self.ends = 29
+        self.check()
+        assert_that(round(self.now), equal_to(29))
+
+    def test_jobs_and_the_reader_of_a_fifo_are_not_awaited(self):
+        self.process(30, MAIN)
+        os.mkfifo(fifo := self.proc / "fifo")
+        (self.process(20, VRRP) / "cmdline").write_text(f"sh\0reader\0{fifo}\0")
+        self.check()
+        assert_that(self.now, equal_to(1))
 
 
 class DependencyTests(ServiceCase):

@@ -65,7 +65,7 @@ def add(subparsers: Any) -> None:
     option(
         "--run-scripts",
         action="store_true",
-        help="accept notify scripts and state hooks that do not skip the cutover",
+        help="accept scripts that do not skip the cutover, or may depend on keepalived",
     )
     option(
         "--unprivileged-scripts",
@@ -180,6 +180,7 @@ def run(args: argparse.Namespace) -> int:
             first=first,
             timeout=args.timeout,
             say=_report,
+            confirm=checklist.confirm,
             host=host,
         )
         for number in INTERRUPTING:

@@ -38,12 +38,14 @@ class Installed:
 
     :ivar watched: the names of the checks that an import makes of tracked processes and interfaces.
     :ivar static: the blocks of addresses, routes and rules that exist only while keepalived runs.
+    :ivar files: the real paths of the file and its includes.
     """
 
     scripts: tuple[Script, ...]
     manages_lvs: bool
     watched: frozenset[str] = frozenset()
     static: tuple[str, ...] = ()
+    files: tuple[str, ...] = ()
 
 
 def read_installed(path: str, host: str | None = None) -> Installed:
@@ -67,7 +69,11 @@ def read_installed(path: str, host: str | None = None) -> Installed:
     lvs = any(one.keyword == "virtual_server" for one in parsed.directives)
     static = (one.keyword for one in parsed.directives if one.keyword in STATIC and one.block)
     return Installed(
-        tuple(dict.fromkeys(scripts)), lvs, frozenset(watched), tuple(dict.fromkeys(static))
+        tuple(dict.fromkeys(scripts)),
+        lvs,
+        frozenset(watched),
+        tuple(dict.fromkeys(static)),
+        parsed.files,
     )
 
 
