@@ -70,7 +70,7 @@ class ScriptComparison:
     def _programs(self, system: System) -> dict[str, tuple[str, Program]]:
         """Return the notify scripts and state hooks by hook key, with keepalived's keyword."""
         imported = programs_of(system, self._config.id)
-        programs = {key: (path[-1], program) for key, path, program in imported}
+        programs = {key: (str(path[-1]), program) for key, path, program in imported}
         for key, hook in (("on_acquire", system.on_acquire), ("on_release", system.on_release)):
             programs |= {key: ("", hook)} if hook else {}
         return programs

@@ -238,6 +238,10 @@ class RefusalTests(CutoverCase):
         self.accepted()
         self.system["failback"] = "manual"
         self.refused("would start with the earlier settings")
+        committed = SimpleNamespace(file=shared(read_document(self.write()).value))
+        self.patch(preflight, "decode", lambda _: committed)
+        state = msgspec.structs.replace(state, number=2)
+        self.accepted()
 
     def test_script_that_only_keepalived_runs_needs_the_guard_line_in_both_directions(self):
         script = self.script("systemctl stop haproxy")
