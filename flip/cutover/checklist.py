@@ -77,6 +77,8 @@ class Checklist:
                 check_scripts(hooks, {name for name, _ in scope.vips.values()}, others, doubts)
         scope.check_absent_servers()
         if not self._to_flip:
+            if not run_scripts and self._old.is_running():
+                scope.check_units_outlast_flip()
             return False
         check_unedited(config)
         first = scope.check_placement(scope.points(self._addresses))

@@ -95,6 +95,20 @@ class CutoverScope:
                     f"flip runs on {id}, and would acquire the VIPs. Stop it, or include {id}."
                 )
 
+    def check_units_outlast_flip(self) -> None:
+        """Check that the services behind this host's VIPs can keep running without flip.
+
+        :raises CutoverFailed: one needs a lease.
+        """
+        for name in dict.fromkeys(name for name, _ in self.vips.values()):
+            system = self.cluster.systems[name]
+            if system.exclusive and system.units:
+                raise CutoverFailed(
+                    f"flip stops {few(system.units)} when it stops, because {name} is exclusive."
+                    " Make the other daemon's scripts start the service, also during a cutover,"
+                    " and use --run-scripts."
+                )
+
     def check_advertisers(self, sources: Collection[str]) -> None:
         """Check that no omitted server is among the hosts that advertise the VIPs with VRRP.
 

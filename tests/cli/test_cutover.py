@@ -253,6 +253,18 @@ class RefusalTests(CutoverCase):
         back = "cutover", "--to=keepalived", "--check", "-c", self.write()
         assert_that([self.flip(*back), self.flip(*back, "--run-scripts")], equal_to([1, 0]))
 
+    def test_way_back_that_stops_units_needs_the_flag(self):
+        self.system["units"] = ["db.service"]
+        self.running ^= {"keepalived", "flip"}
+        back = "cutover", "--to=keepalived", "--check", *self.commands, "-c"
+        assert_that(self.flip(*back, self.write()), equal_to(0))
+        del self.description["witness"]
+        self.description["servers"]["c"] = {"ip": "10.0.0.3"}
+        self.system["exclusive"] = True
+        assert_that(self.flip(*back, self.write()), equal_to(1))
+        assert_that(self.err.getvalue(), contains_string("stops db.service"))
+        assert_that(self.flip(*back, self.write(), "--run-scripts"), equal_to(0))
+
     def test_kernel_tells_of_lvs_if_the_file_is_unreadable(self):
         self.conf.unlink()
         self.patch(checklist, "VIRTUAL_SERVERS", table := Path(self.mktemp()))
