@@ -3,7 +3,7 @@
 At most one hook runs per data point. An armed data point is released when its deadline passes or
 the daemon exits: a running `alive` is killed, and `down` is retried until it succeeds. No hook
 starts before this guard holds the takeover lock, because an earlier guard may still be releasing.
-The `alive` of a fenced data point also requires an armed watchdog device; see `flip.guard.fence`.
+The `alive` of a fenced data point also requires an armed watchdog device (`DeviceKeeper`).
 """
 
 from __future__ import annotations
@@ -11,7 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import assert_never
 
-from flip.guard.fence import DeviceKeeper, WatchdogDevice
+from flip.guard.device_keeper import DeviceKeeper
+from flip.guard.fence import WatchdogDevice
 from flip.guard.interface import ForcedRelease, Point, ReleaseStage
 from flip.guard.messages import (
     Arm,

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
+from flip.guard.device_keeper import DeviceKeeper
 from flip.guard.fence import (
     IN_USE,
     LEFTOVER,
-    DeviceKeeper,
     DeviceState,
     Point,
     UnusableDevice,

@@ -11,10 +11,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.sections.exclusive import FENCED_PARTS, SHORTEST_FENCED_LEASE
 from flip.guard.core import GuardCore
+from flip.guard.device_keeper import DeviceKeeper
 from flip.guard.fence import (
     LEFTOVER,
     SERVING,
-    DeviceKeeper,
     DeviceState,
     longest_timeout,
     too_coarse,

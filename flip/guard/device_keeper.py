@@ -1,0 +1,286 @@
+"""The use of the watchdog device (E12), free of I/O so that the simulator can share it.
+
+One rule decides everything: a keepalive is sent only if the reset that it allows still precedes the
+end of every lease under which something may be active here. With nothing active, the device is
+disarmed. Opening the device and setting its timeout count as keepalives. Linux also sends one when
+the device is closed without being disarmed, as when its holder dies, so each allows two timeouts.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+
+from flip.guard.fence import (
+    IN_USE,
+    KEEPALIVES,
+    RESET_DELAY,
+    Arming,
+    DeviceState,
+    Inspection,
+    Point,
+    UnusableDevice,
+    WatchdogDevice,
+)
+
+INSPECTION = 2.0  # seconds between inspections of a device that is not armed
+RETRY = 0.05  # seconds between attempts to open a device that this node has left armed
+
+
+class DeviceKeeper:
+    """Arms, feeds and disarms the watchdog device in one process.
+
+    Only the holder of the takeover lock opens the device, because no other process knows what is
+    active. A process that has it open may keep using it: no `alive` can start elsewhere meanwhile.
+
+    :param device: None if no system will ever be fenced.
+    :ivar ends: when the lease of each fenced data point ends, in seconds on the node's clock.
+    :ivar keep_open: whether to hold the device until the reset, so that no other program feeds it.
+    """
+
+    def __init__(
+        self,
+        clock: Callable[[], float],
+        device: WatchdogDevice | None,
+        report: Callable[[DeviceState], None] = lambda state: None,
+    ) -> None:
+        self.ends: dict[Point, float] = {}
+        self.keep_open = False
+        self._clock = clock
+        self._optional_device = device
+        self._report = report
+        self._path: str | None = None  # the configured device
+        self._wanted = 0  # the timeout to request; 0 as long as no system has been fenced
+        self._active: set[Point] = set()  # from the start of `alive` until `down` succeeds
+        self._recorded: Arming | None = None  # not None while this node has the device armed
+        self._open = False
+        self._informed = self._current = False  # the record was read: once; under the present lock
+        self._timeout = 0
+        self._asked: tuple[str, int] | None = None  # the request that gave this timeout
+        self._fed = self._next_attempt = -math.inf
+        self._problem: str | None = None
+        self._reported: DeviceState | None = None
+
+    @property
+    def _device(self) -> WatchdogDevice:
+        assert self._optional_device is not None
+        return self._optional_device
+
+    @property
+    def holds_device(self) -> bool:
+        """True while this process has the device open."""
+        return self._open
+
+    @property
+    def needs_lock(self) -> bool:
+        """True if there is work that requires the takeover lock."""
+        if not self._wanted or self._open:
+            return False
+        if not self._informed:
+            return True
+        if self._recorded is not None:
+            return self._allows(self._timeout, self._end())
+        untried = self._path is not None and self._asked != (self._path, self._wanted)
+        return untried and self._clock() >= self._next_attempt
+
+    def use(self, path: str | None, timeout: int) -> None:
+        """Set the device for the next arming, or None, and the timeout to request in seconds."""
+        if (path, timeout) != (self._path, self._wanted):
+            self._path, self._wanted, self._next_attempt = path, timeout, -math.inf
+
+    def retire(self) -> None:
+        """Stop inspecting and trying the device, because nothing more will be acquired."""
+        self._path = None
+
+    def extend(self, ends: Mapping[Point, float]) -> None:
+        """Note the ends of leases. A data point is fenced from its first one until `forget`."""
+        for point, end in ends.items():
+            self.ends[point] = max(end, self.ends.get(point, end))
+
+    def forget(self, points: Iterable[Point]) -> None:
+        """Drop the leases of data points that are not active."""
+        for point in points:
+            self.ends.pop(point, None)
+            self._deactivate(point)
+
+    def released(self, point: Point) -> None:
+        """Note that `down` has succeeded, and disarm the device if nothing else is active."""
+        self._deactivate(point)
+        if self._open and not self._active:
+            self._disarm()
+
+    def admit(self, point: Point) -> str | None:
+        """Arm the device for an `alive`; return None if it may start. Requires the lock."""
+        if point not in self.ends:
+            return None
+        end = min(self._end(), self.ends[point])
+        try:
+            if not self._open:
+                self._open_device(end)
+            if self._recorded is None or not (self._open and self._allows(self._timeout, end)):
+                return "the watchdog device would not reset this host before a lease ends"
+            self._feed()
+            self._record(Arming(self._recorded.path, frozenset((*self._active, point))))
+        except UnusableDevice as error:
+            self._failed(error)
+            return f"the watchdog device is not armed: {error}"
+        self._active.add(point)
+        return None
+
+    def act(self, *, locked: bool) -> None:
+        """Do what is due, given whether this process holds the takeover lock."""
+        if not self._wanted:
+            return
+        if locked and not self._current and not self._open:
+            self._read_record()
+        try:
+            if not self._open and self._clock() >= self._next_attempt:
+                self._approach(locked=locked)
+            if self._open:
+                self._tend()
+        except UnusableDevice as error:
+            self._failed(error)
+        if self._open and not self._active:
+            self._disarm()
+        wanted = 0 if self._asked is None else self._asked[1]
+        state = DeviceState(self._recorded is not None, self._timeout, wanted, self._problem)
+        if self._informed and state != self._reported:
+            self._reported = state
+            self._report(state)
+
+    def due(self, *, locked: bool) -> float | None:
+        """Return when `act` must be called next, or None if only an event can create work."""
+        if self._open:
+            if self._allows(self._timeout, self._end()):
+                return max(self._fed + self._timeout / KEEPALIVES, self._next_attempt)
+            return None if self.keep_open else self._last_moment()
+        if self.needs_lock:
+            return self._next_attempt if locked else None
+        return self._next_attempt if self._path is not None and self._recorded is None else None
+
+    def unlocked(self) -> None:
+        """Note that the takeover lock was given up, so that others may change the record."""
+        self._current = False
+
+    def hand_over(self) -> None:
+        """Leave the device, as it is, to the next holder of the lock."""
+        if self._open:
+            self._close()
+        self._active.clear()
+        self._recorded, self._informed, self._current = None, True, False
+
+    def _deactivate(self, point: Point) -> None:
+        if point in self._active:
+            self._active.remove(point)
+            self._next_attempt = -math.inf  # the rule may now allow opening the device
+
+    def _end(self) -> float:
+        return min((self.ends[point] for point in self._active), default=math.inf)
+
+    def _allows(self, timeout: float, end: float) -> bool:
+        """Return whether a keepalive may be sent now: the rule of this module."""
+        return self._clock() + 2 * timeout + RESET_DELAY <= end
+
+    def _last_moment(self) -> float:
+        return self._fed + self._timeout * (1 - 1 / KEEPALIVES)
+
+    def _read_record(self) -> None:
+        self._recorded = self._device.recorded()
+        self._informed = self._current = True
+        if self._recorded is not None:
+            self._active |= self._recorded.points & self.ends.keys()
+            self._next_attempt = -math.inf
+
+    def _approach(self, *, locked: bool) -> None:
+        """Take over a device that this node has armed, try out a new one, or inspect it."""
+        if self.needs_lock:
+            if locked:
+                self._open_device(self._end())
+        elif self._recorded is None and self._path is not None:
+            self._next_attempt = self._clock() + INSPECTION
+            self._inspect(self._path)
+
+    def _inspect(self, path: str) -> Inspection:
+        found = self._device.inspect(path)
+        if found.active and self._recorded is None:
+            raise UnusableDevice(f"{path} {IN_USE}")
+        return found
+
+    def _open_device(self, end: float) -> None:
+        """Open the device, unless the rule forbids a keepalive for a lease with this end."""
+        path = self._path if self._recorded is None else self._recorded.path
+        if path is None:
+            raise UnusableDevice("no system is fenced any more")
+        found = self._inspect(path)
+        if found.active:
+            self._timeout = found.timeout
+        if not self._allows(found.timeout if found.active else self._wanted, end):
+            self._next_attempt = self._clock() + RETRY
+            return
+        if self._recorded is None:
+            self._record(Arming(path, frozenset(self._active)))
+        try:
+            self._device.open(path)
+        except UnusableDevice:
+            if not found.active:
+                self._erase()
+            raise
+        self._open, self._timeout, self._next_attempt = True, found.timeout, -math.inf
+        if not found.active:
+            self._set_timeout(path)
+        self._feed()
+
+    def _tend(self) -> None:
+        assert self._recorded is not None
+        path, now = self._recorded.path, self._clock()
+        if not self._active:
+            return
+        if not self._allows(self._timeout, self._end()):
+            # The second timeout is spent on the release, by the keepalive that closing sends.
+            if now >= self._last_moment() and not self.keep_open:
+                self._close()
+            return
+        # A longer timeout waits for the next arming, because the driver may round it up.
+        if self._wanted <= self._timeout and self._asked != (path, self._wanted):
+            self._set_timeout(path)
+            self._feed()
+        elif now >= self._fed + self._timeout / KEEPALIVES:
+            self._feed()
+        with suppress(UnusableDevice):  # a record that lists too much is safe
+            self._record(Arming(path, frozenset(self._active)))
+
+    def _set_timeout(self, path: str) -> None:
+        self._asked = path, self._wanted
+        self._timeout = self._device.set_timeout(self._wanted)
+
+    def _feed(self) -> None:
+        now = self._clock()
+        self._device.feed()
+        self._fed, self._problem = now, None
+
+    def _close(self) -> None:
+        self._open = False
+        self._device.close(disarm=False)
+
+    def _disarm(self) -> None:
+        self._open, self._next_attempt = False, self._clock() + INSPECTION
+        self._device.close(disarm=True)
+        self._erase()
+
+    def _record(self, arming: Arming) -> None:
+        if arming != self._recorded:
+            self._device.record(arming)
+            self._recorded = arming
+
+    def _erase(self) -> None:
+        self._recorded = None
+        with suppress(UnusableDevice):
+            self._device.record(None)
+
+    def _failed(self, error: UnusableDevice) -> None:
+        self._next_attempt = self._clock() + (INSPECTION if self._recorded is None else RETRY)
+        if self._open or self._recorded is None:  # else a predecessor may be about to close it
+            self._problem = str(error)
+        if self._recorded is None:
+            self._asked = None
