@@ -7,19 +7,22 @@ import gc
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+YOUNG_OBJECTS, NEVER = 2000, 2**30
+
 
 @contextmanager
 def collector_paused() -> Iterator[None]:
-    """Keep the garbage collector away from the objects that exist when the context ends.
+    """Scan new objects only once, and none of them again after the context has ended.
 
-    Imports create little garbage, but trigger many collections.
+    Imports would trigger many scans of everything. Their garbage is young, and must not be frozen.
     """
-    gc.disable()
+    thresholds = gc.get_threshold()
+    gc.set_threshold(YOUNG_OBJECTS, NEVER, NEVER)
     try:
         yield
     finally:
         gc.freeze()
-        gc.enable()
+        gc.set_threshold(*thresholds)
 
 
 def release_free_memory() -> None:
