@@ -190,6 +190,16 @@ class ImportTests(ImportCase):
         assert_that(self.run_line(line), equal_to(0), self.err.getvalue())
         assert_that(load(self.file).systems["web"].units, equal_to(("web.service",)))
 
+    def test_every_vip_of_a_service_is_listed(self):
+        scripts = 'notify_master "service web start"\nnotify_backup "service web stop"'
+        text = self.path.read_text().replace("smtp_alert", scripts)
+        self.path.write_text(text.replace("192.0.2.10/24", "192.0.2.10/24\n192.0.2.11/24"))
+        assert_that(self.convert(f"{PAIR} --units"), equal_to(0), self.err.getvalue())
+        line = self.out.getvalue()
+        self.move_to("192.0.2.2", "ens3")
+        assert_that(self.run_line(line), equal_to(0), self.err.getvalue())
+        assert_that(self.err.getvalue(), contains_string("VIP 192.0.2.11/24 on ens3"))
+
     def test_invalid_options_are_refused(self):
         for options, reason in (
             ("", "--witness IP or --arbiter ID=IP is missing"),

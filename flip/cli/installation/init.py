@@ -289,12 +289,13 @@ def _validated(file: Path, settings: Settings, key: str) -> Config:
 
 def _interfaces(config: Config) -> dict[str, str]:
     """Return the interface of each of this node's VIPs, unless it is left to detection."""
-    configs = {
-        vip: system.special[vip].config if vip in system.special else system.config
-        for system in map(config.systems.__getitem__, config.me.systems)
-        for vip in system.data
+    return {
+        vip: point.config["interface"]
+        for name in config.me.systems
+        for point in config.systems[name].points.values()
+        if "interface" in point.config
+        for vip in point.members
     }
-    return {vip: one["interface"] for vip, one in configs.items() if "interface" in one}
 
 
 def _check_interfaces(config: Config, imported: bool) -> None:
