@@ -1,0 +1,33 @@
+"""Garbage collection during startup."""
+
+import gc
+import weakref
+
+from hamcrest import assert_that, equal_to, less_than
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.process.heap import YOUNG_OBJECTS, collector_paused
+
+
+class Cycle:
+    def __init__(self):
+        self.itself = self
+
+
+class CollectorTests(SynchronousTestCase):
+    def setUp(self):
+        self.patch(gc, "freeze", lambda: None)
+
+    def test_garbage_is_collected_before_the_freeze(self):
+        alive = weakref.WeakSet()
+        with collector_paused():
+            for _ in range(10 * YOUNG_OBJECTS):
+                alive.add(Cycle())
+            left = len(alive)
+        assert_that(left, less_than(2 * YOUNG_OBJECTS))
+
+    def test_thresholds_are_restored(self):
+        before = gc.get_threshold()
+        with collector_paused():
+            pass
+        assert_that(gc.get_threshold(), equal_to(before))
