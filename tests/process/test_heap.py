@@ -17,6 +17,7 @@ class Cycle:
 class CollectorTests(SynchronousTestCase):
     def setUp(self):
         self.patch(gc, "freeze", lambda: None)
+        self.addCleanup(gc.set_threshold, *gc.get_threshold())
 
     def test_garbage_is_collected_before_the_freeze(self):
         alive = weakref.WeakSet()
