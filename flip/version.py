@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from functools import cache
 from pathlib import Path
 
@@ -26,10 +27,12 @@ def find(root: Path) -> str:
     """
     if (root / ".git").exists():
         return _of_checkout(root)
-    from importlib import metadata  # slow to import, and of no use in a checkout
+    # An unpacked source release, or an installed wheel.
+    files = [*root.glob("PKG-INFO")] or [*root.glob("flip-*.dist-info/METADATA")]
+    if len(files) == 1 and (found := re.search(rb"(?m)^Version: (\S+)", files[0].read_bytes())):
+        return found[1].decode()
+    from importlib import metadata  # knows all other layouts, but stays in memory with 1.5 MiB
 
-    if (root / "PKG-INFO").exists():  # an unpacked source release
-        return str(metadata.PathDistribution(root).version)
     try:
         return metadata.version("flip")
     except metadata.PackageNotFoundError:

@@ -58,6 +58,13 @@ class FindTests(SynchronousTestCase):
         (self.root / "PKG-INFO").write_text("Metadata-Version: 2.1\nName: flip\nVersion: 7.8.9\n")
         assert_that(find(self.root), equal_to("7.8.9"))
 
+    def test_installed_wheel_takes_its_version_from_the_metadata_beside_it(self) -> None:
+        for name, version in (("flip", "7.8.9+g1"), ("flip_tools", "1.0")):
+            directory = self.root / f"{name}-{version}.dist-info"
+            directory.mkdir()
+            (directory / "METADATA").write_text(f"Metadata-Version: 2.1\nVersion: {version}\n")
+        assert_that(find(self.root), equal_to("7.8.9+g1"))
+
     def test_broken_repository_gives_the_next_version_without_a_date(self) -> None:
         (self.root / ".git").mkdir()
         assert_that(find(self.root), equal_to(f"{NEXT}.dev0"))
