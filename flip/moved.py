@@ -44,16 +44,26 @@ class _Table:
 
 
 def _lines(module: str) -> list[str]:
-    start = MEMBERS.find(f"\n{module}\n")
-    end = MEMBERS.find("\nflip", start + 1)  # -1, the last newline, for the last module
-    return [] if start < 0 else MEMBERS[start:end].splitlines()[2:]
+    if module not in _OFFSETS:
+        return []
+    start = _OFFSETS[module]
+    end = MEMBERS.find("\nflip", start)  # -1, the last newline, for the last module
+    return MEMBERS[start:end].splitlines()[1:]
+
+
+def _offsets() -> dict[str, int]:
+    """Return where each module begins in `MEMBERS`."""
+    offsets, start = {}, 0
+    while start := MEMBERS.find("\nflip", start) + 1:
+        offsets[MEMBERS[start : MEMBERS.index("\n", start)]] = start
+    return offsets
 
 
 def __getattr__(name: str) -> object:
     """Provide `RENAMED` and `ARGUMENTS`, the whole of `MEMBERS` as dictionaries."""
     if name not in ("RENAMED", "ARGUMENTS"):
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    table = _Table([line for line in MEMBERS.splitlines() if line.startswith("flip")])
+    table = _Table(list(_OFFSETS))
     return table.renamed if name == "RENAMED" else table.arguments
 
 
@@ -67,7 +77,7 @@ class Moved:
             loader: Loader = self  # type: ignore[assignment]
             return ModuleSpec(name, loader)
         aliased = name.startswith("flip.") and any(
-            one in _ADAPTED or f"\n{one}\n" in MEMBERS for one in (name, *_former_names(name))
+            one in _ADAPTED or one in _OFFSETS for one in (name, *_former_names(name))
         )
         spec = PathFinder.find_spec(name, path) if aliased else None
         if spec is not None and isinstance(spec.loader, SourceFileLoader):
@@ -114,8 +124,8 @@ class _Adapter:
         return member if bind is None else bind(instance, owner)
 
 
-def _former_names(module: str) -> list[str]:
-    return [released for released, current in MOVED.items() if current == module]
+def _former_names(module: str) -> tuple[str, ...]:
+    return _FORMER.get(module, ())
 
 
 def _is_member(path: str) -> bool:
@@ -131,6 +141,11 @@ def _module_of(path: str) -> str:
     return module if last[0].isupper() else parent
 
 
+# Indexes, because every import of a module of flip consults the tables.
+_OFFSETS = _offsets()
+_FORMER: dict[str, tuple[str, ...]] = {}
+for _released, _current in MOVED.items():
+    _FORMER[_current] = (*_former_names(_current), _released)
 _ADAPTED: dict[str, list[str]] = {}  # the paths in the other tables, by released module
 for _path in (*SIGNATURES, *DECORATED, *TAKE_NODE):
     _ADAPTED.setdefault(_module_of(_path), []).append(_path)
