@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import os
+import shutil
 import stat
+import subprocess
 import sysconfig
+import venv
 from pathlib import Path
 from unittest import SkipTest
 
-from hamcrest import assert_that, calling, contains_string, equal_to, raises
+from hamcrest import assert_that, calling, contains_string, empty, equal_to, raises
 
-from flip.cli.installation.setup import check_usable
+import flip
+import twisted
+from flip.cli.installation.setup import check_usable, write_caches
 from flip.errors import SetupFailed
 from tests.cli.case import CommandCase
 from tests.required import require
@@ -29,6 +34,29 @@ class RefusalTests(CommandCase):
         (self.path / "flip").touch()
         checking = calling(check_usable).with_args(self.path / "flip")
         assert_that(checking, raises(SetupFailed, "cannot access"))
+
+
+class CacheTests(CommandCase):
+    """An installation without bytecode and plugin cache, as some installers leave it."""
+
+    def test_start_compiles_no_module_of_flip_and_imports_no_unrelated_plugin(self):
+        home = self.path.resolve()
+        venv.create(home)
+        python, (site,) = home / "bin/python", home.glob("lib/*/site-packages")
+        omitted = shutil.ignore_patterns("__pycache__", "dropin.cache", "test")
+        checkout = Path(flip.__file__).parent.parent
+        for source in (Path(twisted.__path__[0]), checkout / "twisted", checkout / "flip"):
+            shutil.copytree(source, site / source.name, ignore=omitted, dirs_exist_ok=True)
+        (site / "libraries.pth").write_text(sysconfig.get_path("purelib"))
+
+        write_caches(python)
+
+        script = "from twisted.scripts.twistd import run; import flip.kernel.linux; run()"
+        start = [python, "-IBv", "-c", script, "flip", "-c", home / "absent.json"]
+        trace = subprocess.run(start, capture_output=True, text=True).stderr
+        assert_that(trace, contains_string("import 'flip.daemon'"))
+        slow = (f"# code object from {site}/flip", "import 'twisted.plugins.cred_file'")
+        assert_that([line for line in trace.splitlines() if line.startswith(slow)], empty())
 
 
 class SetupTests(CommandCase):

@@ -273,4 +273,6 @@ class WheelTests(PlaybookCase):
         self.play("build")
         assert_that([vip for vip in VIPS if not self.network.reaches(vip)], empty())
         assert_that(self.play_without_effect("second run"), equal_to(0))
+        cache = "/opt/flip/lib/python3.11/site-packages/twisted/plugins/dropin.cache"
+        self.hosts[0].run(f"runuser -u flip -- test -r {cache}")
         self.hosts[0].run("test -f /opt/flip/share/flip/etc/ansible/roles/flip/tasks/main.yml")

@@ -22,6 +22,7 @@ SLOW = (
     # Tools and sizes, rather than rules of the daemon.
     "tests.cli.test_init.KernelTests",
     "tests.cli.test_main.ProcessTests.test_simulated_alarms_stay_off_stderr",
+    "tests.cli.test_setup.CacheTests",
     "tests.cli.test_simulate",
     "tests.cluster.test_overload",
     "tests.cluster.test_failover.LargerTests",

@@ -33,6 +33,13 @@ PLACEHOLDER = "/opt/flip/bin/"  # the directory of the programs in the distribut
 SHARED_PLACEHOLDER = "/opt/flip/share/flip/"  # and that of the manual
 STAMP = "# Installed by 'flip setup'; change it with 'systemctl edit'. Checksum: "
 HOMES = ("/home", "/root")  # hidden from the service by its sandbox
+# Run in a new interpreter. The imports compile the libraries, as far as a node loads them.
+WRITE_CACHES = """
+import compileall, flip.tap, flip.daemon, twisted.internet.reactor, twisted.scripts.twistd
+from twisted import plugin, plugins
+compileall.compile_dir(flip.__path__[0], quiet=2)
+plugin.getCache(plugins)
+"""
 
 
 def add(subparsers: Any) -> None:
@@ -88,6 +95,8 @@ def _install(root: Path, *, force: bool) -> None:
     if needs_link and os.path.lexists(link):
         foreign.append(link)
     _set_aside(foreign, force=force)
+    if root == ROOT:
+        write_caches(Path(sys.executable))
     _share_configuration(root / CONFIGURATION, _create_account(root))
     for path, text in units.items():
         _write_unit(path, text)
@@ -111,6 +120,17 @@ def check_usable(command: Path) -> None:
         for directory in needed.resolve().parents:
             if str(directory) in HOMES or not directory.stat().st_mode & stat.S_IXOTH:
                 raise SetupFailed(f"The service cannot access {directory} for {needed}. {remedy}")
+
+
+def write_caches(python: Path) -> None:
+    """Write an installation's bytecode and Twisted's plugin cache, unless it is read-only.
+
+    The service may not write them. Every start would then import all of Twisted's plugins, and
+    compile whatever the installer has not compiled, while a restarting node answers no probes.
+
+    :raises SetupFailed: the daemon cannot be imported.
+    """
+    call(str(python), "-I", "-c", WRITE_CACHES)
 
 
 def _unit(name: str, programs: Path) -> str:
@@ -204,7 +224,7 @@ def _write_unit(path: Path, text: str) -> None:
 
 
 def call(program: str, *arguments: str) -> None:
-    """Run one of systemd's programs.
+    """Run one of systemd's programs, or Python.
 
     :raises SetupFailed: it is not installed, or has failed.
     """
