@@ -6,9 +6,8 @@ import os
 import shutil
 import sys
 import textwrap
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
-from datetime import datetime
 from typing import Any, NamedTuple, TextIO, cast
 
 from flip.escaping import escape_line, escape_text
@@ -16,10 +15,13 @@ from flip.escaping import escape_line, escape_text
 NARROWEST = 8  # minimum width of a truncated table column
 GAP = "  "
 HOME, CLEAR_LINE, CLEAR_REST = "\x1b[H", "\x1b[K", "\x1b[J"  # ANSI escape sequences
+# The ANSI codes of styles.
+EFFECTS = {"bold": 1, "dim": 2, "italic": 3, "underline": 4, "reverse": 7}
+COLOURS = {"red": 31, "green": 32, "yellow": 33, "blue": 34, "magenta": 35, "cyan": 36}
 
 
 class Cell(NamedTuple):
-    """A piece of text with a rich style.
+    """A piece of text with a style, which consists of words from `EFFECTS` and `COLOURS`.
 
     If `data` is set, the text is `lead` followed by that list, which `listed` may abbreviate.
     """
@@ -41,6 +43,7 @@ class Page:
         self._file = unescaped(sys.stdout if file is None else file)
         terminal = self._file is not None and self._file.isatty()
         self._styled = terminal and os.environ.get("TERM", "dumb") != "dumb"
+        self._codes = _style_codes()
         self.width = shutil.get_terminal_size().columns
         self._room: int | None = None  # lines left on the screen while redrawing
 
@@ -69,15 +72,12 @@ class Page:
             self._file.write(CLEAR_LINE)
         parts = [_printable(cell) for cell in cells]
         if self._styled:
-            from rich.console import Console
-            from rich.text import Text
-
-            text = Text.assemble(*((part.text, part.style) for part in parts))
-            Console(file=self._file).print(text, soft_wrap=True)
+            text = "".join(_with_style(part, self._codes) for part in parts)
         else:
-            encoding = getattr(self._file, "encoding", None) or "utf-8"
-            plain = "".join(part.text for part in parts).rstrip()
-            print(plain.encode(encoding, "backslashreplace").decode(encoding), file=self._file)
+            text = "".join(part.text for part in parts).rstrip()
+        encoding = getattr(self._file, "encoding", None) or "utf-8"
+        text = text.encode(encoding, "backslashreplace").decode(encoding)
+        print(text, file=self._file, flush=self._styled)
 
     def paragraph(self, lead: Cell, text: str) -> None:
         """Print `lead` followed by `text`, wrapped with a hanging indent."""
@@ -109,6 +109,18 @@ class Page:
                 style = "bold" if header and number == 0 else cell.style
                 cells += [Cell(_truncate(text, width).ljust(width), style), Cell(GAP)]
             self.line(*cells)
+
+
+def _style_codes() -> dict[str, int]:
+    """Return the codes of the styles that the environment permits on a terminal."""
+    if os.environ.get("TERM") == "unknown" or os.environ.get("TTY_COMPATIBLE") == "0":
+        return {}
+    return EFFECTS if os.environ.get("NO_COLOR") else EFFECTS | COLOURS
+
+
+def _with_style(cell: Cell, known: Mapping[str, int]) -> str:
+    codes = ";".join(str(known[word]) for word in cell.style.split() if word in known)
+    return f"\x1b[{codes}m{cell.text}\x1b[0m" if codes and cell.text else cell.text
 
 
 def _widths(rows: Sequence[Row]) -> list[int]:
@@ -152,6 +164,8 @@ def listed(data: Sequence[str], width: int) -> str:
 
 def when(seconds: float, form: str = "%d %b %H:%M:%S") -> str:
     """Format a Unix timestamp in local time."""
+    from datetime import datetime  # slow to import
+
     try:
         return datetime.fromtimestamp(seconds).strftime(form)
     except (ValueError, OverflowError, OSError):  # outside the range of datetime

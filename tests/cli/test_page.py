@@ -104,6 +104,13 @@ class PageTests(SynchronousTestCase):
             Page(terminal).line(Cell("x", "red"), " [b]y")
             assert_that(terminal.getvalue(), equal_to(expected))
 
+    def test_no_color_removes_colours_but_keeps_emphasis(self) -> None:
+        for value, codes in {"": "1;31", "1": "1"}.items():
+            os.environ["NO_COLOR"] = value
+            terminal = Terminal()
+            Page(terminal).line(Cell("x", "bold red"), Cell("", "dim"))
+            assert_that(terminal.getvalue(), equal_to(f"\x1b[{codes}mx\x1b[0m\n"))
+
 
 class ListedTests(SynchronousTestCase):
     """`listed` abbreviates."""
