@@ -1,6 +1,6 @@
 """The health checks in a status document, whichever version of flip produced it.
 
-This is apart from `status_types`, so that ``flip --help`` need not import msgspec.
+This is apart from `status_types`, so that ``flip --help`` need not build those types.
 """
 
 from __future__ import annotations

@@ -6,17 +6,16 @@ version always sends it. Durations and ages are in seconds; an age is None if th
 occurred. Class names and docstrings are published in the OpenAPI document.
 """
 
-from __future__ import annotations
-
+# The annotations are not postponed, because `read` would have to compile each of them.
 import json
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Literal, NotRequired, TypedDict
-
-import msgspec
 
 import flip
 from flip.alarms import Alarm, AlarmCode, AlarmFields
 from flip.errors import UnknownAnswer
+from flip.monitoring.typed_json import Nonconforming, converted
 
 # The fixed texts of the released versions that report alarms without codes.
 LEGACY_CODES = {
@@ -310,6 +309,11 @@ def read(answer: object) -> NodeStatus:
 
     :raises UnknownAnswer: a required field is missing, or a field has the wrong type.
     """
+    with suppress(Nonconforming):
+        status: NodeStatus = converted(answer, NodeStatus)
+        return status
+    import msgspec  # slow to import; it decides the remaining cases, and describes the error
+
     # A file name may contain lone surrogates, which are not valid UTF-8.
     text = json.dumps(answer, ensure_ascii=False).encode("utf-8", "replace")
     try:

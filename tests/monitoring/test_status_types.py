@@ -19,6 +19,7 @@ from flip.errors import UnknownAnswer
 from flip.monitoring import status_types
 from flip.monitoring.ownership import where
 from flip.monitoring.status_types import NodeStatus, WhereAnswer, read
+from flip.monitoring.typed_json import converted
 from tests.cli.test_status import STATUS
 from tests.cluster.case import TWO, ClusterTestCase, system
 from tests.cluster.test_address_systems import ADDRESSES
@@ -169,5 +170,6 @@ class DeclarationTests(ClusterTestCase):
             status = ask(world, "flip")
             seen |= check_fields(status, NodeStatus) | check_fields(where(parts, TWO), WhereAnswer)
             assert_that(read(status), equal_to(status))
+            assert_that(converted(status, NodeStatus), equal_to(status))  # needs no msgspec
         declared = {one for one in vars(status_types).values() if is_typeddict(one)}
         assert_that(declared - seen, equal_to(set()))

@@ -1,0 +1,68 @@
+"""A check of decoded JSON against its type, which saves commands the import of msgspec.
+
+It accepts only what msgspec accepts, with the same result, and leaves all other values to msgspec.
+"""
+
+from __future__ import annotations
+
+import math
+from functools import cache
+from types import NoneType, UnionType
+from typing import (
+    Any,
+    Literal,
+    NotRequired,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+    is_typeddict,
+)
+
+from flip.config.locations import is_text
+
+LARGEST = 2**63 - 1  # integer that every version of msgspec decodes
+
+
+class Nonconforming(Exception):
+    """A value does not have its declared type, or is too unusual for this check."""
+
+
+def converted(value: Any, declared: Any) -> Any:
+    """Return a value as the declared type, which may turn integers into floats.
+
+    :raises Nonconforming: msgspec must decide.
+    """
+    kind = type(value)
+    if kind is declared is str and is_text(value):
+        return value
+    if kind is declared is bool or (kind is declared is float and math.isfinite(value)):
+        return value
+    if kind is int and declared in (int, float) and abs(value) <= LARGEST:
+        return declared(value)
+    origin, inner = _parts(declared)
+    if origin in (Union, UnionType) and inner[1:] == (NoneType,):
+        return None if value is None else converted(value, inner[0])
+    if origin is NotRequired:
+        return converted(value, inner[0])
+    if origin is Literal and kind is str and value in inner:
+        return value
+    if kind is origin is list:
+        return [converted(item, inner[0]) for item in value]
+    if kind is origin is dict:
+        return {converted(key, inner[0]): converted(item, inner[1]) for key, item in value.items()}
+    if kind is dict and is_typeddict(declared):
+        fields = _fields(declared)
+        if declared.__required_keys__ <= value.keys() <= fields.keys():
+            return {key: converted(item, fields[key]) for key, item in value.items()}
+    raise Nonconforming
+
+
+@cache
+def _parts(declared: Any) -> tuple[Any, tuple[Any, ...]]:
+    return get_origin(declared), get_args(declared)
+
+
+@cache
+def _fields(declared: Any) -> dict[str, Any]:
+    return get_type_hints(declared, include_extras=True)
