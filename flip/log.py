@@ -6,13 +6,15 @@ filter the events of other libraries, so flip filters its events when it emits t
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any
 
 from constantly import NamedConstant
 from twisted.logger import LogLevel
 
+from flip.abbreviation import LISTED, few
 from twisted import logger
+
+__all__ = ["LEVELS", "LISTED", "Logger", "debugging", "few", "set_level"]
 
 LEVELS = {
     "debug": LogLevel.debug,
@@ -21,8 +23,6 @@ LEVELS = {
     "error": LogLevel.error,
     "fatal": LogLevel.critical,
 }
-
-LISTED = 20  # items to list individually; the rest are only counted
 
 _DEBUG = LogLevel.debug
 _threshold: NamedConstant = LogLevel.info
@@ -37,12 +37,6 @@ def set_level(name: str) -> None:
 def debugging() -> bool:
     """Return whether debug events are emitted, so that callers can skip building them."""
     return _threshold is _DEBUG
-
-
-def few(items: Sequence[object], most: int = LISTED) -> str:
-    """Join the first `most` items with commas, and append the number of remaining ones."""
-    listed = ", ".join(map(str, items[:most]))
-    return f"{listed} and {len(items) - most} more" if len(items) > most else listed
 
 
 class Logger(logger.Logger):

@@ -632,6 +632,7 @@ flip.config.insecure_keys
     everybody_knows why_insecure
 flip.config.loading
     load_file flip.adapters.config.load_file
+    locate flip.config.unvalidated.locate
 flip.config.locations
     closest alike=similarity
     meant suggestion

@@ -7,7 +7,6 @@ from functools import cache
 from pathlib import Path
 
 from flip.errors import NoExitStatus
-from flip.subprocesses import run_command
 
 NEXT = "0.2.0"  # the version of the next release
 GIT_TIMEOUT = 5  # timeout for git, in seconds
@@ -40,6 +39,8 @@ def find(root: Path) -> str:
 
 
 def _of_checkout(root: Path) -> str:
+    from flip.subprocesses import run_command  # slow to import
+
     # Pass --git-dir explicitly, because a deployment hook may have set GIT_DIR to a different
     # repository. Do not lock the index, which would make a concurrent commit fail.
     git = ["git", "--no-optional-locks", f"--git-dir={root / '.git'}", f"--work-tree={root}"]

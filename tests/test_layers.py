@@ -27,6 +27,7 @@ MAX_LINES = 700  # a module this long probably has more than one job
 # The flip packages that each layer may import, besides itself. BASE lies below all layers.
 BASE = {
     "flip",
+    "flip.abbreviation",
     "flip.advice",
     "flip.alarms",
     "flip.descriptors",
@@ -49,6 +50,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.moved": {"flip.released"},
     "flip.released": set(),
     "flip.holdings": {"flip.guard"},  # a path that 0.1 daemons use
+    "flip.abbreviation": set(),
     "flip.advice": set(),
     "flip.alarms": set(),
     "flip.descriptors": set(),

@@ -97,10 +97,11 @@ def _drop_output() -> None:
 
 
 def _run(argv: Sequence[str] | None) -> int:
-    parser = command_line()
+    words = sys.argv[1:] if argv is None else argv
+    parser = command_line(words[0] if words and words[0] in COMMANDS else None)
     args = argparse.Namespace(command=None)
     try:
-        parser.parse_args(argv, args)
+        parser.parse_args(words, args)
         if args.run is None:
             parser.print_help()
             return 0
@@ -125,8 +126,19 @@ class _Parser(argparse.ArgumentParser):
         super().error(escape_text(message))
 
 
-def command_line() -> argparse.ArgumentParser:
-    """Build the argument parser for all commands."""
+class _Version(argparse.Action):
+    """Prints the version, and determines it only then, because in a checkout that runs git."""
+
+    def __call__(self, parser: argparse.ArgumentParser, *_: object, **__: object) -> NoReturn:
+        print(f"flip {flip.__version__}")
+        parser.exit()
+
+
+def command_line(command: str | None = None) -> argparse.ArgumentParser:
+    """Build the argument parser.
+
+    :param command: the only command that it must accept, which saves importing the others.
+    """
     parser = _Parser(
         prog="flip",
         usage="%(prog)s [-h] [--version] COMMAND ...",
@@ -134,14 +146,21 @@ def command_line() -> argparse.ArgumentParser:
         "To start a node: systemctl enable --now flip, or twistd -n flip -c FILE",
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--version", action="version", version=f"flip {flip.__version__}")
+    parser.add_argument(
+        "--version",
+        action=_Version,
+        nargs=0,
+        default=argparse.SUPPRESS,
+        help="show program's version number and exit",
+    )
     parser.set_defaults(run=None)
     # argparse cannot group commands, so its list is hidden and the description has its own.
     subparsers = parser.add_subparsers(
         prog="flip", metavar="COMMAND", dest="command", help=argparse.SUPPRESS
     )
-    for module in dict.fromkeys(COMMANDS.values()):
+    for module in dict.fromkeys(COMMANDS.values()) if command is None else [COMMANDS[command]]:
         importlib.import_module(f"flip.cli.{module}").add(subparsers)
-    purpose = wrapped("flip is high-availability failover for virtual IPs and other resources.")
-    parser.description = f"{purpose}\n\n{command_list(GROUPS, subparsers.choices)}"
+    if command is None:
+        purpose = wrapped("flip is high-availability failover for virtual IPs and other resources.")
+        parser.description = f"{purpose}\n\n{command_list(GROUPS, subparsers.choices)}"
     return parser

@@ -7,19 +7,17 @@ import os
 import re
 import sys
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from flip import config
 from flip.cli.local_nodes import files_here, find
-from flip.config import Config
-from flip.config.loading import locate, read_document
 from flip.config.paths import SYSTEM_FILE, default_file
 from flip.errors import BAD_CONFIGURATION, ConfigError
 
 if TYPE_CHECKING:
     from flip.cli.committed import PlacedCluster
+    from flip.config import Config
 
 
 T = TypeVar("T")
@@ -72,27 +70,43 @@ def control_socket(args: argparse.Namespace) -> Path:
         return socket
     if args.config is None:
         return find(args.id or os.environ.get("FLIP_ID"))
-    _name_server(args)
-    # A node can run although its file is outdated, or has a key file that this user cannot read.
-    if args.command != "reload" and os.path.isfile(args.config):
-        with suppress(ConfigError):
-            located = locate(args.config, read_document(args.config), args.id)
-            if located is not None and located[1].control.is_socket():
-                return located[1].control
-    return load_config(args).control
+    return _socket_in_file(args) or load_config(args).control
 
 
-def _name_server(args: argparse.Namespace) -> None:
-    """Set ``args.id`` if no ID was given and exactly one of the file's servers runs here."""
-    if args.id or os.environ.get("FLIP_ID") or not os.path.isfile(args.config):  # e.g. a pipe
-        return
+def _socket_in_file(args: argparse.Namespace) -> Path | None:
+    """Return the socket of the node that ``-c`` selects, or None if the file must be validated.
+
+    A node can run although its file is outdated, or has a key file that this user cannot read.
+    """
+    from flip.config.parsing.document import UnparsableDocument, read
+    from flip.config.unvalidated import locate, servers_of
+
+    if not os.path.isfile(args.config):  # a pipe can be read only once
+        return None
     try:
-        _, file = config.load_cluster(args.config)
+        document = read(os.fspath(args.config))
+    except UnparsableDocument:
+        return None
+    if not isinstance(document.value, dict):
+        return None
+    located = locate(args.config, document, args.id)
+    if not (args.id or os.environ.get("FLIP_ID") or "id" in document.value):
+        # The only server of a valid file that runs here overrides the one that matches this host.
+        running = [*files_here().keys() & servers_of(document.value).keys()]
+        if len(running) == 1 and ((located and located[0] in running) or _is_valid(args.config)):
+            args.id = running[0]
+            located = locate(args.config, document, args.id)
+    if args.command != "reload" and located is not None and located[1].control.is_socket():
+        return located[1].control
+    return None
+
+
+def _is_valid(path: str) -> bool:
+    try:
+        config.load_cluster(path)
     except ConfigError:
-        return  # reported when the caller loads the file
-    if "id" not in file:
-        ids = files_here().keys() & file["servers"].keys()
-        args.id = ids.pop() if len(ids) == 1 else None
+        return False
+    return True
 
 
 def load_config(args: argparse.Namespace) -> Config:

@@ -14,8 +14,9 @@ from flip.config import Config
 from flip.config.build import layout, with_revision
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.merge import merge
-from flip.config.loading import OWNERS_ONLY, assemble, locate, read_document
+from flip.config.loading import OWNERS_ONLY, assemble, read_document
 from flip.config.parsing.document import Document
+from flip.config.unvalidated import locate
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState
 from flip.consensus.active_config import stored
 from flip.consensus.base import base_of

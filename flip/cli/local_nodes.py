@@ -8,6 +8,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from flip.abbreviation import few
 from flip.config import paths
 from flip.control import client
 from flip.errors import ControlUnavailable, FlipError
@@ -75,8 +76,6 @@ def _all_readable(places: Sequence[Path]) -> bool:
 
 def _no_node_message(silent: Sequence[Path], user: int) -> str:
     """Return the message for when no local node responds to this user."""
-    from flip.log import few
-
     if silent:
         return f"No node responds on this host: {few([*map(str, silent)], 5)}."
     if user == 0:

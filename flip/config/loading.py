@@ -12,11 +12,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from flip.config import build, schema
+from flip.config import build
 from flip.config.identity import UnidentifiedHost, identify
-from flip.config.locations import JsonPath, ValidationIssue, is_text, shown, suggestion
+from flip.config.locations import JsonPath, ValidationIssue, shown, suggestion
 from flip.config.parsing.document import Document, UnparsableDocument, read
 from flip.config.paths import Paths
+from flip.config.schema import faults
 from flip.config.sections import (
     address_provider,
     addresses,
@@ -31,6 +32,7 @@ from flip.config.sections import (
     witness,
 )
 from flip.config.settings import PORT
+from flip.config.unvalidated import servers_of
 from flip.config.validation import rules
 from flip.config.validation.partial import PartialDocument, usable
 from flip.config.validation.warnings import Host, warnings
@@ -73,7 +75,7 @@ def load_cluster(
     document = read_document(path)
     if most is not None:
         _check_size(path, document.value, most)
-    first = next(iter(_servers(document.value)), None)
+    first = next(iter(servers_of(document.value)), None)
     config = from_document(path, document, id or first, environ)
     if config.joining:
         message = (
@@ -125,39 +127,10 @@ def read_document(path: Path | str) -> Document:
             raise UnparsableDocument(Problem("", f"expected an object, {{...}}, not {found}"))
     except UnparsableDocument as error:
         raise ConfigError(str(path), (error.problem,)) from None
-    for server in _servers(document.value).values():
+    for server in servers_of(document.value).values():
         if isinstance(server, dict):
             server.setdefault("port", PORT)
     return key_file.with_key(document, Path(os.path.abspath(path)).parent)
-
-
-def _servers(value: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the `servers` of a document that has not been validated."""
-    servers = value.get("servers")
-    return servers if isinstance(servers, dict) else {}
-
-
-def locate(
-    path: Path | str, document: Document, id: str | None, environ: Mapping[str, str] = os.environ
-) -> tuple[str, Paths] | None:
-    """Return a node's ID and paths, ignoring errors in the other settings.
-
-    Return None if the ID is unknown or one of the paths is invalid.
-    """
-    value = document.value
-    me = id or environ.get("FLIP_ID") or value.get("id")
-    if me is None:
-        with suppress(UnidentifiedHost):
-            me = identify(_servers(value))
-    settings = {name: value[name] for name in ("state_dir", "control") if name in value}
-    if not all(_is_path(one) for one in (me, *settings.values())):
-        return None
-    paths = Paths(settings, str(me), Path(os.path.abspath(path)).parent, environ, os.geteuid())
-    return None if paths.faults else (str(me), paths)
-
-
-def _is_path(value: object) -> bool:
-    return isinstance(value, str) and value != "" and "\0" not in value and is_text(value)
 
 
 def from_document(
@@ -168,9 +141,9 @@ def from_document(
     :raises ConfigError: as with `load`.
     """
     value = document.value
-    faults = [*document.faults, *schema.faults(value)]
-    parts = usable(value, faults)
-    me = _own_id(parts, id, environ, faults)
+    errors = [*document.faults, *faults(value)]
+    parts = usable(value, errors)
+    me = _own_id(parts, id, environ, errors)
     for module in (
         rules,
         per_server,
@@ -183,13 +156,13 @@ def from_document(
         http,
         keepalived_notify,
     ):
-        faults += module.faults(parts)
-    faults += addresses.faults(parts, me)
+        errors += module.faults(parts)
+    errors += addresses.faults(parts, me)
     file = Path(os.path.abspath(path))
     paths = Paths(parts.top, me, file.parent, environ, os.geteuid())
-    faults += paths.faults
-    if me is None or faults:
-        raise ConfigError(str(path), _problems(value, faults))
+    errors += paths.faults
+    if me is None or errors:
+        raise ConfigError(str(path), _problems(value, errors))
     config = build.config(parts, me, file, paths)
     interfaces = [name for _, name in socket.if_nameindex()]
     host = Host(

@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 from unicodedata import normalize
 
-from flip.config.values import Problem
+if TYPE_CHECKING:
+    from flip.config.values import Problem
 
 JsonPath = tuple[str | int, ...]
 
@@ -21,8 +21,7 @@ MOST_GUESSES = 20  # maximum unknown names that get a spelling suggestion
 _PLAIN = re.compile(r"[\w-]+")
 
 
-@dataclass(frozen=True, slots=True)
-class ValidationIssue:
+class ValidationIssue(NamedTuple):
     """An error or warning about the value at a JSON path.
 
     :ivar usable: whether later validation rules can still use the value.
@@ -34,6 +33,8 @@ class ValidationIssue:
 
     @property
     def problem(self) -> Problem:
+        from flip.config.values import Problem  # imported only when there is an error
+
         return Problem(place(self.path), self.message)
 
 

@@ -6,6 +6,11 @@ an exact tie: it lets half of the servers act, and never fewer.
 
 from __future__ import annotations
 
+# Pseudo-voters. They cannot collide with members because server IDs contain no slash. Older nodes
+# ignore them, like any voter that is not in their configuration.
+WITNESS = "/witness"  # breaks a tie; added by a voter that could reach a witness
+OPERATOR = "/operator"  # an operator confirmed that the member is down: a quorum by itself
+
 
 def can_tie(servers: int, quorum: int) -> bool:
     """Return whether a witness can decide anything: half of the servers, plus one, suffice."""

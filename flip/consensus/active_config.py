@@ -15,8 +15,9 @@ from flip.config import Config, Problem
 from flip.config.build import layout, with_revision
 from flip.config.changes.canonical import equivalent
 from flip.config.identity import is_local
-from flip.config.loading import OWNERS_ONLY, locate
+from flip.config.loading import OWNERS_ONLY
 from flip.config.parsing.document import Document
+from flip.config.unvalidated import locate
 from flip.consensus import acceptor_store
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState
 from flip.consensus.host import HostAccess, LocalHost

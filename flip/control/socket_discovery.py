@@ -10,9 +10,7 @@ import os
 import stat
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from hashlib import sha256
 from pathlib import Path
-from tempfile import gettempdir
 from typing import NamedTuple
 
 from flip.config.paths import run_directory
@@ -37,7 +35,11 @@ def directories(environ: Mapping[str, str], user: int) -> list[Path]:
     """Return the directories to search; the user's own nodes register in the first one."""
     if VARIABLE in environ:
         return [Path(environ[VARIABLE])] if environ[VARIABLE] else []
-    own = run_directory(environ, user) or Path(gettempdir(), f"flip-{user}")
+    own = run_directory(environ, user)
+    if own is None:
+        from tempfile import gettempdir  # slow to import
+
+        own = Path(gettempdir(), f"flip-{user}")
     common = run_directory({}, 0)
     return [own] if common in (own, None) else [own, common]
 
@@ -67,6 +69,8 @@ def remove_link(directory: Path, control: Path) -> None:
 
 
 def _link(directory: Path, control: Path) -> Path:
+    from hashlib import sha256  # slow to import, and commands do not need it
+
     return directory / f"{sha256(os.fsencode(control)).hexdigest()[:16]}{LINK}"
 
 

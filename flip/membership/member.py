@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from flip.config.quorum import OPERATOR as OPERATOR
+from flip.config.quorum import WITNESS as WITNESS
 from flip.config.quorum import votes_needed
 from flip.wire.claims import Phase
 from flip.wire.messages import Record, Update, encode
@@ -16,10 +18,6 @@ Claims = Mapping[str, Mapping[str, Phase]]
 
 NO_CLAIMS: Claims = {}
 
-# Pseudo-voters. They cannot collide with members because server IDs contain no slash. Older nodes
-# ignore them, like any voter that is not in their configuration.
-WITNESS = "/witness"  # breaks a tie; added by a voter that could reach a witness
-OPERATOR = "/operator"  # an operator confirmed that the member is down: a quorum by itself
 OUTSIDERS = frozenset((WITNESS, OPERATOR))
 PREVIOUS_RUN = "/restart"  # the source of the updates that a node remembers across a restart
 

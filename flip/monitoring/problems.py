@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode, AlarmFields, Severity, with_remedy
-from flip.log import few
-from flip.membership.member import OPERATOR
+from flip.config.quorum import OPERATOR
 from flip.monitoring.check_status import checks_of, title
 from flip.monitoring.status_types import NodeStatus, TroubleFields, legacy_alarms
 

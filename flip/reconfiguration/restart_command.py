@@ -15,7 +15,8 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from flip.config import Config
-from flip.config.loading import locate, read_document
+from flip.config.loading import read_document
+from flip.config.unvalidated import locate
 from flip.consensus.acceptor_store import AcceptorStore
 from flip.errors import CannotRestart, ConfigError, NoExitStatus, StateDirectoryInUse
 from flip.journal.disk import StateDirectory

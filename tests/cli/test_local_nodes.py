@@ -12,7 +12,7 @@ from typing import Any
 from hamcrest import assert_that, contains_string, equal_to, matches_regexp
 
 import flip.control.client
-from flip.config import paths
+from flip.config import identity, paths
 from flip.control.socket_discovery import VARIABLE
 from flip.errors import ControlUnavailable
 from tests.cli.case import CommandCase
@@ -124,3 +124,30 @@ class RunningTests(CommandCase):
         self.run_node("b", "of another cluster")
         assert_that(self.flip("retry", "-c", self.write()), equal_to(0))
         assert_that(self.contacted, equal_to([first]))
+
+    def selected_by_file(self, *running: str) -> list[str]:
+        """Return the socket that ``-c`` selects, if the server flip1 matches this host."""
+        self.patch(identity, "is_local", lambda ip: False)
+        self.patch(socket, "gethostname", lambda: "flip1")
+        self.description["control"] = str(self.directory / "{id}.sock")
+        for id in self.description["servers"]:
+            self.run_node(id, id if id in running else "")
+        self.flip("retry", "-c", self.write())
+        return self.contacted
+
+    def test_running_server_overrides_the_one_that_matches_the_host(self) -> None:
+        del self.description["id"]
+        assert_that(self.selected_by_file("flip2"), equal_to(["flip2.sock"]))
+
+    def test_invalid_file_selects_the_server_that_matches_the_host(self) -> None:
+        del self.description["id"]
+        self.description["quorum"] = "many"
+        assert_that(self.selected_by_file("flip2"), equal_to(["flip1.sock"]))
+
+    def test_several_running_servers_do_not_override_the_one_that_matches_the_host(self) -> None:
+        del self.description["id"]
+        assert_that(self.selected_by_file("flip", "flip2"), equal_to(["flip1.sock"]))
+
+    def test_id_in_the_file_overrides_the_running_server(self) -> None:
+        self.description["id"] = "flip"
+        assert_that(self.selected_by_file("flip2"), equal_to(["flip.sock"]))

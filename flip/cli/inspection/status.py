@@ -335,7 +335,7 @@ def show_addresses(status: Mapping[str, Any], page: Page) -> None:
         _show_verified(name, managed, page)
         _show_address_problems(name, managed, page)
     if muted := status.get("muted"):
-        from flip.log import few
+        from flip.abbreviation import few
 
         text = f"{few(muted, MOST_LINES)}; another host answers, and this node has no quorum"
         page.paragraph(Cell("muted:", "red"), text)
@@ -344,7 +344,7 @@ def show_addresses(status: Mapping[str, Any], page: Page) -> None:
 def _show_verified(name: str, managed: Mapping[str, Any], page: Page) -> None:
     ages = {ip: age for one in managed.values() for ip, age in one.get("verified", {}).items()}
     if ages:
-        from flip.log import few
+        from flip.abbreviation import few
 
         text = f"a peer has verified {few(list(ages), MOST_LINES)} in the last"
         page.paragraph(Cell(f"{name}:"), f"{text} {math.ceil(max(ages.values()))} s")

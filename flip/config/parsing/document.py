@@ -8,12 +8,13 @@ import math
 import os
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from flip.config.locations import JsonPath, ValidationIssue, is_text, place
 from flip.config.parsing.encoding import UndecodableFile, decode, plain
-from flip.config.values import Problem
+
+if TYPE_CHECKING:
+    from flip.config.values import Problem
 
 MAX_SIZE = 64 * 1024 * 1024  # bytes
 MAX_DEPTH = 64  # nesting levels of lists and objects
@@ -29,8 +30,7 @@ class UnparsableDocument(Exception):
         self.problem = problem
 
 
-@dataclass(frozen=True, slots=True)
-class Document:
+class Document(NamedTuple):
     """A parsed JSON value and the errors found while parsing it.
 
     :ivar mode: the file's permission bits.
@@ -111,8 +111,10 @@ def _parse(text: str) -> tuple[Any, dict[int, list[str]]]:
     return value, {id(built): names for built, names in repeated}
 
 
-def _fail(message: str) -> NoReturn:
-    raise UnparsableDocument(Problem("", message)) from None
+def _fail(message: str, where: str = "") -> NoReturn:
+    from flip.config.values import Problem  # imported only when there is an error
+
+    raise UnparsableDocument(Problem(where, message)) from None
 
 
 def _reason(error: OSError | ValueError) -> str:
@@ -140,7 +142,7 @@ def _inner_faults(root: Any, repeated: dict[int, list[str]]) -> Iterator[Validat
     while waiting:
         path, value = waiting.pop()
         if len(path) > MAX_DEPTH:
-            raise UnparsableDocument(Problem(f"{place(path[:4])}...", TOO_DEEP))
+            _fail(TOO_DEEP, f"{place(path[:4])}...")
         for name in repeated.get(id(value), ()):
             message = "duplicate key; remove all but one"
             yield ValidationIssue((*path, name), message, usable=True)
