@@ -3,7 +3,7 @@
 `GroundTruth`, the observer events and the attributes of `Machine` are facts. `Machine.beliefs` is a
 node's own view: an invariant reads it to compare it with the facts, or to learn why the node acts.
 
-docs/internals/testing.md lists the invariants and their bounds. Invariant 3, which holds only some
+docs/internals/testing.md lists the invariants. Invariant 3, which holds only some
 time after the last fault, is in `flip.simulation.invariants.convergence`.
 """
 
