@@ -616,6 +616,7 @@ flip.config.build
 flip.config.data_warnings
     alike lookalikes
 flip.config.document
+    Document.__dataclass_fields__ flip.adapters.config.DOCUMENT_FIELDS
     EXCERPT flip.config.parsing.syntax.EXCERPT
     Unreadable UnparsableDocument
 flip.config.doubts
@@ -634,6 +635,7 @@ flip.config.loading
     load_file flip.adapters.config.load_file
     locate flip.config.unvalidated.locate
 flip.config.locations
+    ValidationIssue.__dataclass_fields__ flip.adapters.config.ISSUE_FIELDS
     closest alike=similarity
     meant suggestion
 flip.config.parts

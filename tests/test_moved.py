@@ -148,6 +148,15 @@ class ImportOrderTests(SynchronousTestCase):
     def test_named_tuple_replaces_a_released_field(self):
         run("from flip.cli.node_commands import ORDERS; ORDERS['retry']._replace(patience=9)")
 
+    def test_dataclasses_that_became_named_tuples_still_work_as_dataclasses(self) -> None:
+        run(
+            "from dataclasses import asdict, replace\n"
+            "from flip.config.document import Document\n"
+            "from flip.config.locations import ValidationIssue\n"
+            "assert replace(Document({}, (), 1), mode=2) == Document({}, (), 2)\n"
+            "assert asdict(ValidationIssue((), 'wrong'))['message'] == 'wrong'"
+        )
+
     def test_package_of_one_release_does_not_change_that_of_a_later_one(self):
         run(
             "import flip.holdings.address; from flip.addresses import kept, managed\n"

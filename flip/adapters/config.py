@@ -5,18 +5,28 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import make_dataclass
 from pathlib import Path
 from typing import Any
 
 from flip.config import Config
 from flip.config.loading import from_document, read_document
 from flip.config.locations import ValidationIssue
+from flip.config.parsing.document import Document
 from flip.config.schema import _validator
 from flip.config.validation.data_warnings import faults
 from flip.config.validation.warnings import Host
 
 Schema = Mapping[str, Any]
 Check = Callable[[Any, Any, Schema], bool]
+
+
+def _dataclass_fields(named_tuple: Any) -> object:
+    return vars(make_dataclass(named_tuple.__name__, named_tuple._fields))["__dataclass_fields__"]
+
+
+# These named tuples were released as dataclasses. With their fields, `dataclasses` accepts them.
+DOCUMENT_FIELDS, ISSUE_FIELDS = _dataclass_fields(Document), _dataclass_fields(ValidationIssue)
 
 
 def validator() -> Any:
