@@ -147,8 +147,7 @@ SCRIPT_USER = Setting(
         "description": 'a user name, or "user:group"',
     },
     None,
-    'Sets the user that runs the program, as `"USER"` or `"USER:GROUP"`. Root must'
-    " [allow this](../operations/security.md#script-users) on each host.",
+    "Runs the program as this user, if [allowed](../operations/security.md#script-users).",
     "the daemon's user",
 )
 

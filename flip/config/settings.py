@@ -56,23 +56,21 @@ WITNESS = (
             "description": f"a list of 1 to {MOST_WITNESSES} unique IP addresses",
         },
         REQUIRED,
-        "Lists the addresses to ping (ICMP echo). A reply from any of them is sufficient. Requires"
-        " a group in `net.ipv4.ping_group_range`, or CAP_NET_RAW; `flip check` reports missing"
-        " privileges.",
+        "A reply from any of them is sufficient. Requires CAP_NET_RAW or"
+        " `net.ipv4.ping_group_range`.",
     ),
     Setting(
         "interval",
         milliseconds(50),
         None,
-        "Sets the interval between pings to each address.",
+        "The interval between pings to each address.",
         "a third of `ping_timeout`, at least 50",
     ),
     Setting(
         "timeout",
         milliseconds(100),
         None,
-        "Sets how long the witness counts as reachable after a ping that was answered. Must be at"
-        " least twice `interval`, so that a single lost ping is tolerated.",
+        "How long a reply counts; at least twice `interval`.",
         "twice `ping_timeout`, at least twice `interval`",
     ),
 )
@@ -82,103 +80,91 @@ TOP = (
         "id",
         ID,
         None,
-        "Specifies which entry of `servers` is this node. `--id` and the `FLIP_ID` environment"
-        " variable override it. Without any of these, the node is the server whose ID is the host"
-        " name (with or without its domain) or whose `ip` is on this host. It refuses to start if"
-        " no server or several match, or if the name and the address contradict each other.",
+        "This node's entry in `servers`; `--id` and `FLIP_ID` override it. Otherwise exactly one"
+        " server must match the host's name or addresses.",
         "the server that matches this host",
     ),
     Setting(
         "quorum",
         whole(1, 65535),
         None,
-        "Sets the number of failure votes needed to declare a node down. It is also the number of"
-        " nodes, itself included, that a node must reach before it acquires any resource.",
+        "The failure votes that mark a node down, and the nodes (itself included) that a node"
+        " must reach to acquire resources.",
         "`len(servers) // 2 + 1`",
     ),
     Setting(
         "gossip_interval",
         milliseconds(10),
         1000,
-        "Sets the interval between the failure detector's rounds of probes.",
+        "The time between rounds of probes.",
     ),
     Setting(
         "key",
         KEYS,
         REQUIRED,
-        "Specifies the cluster key, which encrypts and authenticates the traffic between nodes: 32"
-        " bytes in base64 (from `flip keygen`) or a passphrase. Use a list to rotate keys: the"
-        " first key encrypts, and every key decrypts.",
+        "The cluster key: the output of `flip keygen`, or a passphrase. In a list, the first key"
+        " encrypts and all decrypt.",
         "**required** without `key_file`",
     ),
     Setting(
         "key_file",
         PATH,
         None,
-        "Specifies a file to read the cluster key from, instead of `key`, so that the configuration"
-        " contains no secret. The file has one key per line and is limited to 64 KiB. A relative"
-        " path is resolved against the directory of the configuration file.",
+        "Replaces `key` with a file of up to 64 KiB, with one key per line.",
         "none",
     ),
-    Setting("ping_per_interval", whole(1, 1000), 3, "Sets the number of peers probed per round."),
+    Setting("ping_per_interval", whole(1, 1000), 3, "The number of peers probed per round."),
     Setting(
         "ping_timeout",
         milliseconds(10),
         1500,
-        "Sets the time that a peer has to answer a probe. An unanswered ping is repeated every"
-        " sixth of this time; from the third ping on, it is also relayed through up to three other"
-        " peers. If no reply arrives in time, this node casts a failure vote against the peer.",
+        "How long a peer has to answer before this node votes against it.",
     ),
-    Setting("log_level", one_of(*LEVELS), "info", "Sets the minimum severity of logged messages."),
+    Setting("log_level", one_of(*LEVELS), "info", "The minimum severity of logged messages."),
     Setting(
         "log_format",
         one_of("text", "json"),
         "text",
-        "Sets the format of the log in a file or on standard output. `json` writes one JSON object"
-        " per line.",
+        "The log format in a file or on standard output.",
     ),
     Setting(
         "config_version",
         whole(0, 2**53),
         0,
-        "Determines which configuration takes precedence while nodes run different files: only"
-        " nodes with the highest version take over resources.",
+        "While nodes run different files, only those with the highest version acquire resources.",
     ),
     Setting(
         "max_packet",
         whole(512, 8192),
         1232,
-        "Sets the maximum datagram size, in bytes. The default fits the IPv6 minimum MTU and most"
-        " VPNs.",
+        "The maximum datagram size, in bytes.",
     ),
     Setting(
         "bind",
         ADDRESS,
         None,
-        "Specifies the local address to bind instead of the server's `ip`, for example behind NAT"
-        " or in a container.",
+        "The local address, for use behind NAT.",
         "the server's `ip`",
     ),
     Setting(
         "hook_dir",
         PATH,
         None,
-        "Specifies a directory to search for hooks, after the directory of the configuration file.",
+        "Searched for hooks after this file's directory.",
         "none",
     ),
     Setting(
         "notify",
         HOOK,
         None,
-        "Specifies a program to run for every event that this node observes. Each node reads this"
-        " setting from its own file. See [Hooks](../guides/hooks.md).",
+        "Runs for every [event](events.md) that this node observes.",
         "none",
     ),
     Setting(
         "state_dir",
         PATH,
         None,
-        "Specifies the directory of the node's state database. Each node must have its own.",
+        "The node's own [state directory](files.md#state-directory).",
         "`/var/lib/flip/{id}` for root; otherwise `$XDG_STATE_HOME/flip/{id}`, where"
         " `XDG_STATE_HOME` defaults to `~/.local/state`",
     ),
@@ -186,8 +172,7 @@ TOP = (
         "control",
         PATH,
         None,
-        "Specifies the path of the UNIX control socket, to which commands such as `flip status`"
-        " connect. The path is limited to 100 bytes.",
+        "The control socket; at most 100 bytes.",
         "`/run/flip/{id}.sock` for root; otherwise `$XDG_RUNTIME_DIR/flip/{id}.sock`, or"
         " `control.sock` in the state directory if `XDG_RUNTIME_DIR` is not set",
     ),
@@ -195,62 +180,52 @@ TOP = (
         "witness",
         structure('an object with "ping"', WITNESS),
         None,
-        "Configures a tiebreaker outside the cluster that every node can ping, such as the gateway."
-        " A reachable witness gives quorum to exactly half of the servers, so the survivor of a"
-        " two-node cluster takes over, but a fully isolated node does not. Not allowed with"
-        " exclusive systems. See the `witness` section below.",
+        "A [tiebreaker](#witness). Not allowed with exclusive systems.",
         "none",
     ),
     Setting(
         "realtime",
         REALTIME,
         False,
-        "Runs the node with real-time scheduling (`SCHED_RR` on Linux) at this priority; true means"
-        " 10. Hooks and other child processes do not inherit it. Requires CAP_SYS_NICE or a"
-        " sufficient RLIMIT_RTPRIO; otherwise the node raises an alarm and runs at normal priority."
-        " See [Concepts](../start/concepts.md).",
+        "Enables [real-time scheduling](../start/concepts.md#busy-hosts); true means priority 10.",
     ),
     Setting(
         "watchdog_device",
         DEVICE,
         None,
-        "Specifies the watchdog device that this node arms for systems with a `fence`. A change"
-        " takes effect when the device is next armed.",
+        "The device for `fence`. A change applies when it is next armed.",
         "`$FLIP_WATCHDOG_DEVICE`, or `/dev/watchdog`",
     ),
     Setting(
         "http",
         structure("an object with the HTTP settings", HTTP),
         None,
-        "Enables the read-only HTTP API, which serves the information of `flip status` as JSON."
-        " `{}` enables it with the defaults. See the `http` section below.",
+        "Enables the [HTTP API](#http), even if empty.",
         "none",
     ),
     Setting(
         "servers",
         {},
         REQUIRED,
-        "Defines the nodes of the cluster, by ID. See the `servers` section below.",
+        "The [nodes](#servers).",
     ),
     Setting(
         "cluster",
         {},
         None,
-        "Defines the systems and their resources. See the `cluster` section below. A node that"
-        " joins with `flip join` can omit it and fetch the committed configuration from its peers.",
+        "The [systems](#cluster).",
         "**required**, except to join",
     ),
 )
 
 SERVER = (
-    Setting("ip", ADDRESS, REQUIRED, "Specifies the address at which peers reach the node."),
-    Setting("port", whole(1, 65535), PORT, "Specifies the node's port, for both UDP and TCP."),
+    Setting("ip", ADDRESS, REQUIRED, "The address at which peers reach the node."),
+    Setting("port", whole(1, 65535), PORT, "The node's port, for both UDP and TCP."),
     Setting(
         "systems",
         SYSTEMS,
         (),
-        "Lists the systems whose resources the node can hold. A node without systems is an arbiter,"
-        " which only votes.",
+        "The systems that the node can serve. An arbiter has none.",
         "`[]`",
     ),
     Setting("system", SYSTEMS, None, "An alias of `systems`.", "-"),
@@ -258,8 +233,7 @@ SERVER = (
         "priority",
         {"type": "number", "minimum": -(2**53), "maximum": 2**53, "description": "a number"},
         None,
-        "Sets the server's position in the placement order. Lower values come first, and ties are"
-        " broken by ID.",
+        "The position in the placement order: lowest first, then by ID.",
         "last",
     ),
     Setting(
@@ -270,16 +244,13 @@ SERVER = (
             " system, remove the system from its list)",
         },
         1,
-        "Sets the server's relative share of each `shard` system: a server with twice the weight"
-        " gets twice as many data points.",
+        "The server's relative share of each `shard` system.",
     ),
     Setting(
         "config",
         OBJECT,
         None,
-        "Specifies parameters for the hooks or the provider of every system on this server, such as"
-        " its `interface`. They override `cluster.config` and the system's `config`, but not a data"
-        " point's. See [Placement](../guides/placement.md).",
+        "Overrides every system's `config` on this server, but not a data point's.",
         "`{}`",
     ),
     Setting(
@@ -291,8 +262,7 @@ SERVER = (
             "description": "an object with one object of parameters per system name",
         },
         None,
-        "Specifies parameters for single systems on this server, by system name. They override the"
-        " server's `config`.",
+        "Overrides the server's `config`, by system name.",
         "`{}`",
     ),
 )

@@ -31,28 +31,27 @@ POINT = (
         "id",
         DATUM,
         REQUIRED,
-        "Sets the name of the data point in status output, plans, logs and `flip release`.",
+        "The data point's name.",
     ),
     Setting(
         "members",
         MEMBERS,
         None,
-        "Lists the resources of a group, which move together. Hooks run for each member in order.",
+        "The group's resources, in start order.",
         "the `id`",
     ),
     Setting(
         "prefer",
         ID,
         None,
-        "Specifies the server that holds the data point whenever that server is eligible. Allowed"
-        " only in `shard` systems.",
+        "The owner whenever it is eligible; `shard` only.",
         "none (automatic placement)",
     ),
     Setting(
         "config",
         OBJECT,
         None,
-        "Specifies hook parameters for this data point. They override the system's `config`.",
+        "Overrides the system's `config`.",
         "`{}`",
     ),
 )
@@ -72,56 +71,50 @@ SYSTEM = (
         "alive",
         HOOK,
         None,
-        "Specifies the hook that activates a data point on this node.",
+        "Activates a data point.",
         "**required** without `provider` or `units`",
     ),
     Setting(
         "down",
         HOOK,
         None,
-        "Specifies the hook that deactivates a data point on this node.",
+        "Deactivates a data point.",
         "**required** without `provider` or `units`",
     ),
     Setting(
         "units",
         UNITS,
         None,
-        "Lists the systemd units that run on the owner of a data point. They start in order, before"
-        " the provider's VIPs, and stop in reverse. A template such as `name@.service` is"
-        " instantiated for each data point; any other unit requires a system with one data point.",
+        "The [units](../guides/services.md) that run on the owner, in start order. Several data"
+        " points require templates (`name@.service`).",
         "none",
     ),
     Setting(
         "provider",
         one_of(*PROVIDERS),
         None,
-        "Selects a built-in provider. With `address`, the data points are virtual IPs, which flip"
-        " adds to an interface and announces, after any `units` or `alive` hook. See the"
-        " `addresses` section below.",
+        "Manages the data points as [VIPs](#addresses), added after any `units` or `alive` hook.",
         "none",
     ),
     Setting(
         "type",
         one_of(*TYPES),
         REQUIRED,
-        "Sets the placement policy. `shard` (alias `sharded`) distributes the data points evenly,"
-        " each to one node. `failover` places all of them on the first eligible node. `replicate`"
-        " (alias `replicated`) activates each on every eligible node.",
+        "`shard` spreads the data points, `failover` puts all on the first eligible node, and"
+        " `replicate` on every one. The others are aliases.",
     ),
     Setting(
         "config",
         OBJECT,
         None,
-        "Specifies parameters for the hooks or the provider. They override `cluster.config`, and"
-        " the merged result is limited to 100,000 bytes of JSON.",
+        "Parameters for the hooks or provider; at most 100,000 bytes when merged.",
         "`{}`",
     ),
     Setting(
         "data",
         DATA,
         REQUIRED,
-        "Lists the data points. Their order affects placement. Each is a string, a list of strings"
-        " (a group) or an object. See the `data` section below.",
+        "The [data points](#data). Their order affects placement.",
     ),
     Setting(
         "order",
@@ -133,158 +126,138 @@ SYSTEM = (
             "description": "a non-empty list of unique server IDs",
         },
         None,
-        "Lists the servers that come first in this system's placement order. The others follow in"
-        " the order of their `priority`. Not allowed in `replicate` systems.",
+        "The servers that come first in this system. Not allowed with `replicate`.",
         "the order of `priority`",
     ),
     Setting(
         "delay",
         milliseconds(0),
         50,
-        "Sets how long to wait before rebalancing after a node starts or returns, so that changes"
-        " in quick succession are handled together.",
+        "The wait before rebalancing after a node starts or returns.",
     ),
     Setting(
         "hook_timeout",
         milliseconds(10),
         None,
-        "Sets the maximum run time of a hook. A hook that exceeds it is terminated, and killed one"
-        " second later. In an exclusive system, it is killed no later than the timeout. For"
-        " `units`, systemd's timeouts apply, and this is the time that a lease allows for a stop.",
+        "A hook's [time limit](../guides/hooks.md#hook-failures-and-timeouts). For `units`, the"
+        " time that a lease allows for a stop.",
         f"`10000`; `{EXCLUSIVE_HOOK_TIMEOUT}` in an exclusive system without `units` or `fence`",
     ),
     Setting(
         "hook_concurrency",
         whole(1, 1000),
         4,
-        "Sets the maximum number of this system's hooks that run concurrently on a node.",
+        "How many hooks run at once on a node.",
     ),
     Setting(
         "remove_on_start",
         FLAG,
         True,
-        "Controls cleanup at startup. If true, the node runs `down` for every data point that is"
-        " not assigned to it; if false, only for those that it held before. A node without its"
-        " state database, and any node in an exclusive system, behaves as if this were true.",
+        "Runs `down` at startup for everything assigned elsewhere; if false, only for what the"
+        " node held. Always true in exclusive systems and after state loss.",
     ),
     Setting(
         "on_isolation",
         one_of("hold", "release"),
         None,
-        "Determines what a node does with its resources when it loses quorum. `hold` keeps them, so"
-        " they can be active on both sides of a partition until it heals (split brain). `release`"
-        " releases them.",
+        "What a node without quorum does with its resources. `hold` risks split brain.",
         "`hold`; an exclusive system always releases",
     ),
     Setting(
         "alive_attempts",
         whole(1, 1000),
         3,
-        "Sets the number of consecutive `alive` failures after which the node gives up and a"
-        " different node takes over.",
+        "The consecutive `alive` failures that cause quarantine.",
     ),
     Setting(
         "retry_after",
         milliseconds(0),
         60000,
-        "Sets the minimum time that a node stays ineligible after giving up, unless `flip retry`"
-        " ends it earlier. After that, the node retries once there is evidence that it can succeed."
-        " See [Health checks](../guides/health-checks.md).",
+        "The minimum duration of a [quarantine](../guides/health-checks.md#quarantine).",
     ),
     Setting(
         "check",
         CHECKS,
         None,
-        "Configures the system's health check, or a list of named checks. An unhealthy node is not"
-        " assigned the system's data points. See the `check` section below.",
+        "The [health checks](#check).",
         "none",
     ),
     Setting(
         "all_unfit",
         one_of("stay", "divide", "release"),
         "stay",
-        "Determines what happens while no node is healthy. `stay` leaves resources where they are"
-        " and places only those without an owner. `divide` places all resources as if every node"
-        " were healthy. `release` releases them on all nodes.",
+        "While no node is healthy, `stay` places only unowned resources, `divide` ignores"
+        " health, and `release` releases everything.",
     ),
     Setting(
         "failback",
         FAILBACK,
         "auto",
-        "Determines when a node that was down or unhealthy gets resources back: immediately"
-        ' (`"auto"`), after a delay (`{"after": milliseconds}`), or after `flip undrain`'
-        ' (`"manual"`). Until then the node is drained and serves only if no other node can.',
+        'When a recovered node gets resources back; `"manual"` waits for `flip undrain`. Until'
+        " then it is `returned`, and serves only as a last resort.",
     ),
     Setting(
         "verify",
         VERIFY,
         None,
-        "Specifies a hook, or a `run`, `tcp` or `http` check, that verifies a data point on its"
-        " owner. If it fails, `alive` runs again, or the `units` are restarted.",
+        "Tests a data point on its owner. A failure repeats `alive`, or restarts the `units`.",
         "none",
     ),
     Setting(
         "on_acquire",
         HOOK,
         None,
-        "Specifies a state hook that runs after this node has acquired data points. It is retried"
-        " until it succeeds. See [Hooks](../guides/hooks.md).",
+        "The [state hook](../guides/hooks.md#state-hooks) for acquired data points.",
         "none",
     ),
     Setting(
         "on_release",
         HOOK,
         None,
-        "Specifies a state hook that runs after this node has lost data points, with the same"
-        " guarantees as `on_acquire`.",
+        "The state hook for lost data points.",
         "none",
     ),
     Setting(
         "notify",
         HOOK,
         None,
-        "Specifies a program to run for this system's events, such as changes of owner and"
-        " failures. It can be combined with a provider. See [Hooks](../guides/hooks.md).",
+        "Runs for this system's [events](events.md).",
         "none",
     ),
     Setting(
         "keepalived_notify",
         ENTRIES,
         None,
-        "Lists notify scripts that were written for keepalived. They run when this node's role in"
-        " the system changes. See the `keepalived_notify` section below.",
+        "[Scripts](#keepalived_notify) written for keepalived.",
         "none",
     ),
     Setting(
         "check_interval",
         milliseconds(100),
         None,
-        "Sets how often each held data point is verified, by `verify`, by the provider or by the"
-        " state of its units. For health checks, see `check.interval`.",
+        "How often held data points are verified. Health checks use `check.interval`.",
         f"`{VERIFY_INTERVAL}`; `{CHECK_INTERVAL}` with `units`; the `interval` of a `verify` check",
     ),
     Setting(
         "exclusive",
         FLAG,
         False,
-        "Guarantees that a data point never has two owners. A node serves a data point only while"
-        " it holds a lease from a majority of `voters`; without a majority, the data point is not"
-        " served. See [Split brain](../guides/split-brain.md).",
+        "Prevents [split brain](../guides/split-brain.md): owners need a lease from a majority"
+        " of `voters`.",
     ),
     Setting(
         "fence",
         one_of("watchdog"),
         None,
-        "Makes the owner in an exclusive system arm the watchdog device, which resets its host"
-        " before the lease ends unless the release has finished. See"
-        " [Split brain](../guides/split-brain.md#fencing-with-the-watchdog-device).",
+        "[Resets the host](../guides/split-brain.md#fencing-with-the-watchdog-device) if an"
+        " exclusive release is late.",
         "none",
     ),
     Setting(
         "lease",
         milliseconds(10),
         None,
-        "Sets the duration of a lease, measured from when it was requested. The minimum is"
+        "The duration of a lease, measured from when it was requested. The minimum is"
         f" `ping_timeout` + `hook_timeout` + the larger of `hook_timeout` and {GUARD_DELAY}."
         " Failover after a crash can be delayed by up to this time.",
         "2 x `ping_timeout` + 2 x `hook_timeout`",
@@ -293,8 +266,7 @@ SYSTEM = (
         "voters",
         VOTERS,
         None,
-        "Lists the servers that grant the leases of an exclusive system. Use an odd number, and add"
-        " or remove one voter at a time.",
+        "The servers that grant leases. Use an odd number.",
         f"all servers, if there are at most {MAX_VOTERS}",
     ),
 )

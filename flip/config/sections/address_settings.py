@@ -49,14 +49,14 @@ ANNOUNCE = (
         "count",
         whole(1, 10),
         3,
-        "Sets the number of announcements after an address is added. The first is immediate, and"
+        "The number of initial announcements. The first is immediate, and"
         f" each pause is {PAUSES} times the previous one: by default at 0, 1 and 5 s.",
     ),
     Setting(
         "interval",
         milliseconds(100),
         1000,
-        "Sets the pause between the first and the second announcement.",
+        "The pause between the first and the second announcement.",
     ),
     Setting(
         "repeat",
@@ -65,7 +65,7 @@ ANNOUNCE = (
             "description": "false, or a number of milliseconds from 1000 to 86400000",
         },
         False,
-        "Sets the interval at which all held addresses are announced again; false disables this.",
+        "The interval at which all held addresses are announced again; false disables this.",
     ),
 )
 # OWN settings can be overridden per data point. SHARED settings apply to the whole system.
@@ -74,35 +74,30 @@ OWN = (
         "interface",
         INTERFACE,
         None,
-        "Specifies the network interface to which the addresses are added. If it is omitted, each"
-        " host uses the one interface that has an address in the same subnet; a host with none or"
-        " several raises an alarm and is ineligible.",
+        "The interface for the addresses; by default, the only one in their subnet.",
         "detected",
     ),
     Setting(
         "prefix",
         whole(1, 128),
         None,
-        "Sets the prefix length of the addresses. A length written in the data point"
-        " (`192.0.2.1/24`) takes precedence.",
+        "The prefix length, unless the data point has one (`192.0.2.1/24`).",
         "`32` for IPv4, `128` for IPv6",
     ),
     Setting(
         "label",
         LABEL,
         DEFAULT_LABEL,
-        "Sets the label of IPv4 addresses to `INTERFACE:LABEL`, which must not exceed 15 bytes in"
-        " total. With false they have none, for programs such as dnsmasq that take a label for a"
-        " different interface. IPv6 addresses have no labels.",
+        "Labels IPv4 addresses `INTERFACE:LABEL`, at most 15 bytes in total. Use false for"
+        " programs such as dnsmasq.",
         f"`{DEFAULT_LABEL}`, truncated if the interface name is long",
     ),
     Setting(
         "virtual_mac",
         VIRTUAL_MAC,
         False,
-        "Sets a MAC address that moves with the addresses, for clients that ignore gratuitous ARP."
-        " The owner adds the addresses to a macvlan on `interface`. Only the data points of one"
-        " `failover` system can share a MAC address.",
+        "Moves with the addresses, for clients that ignore gratuitous ARP. Data points can share"
+        " one only within a `failover` system.",
     ),
 )
 SHARED = (
@@ -110,82 +105,69 @@ SHARED = (
         "kernel_lease",
         KERNEL_LEASE,
         False,
-        "Sets the kernel lifetime of the addresses, as a multiple of 1000. flip renews the lifetime"
-        " while it runs; if flip is killed or stalls, the kernel removes the addresses when it"
-        " expires. Not allowed with `exclusive`, where the lifetime is derived from `lease`.",
+        "How long addresses outlive a dead or stalled daemon; a multiple of 1000. Not allowed"
+        " with `exclusive`, which derives it from `lease`.",
     ),
     Setting(
         "wait_for_lease",
         FLAG,
         False,
-        "Delays the takeover of an address from a node that is down until that node's kernel lease"
-        " must have expired. Requires `kernel_lease`.",
+        "Delays a takeover until the failed node's `kernel_lease` has expired.",
     ),
     Setting(
         "shared_lease",
         FLAG,
         False,
-        "Makes all IPv4 addresses without a prefix length share one kernel lifetime, so that"
-        " renewing thousands costs the same as renewing one. Requires `kernel_lease` or"
-        " `exclusive`, and the `promote_secondaries` sysctl must be off.",
+        "Renews all IPv4 addresses without a prefix length [at"
+        " once](../guides/virtual-ips.md#shared-lease). Requires `kernel_lease` or `exclusive`.",
     ),
     Setting(
         "announce",
         structure("an object with count, interval and repeat", ANNOUNCE),
         None,
         "Controls the gratuitous ARP and unsolicited neighbour advertisements for an address."
-        " `count` (1 to 10) is the number of announcements after the address is added. `interval`"
+        " `count` (1 to 10) is the number of initial announcements. `interval`"
         f" is the pause after the first one; each further pause is {PAUSES} times as long, so the"
-        " default announces at 0, 1 and 5 s. `repeat` is the interval at which held addresses are"
-        " announced again, or false.",
+        " default starts at 0, 1 and 5 s. Unless `count` is 1, more follow for the rest of the"
+        " first minute. `repeat` is the interval of announcements after that, or false.",
         '`{"count": 3, "interval": 1000, "repeat": false}`',
     ),
     Setting(
         "on_conflict",
         one_of("take", "wait"),
         "take",
-        "Determines what happens if a host other than the previous owner answers for an address:"
-        " `take` acquires the address anyway, and `wait` waits until that host stops answering.",
+        "What to do while a host other than the previous owner answers for an address.",
     ),
     Setting(
         "peer_probes",
         FLAG,
         True,
-        "Has a peer ask for each held address by ARP or neighbour discovery, and raises"
-        " `address-unanswered` if the owner's host answers on that link but the address does not."
-        " It never moves an address.",
+        "Has a peer [verify](../guides/virtual-ips.md#peer-probes) that each address answers.",
     ),
     Setting(
         "reset_connections",
         FLAG,
         True,
-        "Resets the TCP connections to an address when this node hands it over, so that clients"
-        " reconnect to the next owner immediately. If false, a client that is only waiting to"
-        " receive does not notice the handover.",
+        "Resets TCP connections at a handover, so that clients reconnect immediately.",
     ),
     Setting(
         "unwatched_links",
         TEXTS,
         [],
-        "Lists interfaces of the addresses that may go down or lose their carrier without a"
-        " handover. An interface that does not exist still makes the node ineligible.",
+        "Interfaces that may go down without a handover. They must still exist.",
     ),
     Setting(
         "routes",
         TEXTS,
         [],
-        "Lists routes that move with the addresses, in `ip route` syntax:"
-        " `default via 192.0.2.1 src 192.0.2.10`. A route whose `src` is an address of the system"
-        " follows that address. Any other route is installed on each node that holds at least one"
-        " of the addresses.",
+        "[Routes](../guides/virtual-ips.md#routes-and-rules) in `ip route` syntax. Each follows"
+        " the VIP in its `src`, or else is installed on every owner.",
     ),
     Setting(
         "rules",
         TEXTS,
         [],
-        "Lists routing policy rules that move with the addresses, in `ip rule` syntax:"
-        " `from 192.0.2.10 table 100`. Rules are placed like routes, by the address in `from` or"
-        " `to`.",
+        "Rules in `ip rule` syntax, placed likewise by `from` or `to`.",
     ),
 )
 CONFIG = (*OWN, *SHARED)

@@ -66,15 +66,14 @@ CHECK = (
         "name",
         NAME,
         None,
-        "Names the check in status output, events, alarms and metrics. Each check in a list needs a"
-        " name that is unique in its system.",
+        "Required in a list, and unique in its system.",
         "none",
     ),
     Setting(
         "run",
         HOOK,
         None,
-        "Specifies a program to run. The check passes if it exits with status 0.",
+        "Must exit with status 0.",
         "-",
     ),
     SCRIPT_USER,
@@ -87,9 +86,8 @@ CHECK = (
             "description": '"host:port" (an IPv6 address in brackets)',
         },
         None,
-        "Specifies a TCP endpoint that must accept a connection and, if `expect` or `send` is set,"
-        " respond. Without either setting a hung service passes, because the kernel still accepts"
-        " connections. Prefer an IP address: a host name is resolved for every check.",
+        "Must accept a connection. Without `expect` or `send`, a hung service passes. A name is"
+        " resolved for every check.",
         "-",
     ),
     Setting(
@@ -101,33 +99,29 @@ CHECK = (
             "description": 'a URL that begins with "http://" or "https://"',
         },
         None,
-        "Specifies a URL that must answer a GET request with the status `expect`. Redirects are not"
-        " followed. HTTPS requires pyOpenSSL (`pip install pyOpenSSL`).",
+        "Must answer a GET. Redirects are not followed. HTTPS requires pyOpenSSL.",
         "-",
     ),
     Setting(
         "link",
         INTERFACE,
         None,
-        "Specifies a network interface that must be up and have a carrier. The check follows kernel"
-        " events, so it has `rise_after` and `fall_after` instead of the other timing settings.",
+        "Must be up with a carrier. Its only timers are `rise_after` and `fall_after`.",
         "-",
     ),
     Setting(
         "penalty",
         whole(1, MAX_PENALTY),
         None,
-        "Makes a failure of this check demote the node instead of making it unhealthy. Among the"
-        " healthy nodes, those with the lowest sum of penalties serve.",
+        "Makes a failure only demote the node. Healthy nodes with the lowest sum serve.",
         "none",
     ),
     Setting(
         "role",
         FLAG,
         False,
-        "Makes a `failover` system [follow a primary](../guides/primary.md). The check passes on"
-        " the primary and fails on a standby, which raises no alarm. A second node that passes does"
-        " not displace the owner.",
+        "Makes a `failover` system [follow the primary](../guides/primary.md), where this check"
+        " passes.",
     ),
     Setting(
         "expect",
@@ -136,16 +130,14 @@ CHECK = (
             "description": f"{STATUS['description']}, or {TEXT['description']}",
         },
         None,
-        "With `http`, sets the expected response status. With `tcp`, sets a string that must occur"
-        ' in the greeting of the service or in its response to `send`; `""` accepts any response.',
+        'The `http` status, or a string in the `tcp` response; `""` accepts any.',
         '`200` with `http`, `""` with `send`',
     ),
     Setting(
         "send",
         TEXT,
         None,
-        "Specifies the request that a `tcp` check sends after connecting. Include the line ending:"
-        ' `"PING\\r\\n"`.',
+        "The `tcp` request, including its line ending.",
         "none",
     ),
     Setting(
@@ -158,7 +150,7 @@ CHECK = (
             "description": 'an ASCII host name with an optional port, such as "www.example.com"',
         },
         None,
-        "Sets the Host header of an `http` check. It still connects to the host in the URL.",
+        "The Host header.",
         "the host in the URL",
     ),
     Setting(
@@ -171,61 +163,58 @@ CHECK = (
             "description": 'an ASCII host name without a port, such as "www.example.com"',
         },
         None,
-        "Sets the name that an HTTPS check requests (SNI) and that the certificate must contain.",
+        "The name for SNI and certificate verification.",
         "`host`",
     ),
     Setting(
         "ca_file",
         PATH,
         None,
-        "Specifies a PEM file with the certificate authorities that an HTTPS check trusts. A"
-        " relative path is resolved against the directory of the configuration file.",
+        "The PEM authorities that HTTPS trusts.",
         "the operating system's authorities",
     ),
     Setting(
         "verify",
         FLAG,
         True,
-        "Determines whether an HTTPS check verifies the certificate. If false, it accepts any.",
+        "Verifies the HTTPS certificate.",
     ),
-    Setting("interval", milliseconds(100), 1000, "Sets the interval between checks."),
+    Setting("interval", milliseconds(100), 1000, "The interval between checks."),
     Setting(
         "timeout",
         milliseconds(10),
         1000,
-        "Sets the time after which a check counts as failed. Checks never overlap.",
+        "A check's time limit. Checks never overlap.",
     ),
     Setting(
         "rise",
         whole(1, 1000),
         2,
-        "Sets the number of consecutive successes after which an unhealthy node becomes healthy.",
+        "The consecutive successes that make a node healthy.",
     ),
     Setting(
         "fall",
         whole(1, 1000),
         3,
-        "Sets the number of consecutive failures after which a healthy node becomes unhealthy.",
+        "The consecutive failures that make it unhealthy.",
     ),
     Setting(
         "rise_after",
         milliseconds(0),
         0,
-        "Sets how long a link must stay up before its failed `link` check passes again.",
+        "How long a `link` must stay up to pass.",
     ),
     Setting(
         "fall_after",
         milliseconds(0),
         0,
-        "Sets how long a link must stay down before its `link` check fails. If the system's VIPs"
-        " are on that interface, the address provider waits as long.",
+        "How long a `link` must stay down to fail. VIPs on it wait as long.",
     ),
     Setting(
         "rise_on_start",
         FLAG,
         False,
-        "Makes the check count as failed when flip starts, until `rise` or `rise_after` is"
-        " satisfied. If false, the first result decides.",
+        "Starts the check as failed. Otherwise the first result decides.",
     ),
 )
 _ONE = structure("an object with one of run, tcp, http and link", CHECK)

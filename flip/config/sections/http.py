@@ -25,9 +25,7 @@ HTTP = (
             "description": '"address:port" (an IPv6 address in brackets)',
         },
         "127.0.0.1:2280",
-        "Specifies the address and port to listen on. Any client that can connect can read"
-        " everything that `flip status` reports, so restrict access if you listen on an address"
-        " other than loopback.",
+        "Where the API listens.",
     ),
     Setting(
         "names",
@@ -42,32 +40,28 @@ HTTP = (
             "description": "a list of unique host names",
         },
         (),
-        "Lists the host names that clients may use, in addition to IP addresses, `localhost` and"
-        " the node's ID. Requests for any other name are rejected, to prevent DNS rebinding.",
+        "Additional names allowed in the `Host` header.",
         "`[]`",
     ),
     Setting(
         "certificate",
         PATH,
         None,
-        "Enables HTTPS with the server certificate and intermediate certificates in this PEM file."
-        " Requires pyOpenSSL (`pip install pyOpenSSL`). `{id}` expands to the node's ID, and a"
-        " relative path is resolved against the directory of the configuration file.",
+        "The PEM certificate chain. `{id}` expands to the node's ID.",
         "none (plain HTTP)",
     ),
     Setting(
         "private_key",
         PATH,
         None,
-        "Specifies the PEM file that contains the certificate's private key.",
+        "The PEM private key.",
         "the `certificate` file",
     ),
     Setting(
         "clients",
         PATH,
         None,
-        "Requires clients to present a certificate issued by one of the certificate authorities in"
-        " this PEM file (mutual TLS).",
+        "The PEM authorities for required client certificates.",
         "none (no client authentication)",
     ),
 )

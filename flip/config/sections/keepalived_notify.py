@@ -29,13 +29,13 @@ ENTRY = (
         "name",
         {"type": "string", "pattern": r"^[^\u0000]+$", "description": "a non-empty string"},
         REQUIRED,
-        "Sets the name of the instance or sync group, which `notify` receives.",
+        "The name that `notify` receives.",
     ),
     Setting(
         "type",
         one_of("instance", "group"),
         "instance",
-        "Determines whether `notify` receives `INSTANCE` or `GROUP`.",
+        "Whether `notify` receives `INSTANCE` or `GROUP`.",
     ),
     Setting(
         "priority",
@@ -54,11 +54,11 @@ ENTRY = (
         "servers",
         SCOPE,
         None,
-        "Lists the servers that run these programs.",
+        "The servers that run these programs.",
         "all servers of the system",
     ),
     *(
-        Setting(name, HOOK, None, f"Specifies a program to run when the node {when}.", "none")
+        Setting(name, HOOK, None, f"Runs when the node {when}.", "none")
         for name, when in (
             ("notify_master", "has acquired the system"),
             ("notify_backup", "becomes a healthy standby"),
@@ -70,8 +70,7 @@ ENTRY = (
         "notify",
         HOOK,
         None,
-        "Specifies a program to run in all four cases. The type, name, state and priority are"
-        " appended to its arguments.",
+        "Runs in all four cases. The type, name, state and priority are appended to its arguments.",
         "none",
     ),
     SCRIPT_USER,
