@@ -44,7 +44,7 @@ SHORT_FORMS = (
     (re.escape(str(NAME["description"])), "name"),
     (re.escape(str(HOOK["description"])), "program"),
     (r"a number of milliseconds from (\d+) to 86400000", r"at least \1 ms"),
-    (r"an integer from (\d+) to (\d+)", r"\1 to \2"),
+    (r"an integer from (\d+) to (\d+)", r"integer, \1 to \2"),
     (r" \(to give a server .*", ""),
     (r"^true or false$", "boolean"),
     (r"^(an?|one of) ", ""),
