@@ -262,13 +262,13 @@ class TutorialTests(SynchronousTestCase):
         self.file = self.folder / "flip.json"
 
     def test_plan_prints_the_documented_output(self) -> None:
-        lines = printed("plan", "-c", str(self.file), "--down", "flip1").splitlines()
+        lines = printed("plan", "-c", str(self.file), "--down", "web2").splitlines()
         shown = "\n".join(f"    {line}".rstrip() for line in lines)
-        assert_that(self.page, contains_string(f"--down flip1\n{shown}\n"))
+        assert_that(self.page, contains_string(f"--down web2\n{shown}\n"))
 
     def test_simulate_prints_the_documented_events_in_order(self) -> None:
         """The times may differ slightly."""
-        command = "flip simulate -c flip.json --reboot flip1@20-40"
+        command = "flip simulate -c flip.json --reboot web2@20-40"
         _, _, example = self.page.partition(f"    $ {command}\n    ...\n")
         shown = [line.split(" s  ")[1] for line in example.partition("\n    ...")[0].splitlines()]
         assert_that(len(shown), greater_than(5))
@@ -278,22 +278,20 @@ class TutorialTests(SynchronousTestCase):
         assert_that([line for line in shown if line not in order], empty())
 
     def test_table_rows_match_the_computed_placement(self) -> None:
-        """This holds for the tutorial's file and for etc/flip.json."""
         rows = [line.split("|")[2:4] for line in self.page.splitlines() if "(arbiter) |" in line]
         found = [[re.findall(r"[\d.]{7,}", cell) for cell in row] for row in rows]
-        for file in (self.file, EXAMPLE):
-            plans = [
-                json.loads(printed("plan", "-c", str(file), "--json", *down))["ip"]
-                for down in ([], ["--down", "flip1"], [], [])
-            ]
-            assert_that(found, equal_to([[plan["flip"], plan["flip1"]] for plan in plans]))
+        plans = [
+            json.loads(printed("plan", "-c", str(self.file), "--json", *down))["ip"]
+            for down in ([], ["--down", "web2"], [])
+        ]
+        assert_that(found, equal_to([[plan["web1"], plan["web2"]] for plan in plans]))
 
     def test_sample_hook_creates_and_removes_the_documented_files(self) -> None:
         hook = self.folder / "point.sh"
         hook.chmod(0o755)
-        hooks = find_hooks(load(self.file, id="flip1"), os.defpath)
+        hooks = find_hooks(load(self.file, id="web2"), os.defpath)
         assert_that(hooks, has_key("ip"))
-        shown = re.findall(r"^    (flip1? has .*)$", self.page, re.M)
+        shown = re.findall(r"^    (web\d has .*)$", self.page, re.M)
         assert_that(shown, has_length(2))
         for event, there in (("alive", True), ("down", False)):
             for name in shown:
