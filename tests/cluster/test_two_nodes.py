@@ -6,8 +6,8 @@ the tiebreaker, and the docstring is the cell's text.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
+from itertools import accumulate
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -209,7 +209,7 @@ class ArbiterTests(TwoNodeCase):
     settings: ClassVar[dict[str, Any]] = {}
 
     def test_node_crash_fails_over_to_the_peer(self) -> None:
-        """failover to b within 2.5 s"""
+        """failover to b"""
         self.crash()
 
     def test_daemon_crash_leaves_two_owners_until_the_restart(self) -> None:
@@ -269,7 +269,7 @@ class WitnessTests(TwoNodeCase):
     settings: ClassVar[dict[str, Any]] = {"witness": {"ping": [GATEWAY]}}
 
     def test_node_crash_fails_over_to_the_peer(self) -> None:
-        """failover to b within 2.5 s"""
+        """failover to b"""
         self.crash()
 
     def test_daemon_crash_leaves_two_owners_until_the_restart(self) -> None:
@@ -327,7 +327,7 @@ class QuorumOneTests(TwoNodeCase):
     settings: ClassVar[dict[str, Any]] = {"quorum": 1}
 
     def test_node_crash_fails_over_to_the_peer(self) -> None:
-        """failover to b within 2.5 s"""
+        """failover to b"""
         self.crash()
 
     def test_daemon_crash_leaves_two_owners_until_the_restart(self) -> None:
@@ -384,7 +384,7 @@ class QuorumOneTests(TwoNodeCase):
         self.stays(world)
 
     def test_crash_without_tiebreaker_fails_over_to_the_peer(self) -> None:
-        """failover to b within 2.5 s"""
+        """failover to b"""
         world = self.two()
         self.fail_tiebreaker(world)
         world[A].reboot()
@@ -437,12 +437,25 @@ class PageTests(ClusterTestCase):
     """The guide matches the tests."""
 
     columns = (ArbiterTests, WitnessTests, QuorumOneTests)
+    faults = (  # in the order of the rows
+        "node_crash",
+        "daemon_crash",
+        "graceful_stop",
+        "partition",
+        "link_failure",
+        "isolation_with_release",
+        "switch_failure",
+        "tiebreaker_failure",
+        "crash_without_tiebreaker",
+        "stall",
+        "power_failure",
+        "lone_start",
+    )
 
     def test_every_table_cell_matches_the_docstring_of_its_test(self) -> None:
         rows = [*table(PAGE.read_text())]
-        faults = [row[0] for row in rows]
-        expected = [[one, *(cell(column, one) for column in self.columns)] for one in faults]
-        assert_that(set(faults), has_length(12))
+        expected = [[cell(column, one) for column in self.columns] for one in self.faults]
+        assert_that(set(self.faults), has_length(12))
         assert_that([one for one in vars(ArbiterTests) if one.startswith("test_")], has_length(12))
         assert_that(rows, equal_to(expected))
 
@@ -454,9 +467,8 @@ def cell(column: type, fault: str) -> str:
 
 
 def table(page: str) -> Iterator[list[str]]:
-    """Yield each row of the guide's fault table: the fault's name, then the cells."""
-    for line in page.splitlines():
-        cells = [cell.strip() for cell in line.strip("|").split("|")]
-        found = re.search(r"\(`(\w+)`\)$", cells[0])
-        if found and len(cells) == 4:
-            yield [found[1], *cells[1:]]
+    """Yield the outcomes in each row of the guide's fault table, with "same" spelled out."""
+    section = page.partition("## Failure scenarios")[2]
+    for line in [line for line in section.splitlines() if line.startswith("|")][2:]:
+        cells = [cell.strip() for cell in line.strip("|").split("|")][1:]
+        yield [*accumulate(cells, lambda left, text: left if text == "same" else text)]
