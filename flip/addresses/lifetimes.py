@@ -1,6 +1,6 @@
 """Computes valid lifetimes, which bound how long a VIP survives once flip stops renewing it.
 
-See docs/guides/virtual-ips.md for the arithmetic, and docs/internals/leases.md for the safety
+See docs/reference/lease-timing.md for the arithmetic, and docs/internals/leases.md for the safety
 argument for exclusive systems.
 """
 

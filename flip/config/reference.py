@@ -88,7 +88,7 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
     (
         "keepalived_notify",
         "Each entry stands for one `vrrp_instance` or `vrrp_sync_group`, and needs at least one"
-        " program. [Hooks](../guides/hooks.md#keepalived-notify-scripts) describes the calls.",
+        " program. [Hooks](../reference/hooks.md#keepalived-notify-scripts) describes the calls.",
         ENTRY,
     ),
     (

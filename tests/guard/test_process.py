@@ -123,7 +123,7 @@ class GuardTestCase(SynchronousTestCase):
 
 
 class HookTests(GuardTestCase):
-    """The guard keeps the contract of docs/guides/hooks.md."""
+    """The guard keeps the contract of docs/reference/hooks.md."""
 
     def test_group_runs_per_member_and_is_undone_on_failure(self) -> None:
         hook = self.call("alive", 'echo "$1:$FLIP_POINT"; test "$FLIP_EVENT $1" != "alive b"')
