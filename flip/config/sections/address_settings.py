@@ -119,7 +119,7 @@ SHARED = (
         FLAG,
         False,
         "Renews all IPv4 addresses without a prefix length [at"
-        " once](../guides/virtual-ips.md#shared-lease). Requires `kernel_lease` or `exclusive`.",
+        " once](../reference/addresses.md#shared-lease). Requires `kernel_lease` or `exclusive`.",
     ),
     Setting(
         "announce",
@@ -142,7 +142,7 @@ SHARED = (
         "peer_probes",
         FLAG,
         True,
-        "Has a peer [verify](../guides/virtual-ips.md#peer-probes) that each address answers.",
+        "Has a peer [verify](../reference/addresses.md#peer-probes) that each address answers.",
     ),
     Setting(
         "reset_connections",
