@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from flip.plurals import quantity
+
 if TYPE_CHECKING:
     from flip.config.values import Problem
 
@@ -41,7 +43,7 @@ class ConfigError(FlipError):
     def __str__(self) -> str:
         if len(self.problems) == 1 and not self.problems[0].place:
             return f"{self.path}: {self.problems[0]}"
-        count = "1 problem" if len(self.problems) == 1 else f"{len(self.problems)} problems"
+        count = quantity(len(self.problems), "problem")
         return "\n".join((f"{self.path}: {count}", *(f"  {problem}" for problem in self.problems)))
 
 

@@ -1648,6 +1648,8 @@ flip.simulation.picture.scene
     Break FaultSpan
     Scene.at_home original_owners
     Scene.breaks faults
+flip.simulation.picture.svg
+    counted flip.plurals.quantity
 flip.simulation.placement
     Placement.assigned flip.adapters.simulated_parts.assigned
     Placement.link_changed flip.adapters.simulated_parts.link_changed

@@ -14,6 +14,7 @@ from flip.demo.cluster import Cluster
 from flip.demo.records import HookRun, handoffs, overlaps
 from flip.demo.scenario import IDS, Observation, Row, words
 from flip.errors import DemoFailed
+from flip.plurals import quantity
 
 ROW_LIMIT = 30.0  # seconds for the cluster to reach an expected state
 CALM = 3.0  # seconds to keep checking for moves after all nodes are ready
@@ -170,9 +171,8 @@ class ScenarioRunner:
             raise DemoFailed(f"A hook ran during the partition: {_describe_runs(runs[before:])}.")
         self._show(scenario.PARTITIONED, seen, None)
         self.result.datagrams_dropped = self._dropped() - dropped
-        self._reporter.remark(
-            f"Nothing moved, no hook ran; {self.result.datagrams_dropped} datagrams were dropped."
-        )
+        lost = quantity(self.result.datagrams_dropped, "datagram was", "datagrams were")
+        self._reporter.remark(f"Nothing moved, no hook ran; {lost} dropped.")
         await self._heal(before)
 
     async def _heal(self, before: int) -> None:

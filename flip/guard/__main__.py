@@ -15,6 +15,8 @@ from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING
 
+from flip.plurals import quantity
+
 if TYPE_CHECKING:
     from flip.process.spool import Spool
 
@@ -103,7 +105,9 @@ def _errors() -> Spool[str]:
     stream = SharedStream(2, Event())
     spool = Spool(
         lambda lines: stream.write("".join(lines).encode("utf-8", "backslashreplace")),
-        lambda count, seconds: f"[flip-guard] {count} log lines were dropped\n",
+        lambda count, seconds: (
+            f"[flip-guard] {quantity(count, 'log line was', 'log lines were')} dropped\n"
+        ),
     )
     spool.start()
     return spool

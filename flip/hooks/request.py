@@ -6,6 +6,7 @@ import ipaddress
 import json
 
 from flip.hooks.failure import REFUSED, HookError
+from flip.plurals import quantity
 
 Address = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 
@@ -18,7 +19,7 @@ def read_request(arguments: list[str]) -> tuple[Address, str]:
     """
     if len(arguments) != 2:
         raise HookError(
-            f"expected an address and a config, got {len(arguments)} arguments", REFUSED
+            f"expected an address and a config, got {quantity(len(arguments), 'argument')}", REFUSED
         )
     return read_address(arguments[0]), read_interface(arguments[1])
 

@@ -10,6 +10,7 @@ from itertools import groupby
 from flip.escaping import escape_line
 from flip.importer.model import Conversion, Disposition, ReportEntry, ReportNote
 from flip.importer.source import Location
+from flip.plurals import quantity
 
 WIDTH = 100
 DIRECTIVE_WIDTH = 36  # of the column; a longer directive moves its detail to the right
@@ -20,7 +21,9 @@ def totals(conversion: Conversion) -> str:
     """Return a sentence with the number of directives by outcome."""
     counts = Counter(entry.outcome for entry in conversion.entries)
     parts = ", ".join(f"{counts[outcome]} {outcome.value}" for outcome in Disposition)
-    return f"Read {len(conversion.entries)} directives of {conversion.program}: {parts}."
+    return (
+        f"Read {quantity(len(conversion.entries), 'directive')} of {conversion.program}: {parts}."
+    )
 
 
 def summary(conversion: Conversion, width: int = WIDTH) -> str:

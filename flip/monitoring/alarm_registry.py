@@ -11,6 +11,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.alarms import Alarm, AlarmCode
 from flip.journal.journal import EventDetails, Journal
 from flip.log import LISTED, Logger
+from flip.plurals import quantity
 from flip.process.memories import Memory
 from flip.timers import Timers
 
@@ -92,7 +93,9 @@ class AlarmRegistry:
             by_code[alarm.code].append(alarm)
         for code, alarms in by_code.items():
             if len(alarms) > LISTED:
-                alarms[LISTED:] = [Alarm(code, f"{len(alarms) - LISTED} more {code} alarms", "*")]
+                alarms[LISTED:] = [
+                    Alarm(code, quantity(len(alarms) - LISTED, f"more {code} alarm"), "*")
+                ]
         return [alarm for alarms in by_code.values() for alarm in alarms]
 
     def publish(self) -> None:

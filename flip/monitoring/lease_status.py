@@ -9,6 +9,7 @@ from flip.exclusive.lease import kept
 from flip.exclusive.lease_permit import LeasePermit
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.status_types import Granted, GrantsStatus, PointStatus, Voting
+from flip.plurals import portion
 from flip.wire.claims import Phase
 
 
@@ -54,7 +55,7 @@ def why_waiting(node: NodeParts, system: str, datum: str) -> str:
     terms, granted = permit.claimant.terms, permit.claimant.grants(datum)
     missing = [id for id in terms.voters if id not in granted]
     return (
-        f"waiting for a lease: {len(granted)} of {terms.quorum} required grants received;"
+        f"waiting for a lease: {portion(len(granted), terms.quorum, 'required grant')} received;"
         f" requested from {', '.join(missing)}"
     )
 
@@ -91,8 +92,8 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
         if silent:
             left = len(terms.voters) - len(silent)
             message = (
-                f"{name}: no lease grants from {_describe(silent)}; {left} of"
-                f" {len(terms.voters)} voters remain, {terms.quorum} required"
+                f"{name}: no lease grants from {_describe(silent)};"
+                f" {portion(left, len(terms.voters), 'voter')} remaining, {terms.quorum} required"
             )
             yield Alarm(AlarmCode.VOTERS_UNREACHABLE, message, name, name)
 

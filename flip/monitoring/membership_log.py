@@ -9,6 +9,7 @@ from flip.log import Logger
 from flip.membership.member import OPERATOR, PREVIOUS_RUN, counted, voter_names
 from flip.membership.roster import Change, State
 from flip.membership.service import Membership
+from flip.plurals import portion
 from flip.wire.eligibility import displayed_standing, penalty_changes
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
@@ -30,7 +31,9 @@ class MembershipLogger:
         membership.on_quorum_change(self._quorum_changed)
         active, incarnation = config.current, membership.own.record.incarnation
         total = len(active.servers)
-        waiting = f"waiting for quorum ({active.quorum} of {total} nodes, including this one)"
+        waiting = (
+            f"waiting for quorum ({portion(active.quorum, total, 'node')}, including this one)"
+        )
         self.note("started", f"{active.id} started (incarnation {incarnation}); {waiting}")
 
     def warn(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
@@ -135,9 +138,12 @@ class MembershipLogger:
             self._had_quorum = membership.has_quorum
             reached = total - len(quorum_tracker.unreachable())
             if self._had_quorum:
-                self.note("in-touch", f"quorum established ({needed} of {total} nodes required)")
+                self.note(
+                    "in-touch", f"quorum established ({portion(needed, total, 'node')} required)"
+                )
             else:
-                why = f"{reached} of {total} nodes reachable including this one, {needed} required"
+                nodes = portion(reached, total, "node")
+                why = f"{nodes} reachable including this one, {needed} required"
                 if reached >= needed:
                     why = "waiting for fresh responses from peers"
                 elif reached >= quorum_tracker.needed(witnessed=True):

@@ -22,6 +22,7 @@ from flip.journal.store import ProgramFailure
 from flip.log import Logger, few
 from flip.monitoring.events import EventLog, EventSubscriber, plain
 from flip.monitoring.move_messages import RELEASED, TAKEN
+from flip.plurals import quantity
 from flip.programs.call import EventCall, Hook, HookResult
 from flip.programs.listing import NO_SYSTEMS, ResourceListing, identity
 from flip.programs.queue import TIMEOUT, Job, ProgramQueue, QueueRules
@@ -173,7 +174,9 @@ class Notifier(Service):
         await self._queue.drain(limit)
         topics = dict.fromkeys(job.topic for job in jobs)
         if count := len(self._queue.waiting) + sum(map(self._queue.take_dropped, topics)):
-            _log.warn("notify: shutting down with {count} events undelivered", count=count)
+            _log.warn(
+                "notify: shutting down with {events} undelivered", events=quantity(count, "event")
+            )
         await self._runner.end_all()
 
     def abort(self) -> None:

@@ -14,6 +14,7 @@ from flip.log import few
 from flip.membership.member import OPERATOR
 from flip.monitoring.check_status import checks_of, title
 from flip.monitoring.status_types import NodeStatus, TroubleFields, legacy_alarms
+from flip.plurals import all_of, portion
 
 NAMED = 5  # data points or nodes that a message lists
 STARTING = 10.0  # seconds that a starting node is given to discover its peers
@@ -119,10 +120,12 @@ def headline(status: NodeStatus, found: Sequence[NodeProblem]) -> str:
         return found[0].line
     data = status.get("data", {}).values()
     points = sum(system["points"] for system in data)
-    served = f", all {points} data points served" if points else ""
+    served = f", {all_of(points, 'data point')} served" if points else ""
     if moving := sum(len(system.get("moving", ())) for system in data):
-        served = f", {moving} of {points} data points being handed over, the others served"
-    return f"healthy: {online_count(status)} of {len(status['members'])} nodes online{served}"
+        rest = ", the rest served" if moving < points else ""
+        served = f", {portion(moving, points, 'data point')} being handed over{rest}"
+    nodes = portion(online_count(status), len(status["members"]), "node")
+    return f"healthy: {nodes} online{served}"
 
 
 def online_count(status: NodeStatus) -> int:
@@ -205,8 +208,9 @@ def _no_quorum(status: NodeStatus) -> Alarm:
         f"no quorum: {reached} of {total} nodes reachable including this one, {needed}"
         " required. This node acquires no resources"
     )
+    lost = "it is" if len(missing) == 1 else "they are"
     remedy = (
-        f"Start flip on {few(missing, NAMED)}, or restore the network. Only if they are permanently"
+        f"Start flip on {few(missing, NAMED)}, or restore the network. Only if {lost} permanently"
         f" lost, run 'flip confirm-down {' '.join(missing)}'"
     )
     return Alarm(AlarmCode.NO_QUORUM, text, action=remedy)

@@ -9,6 +9,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.log import Logger, few
 from flip.monitoring.parts import NodeParts
+from flip.plurals import portion, quantity
 from flip.process.systemd import SystemdLink
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.system import SystemReconciler
@@ -195,10 +196,8 @@ def status_line(parts: NodeParts) -> str:
         state = "is ready"
     claims = reconciler.claims().values()
     held = sum(phase is Phase.HELD for phases in claims for phase in phases.values())
-    return (
-        f"{membership.roster.me} {state}; {len(online_peers(parts)) + 1} of"
-        f" {len(membership.roster)} nodes online; holds {held} resource{'' if held == 1 else 's'}"
-    )
+    nodes = portion(len(online_peers(parts)) + 1, len(membership.roster), "node")
+    return f"{membership.roster.me} {state}; {nodes} online; holds {quantity(held, 'resource')}"
 
 
 def online_peers(parts: NodeParts) -> list[str]:

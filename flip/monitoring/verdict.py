@@ -20,6 +20,7 @@ from flip.exclusive.lease import majority
 from flip.log import few
 from flip.membership.quorum import can_vote_down, has_quorum
 from flip.monitoring.status_types import DataStatus
+from flip.plurals import portion
 from flip.reconciler.candidates import Candidates, candidates, replicates
 from flip.reconciler.cluster_view import rank
 from flip.wire import impairments
@@ -413,8 +414,8 @@ class _Cluster:
         needed = majority(len(system.voters))
         if system.exclusive and (left := self._fewest_voters(system, owners)) < needed:
             text = (
-                f"{name}: if {self._lost} fails, {left} of {len(system.voters)} lease voters"
-                f" remain, {needed} required"
+                f"{name}: if {self._lost} fails, {portion(left, len(system.voters), 'lease voter')}"
+                f" would remain, {needed} required"
             )
             causes = self._voter_causes(system)
             return Alarm(AlarmCode.VOTERS_AT_RISK, _because(text, causes), name, name)

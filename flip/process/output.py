@@ -37,6 +37,7 @@ from zope.interface import implementer
 
 from flip.escaping import escape_text
 from flip.log import debugging
+from flip.plurals import quantity
 from flip.process.sinks import STANDARD_ERROR, LogFile, SharedStream
 from flip.process.spool import Spool
 from flip.process.systemd import is_journal
@@ -265,8 +266,9 @@ def _gap(count: int, seconds: float) -> LogEvent:
     """Return the warning that takes the place of dropped log lines."""
     made: list[LogEvent] = []
     Logger("flip.log", observer=cast(ILogObserver, made.append)).warn(
-        "{count} log lines were dropped: the log destination was blocked for {seconds:.0f} s",
+        "{lines} dropped: the log destination was blocked for {seconds:.0f} s",
         count=count,
+        lines=quantity(count, "log line was", "log lines were"),
         seconds=seconds,
     )
     return made[0]

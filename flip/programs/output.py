@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable
 
 from flip.escaping import escape_line
+from flip.plurals import quantity
 
 STDOUT, STDERR = 1, 2
 CHUNK = 65536  # bytes per read: the capacity of a pipe on Linux
@@ -43,7 +44,8 @@ class HookOutput:
         for lines in self._lines.values():
             lines.ended()
         dropped = sum(lines.dropped for lines in self._lines.values())
-        return f"({dropped} more bytes of output were not logged)" if dropped else None
+        more = quantity(dropped, "more byte of output was", "more bytes of output were")
+        return f"({more} not logged)" if dropped else None
 
 
 class Lines:

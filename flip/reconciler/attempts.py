@@ -16,6 +16,7 @@ from flip.errors import HookFailed
 from flip.exclusive.permit import Permit, UnrestrictedPermit
 from flip.journal.journal import EventDetails, Journal
 from flip.log import LISTED, Logger, debugging
+from flip.plurals import quantity
 from flip.programs.call import Hook, HookCall, HookResult, is_absent
 from flip.programs.hooks import is_own
 from flip.programs.runner import Provider, Runner
@@ -129,8 +130,8 @@ class HookLog:
 
     def _sum(self, event: str) -> str:
         done, failed = self._done[event], self._failed[event]
-        text = f"{event} done for {done} data points"
-        return f"{text} and failed {failed} times" if failed else text
+        text = f"{event} done for {quantity(done, 'data point')}"
+        return f"{text} and failed {quantity(failed, 'time')}" if failed else text
 
 
 class RunTimes(defaultdict[tuple[str, bool], Durations]):

@@ -21,6 +21,7 @@ from flip.journal.journal import Journal
 from flip.journal.store import ProgramFailure
 from flip.log import Logger
 from flip.membership.roster import Change
+from flip.plurals import quantity
 from flip.programs.call import EventCall, Hook
 from flip.programs.listing import NO_SYSTEMS, ResourceListing, members_of
 from flip.programs.queue import DELAY, TIMEOUT, Job, ProgramQueue, QueueRules
@@ -275,9 +276,9 @@ class NotifyScriptRunner:
         name, (role, scripts, _) = ready[0].subject, ready[0].item
         if skipped := self._queue.take_dropped(name):
             _log.warn(
-                "{system}: the notify scripts are too slow; skipped {count} transitions",
+                "{system}: the notify scripts are too slow; skipped {transitions}",
                 system=name,
-                count=skipped,
+                transitions=quantity(skipped, "transition"),
             )
         failed = self._queue.failed.values()
         self._queue.clear(job.topic for job in failed if self._supersedes(name, job))

@@ -11,6 +11,7 @@ from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config
 from flip.log import LISTED, Logger
+from flip.plurals import portion
 from flip.reconciler.candidates import (
     Candidates,
     PlacementMode,
@@ -226,10 +227,10 @@ class SystemPlacement:
                 for (source, target), count in moves.most_common(LISTED)
             ]
             _log.info(
-                "{system}: {count} of {all} data points move: {ways}",
+                "{system}: {points} {move}: {ways}",
                 system=self._system.name,
-                count=len(moving),
-                all=len(self._system.data),
+                points=portion(len(moving), len(self._system.data), "data point"),
+                move="moves" if len(moving) == 1 else "move",
                 ways=", ".join(listed) + (", ..." if len(moves) > LISTED else ""),
             )
             return

@@ -22,6 +22,7 @@ from twisted.internet.task import deferLater
 from flip.config import System
 from flip.guard.running import LONGEST
 from flip.log import Logger, few
+from flip.plurals import quantity
 from flip.programs.escalation import GRACE
 from flip.programs.queue import ProgramControl
 from flip.reconciler import orphaned
@@ -209,10 +210,10 @@ class Shutdown:
         if claims := self._reconciler.claims():
             left = [f"{system}: {datum}" for system, data in claims.items() for datum in data]
             _log.error(
-                "stopping although {count} data points could not be released within their hook"
+                "stopping although {points} could not be released within the hook"
                 " timeout: {left}; peers take over after voting this node down, and its next start"
                 " cleans up",
-                count=len(left),
+                points=quantity(len(left), "data point"),
                 left=few(left),
             )
             return False

@@ -41,9 +41,7 @@ class CheckTests(CommandCase):
     def test_valid_file_prints_a_one_line_summary(self) -> None:
         assert_that(self.check(), equal_to(0))
         line = self.out.getvalue()
-        assert_that(
-            line, starts_with(f"{self.path} is valid for node flip: 1 of 1 system, quorum 2")
-        )
+        assert_that(line, starts_with(f"{self.path} is valid for node flip: 1 system, quorum 2"))
         assert_that(line, contains_string(" of 3, digest "))
         assert_that(line.count("\n"), equal_to(1))
         assert_that(self.err.getvalue(), equal_to(""))

@@ -128,7 +128,7 @@ class CutoverCase(CommandCase):
 class RefusalTests(CutoverCase):
     def test_ready_host_is_accepted_and_its_vips_are_counted(self):
         self.accepted()
-        assert_that(self.out.getvalue(), contains_string("a has 1 of 1 VIPs"))
+        assert_that(self.out.getvalue(), contains_string("a has 1 VIP"))
 
     def test_keepalived_must_be_running_and_flip_must_not(self):
         self.running.clear()

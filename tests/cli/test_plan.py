@@ -118,7 +118,7 @@ class PlanTests(SynchronousTestCase):
 
     def test_lost_quorum_adds_a_note(self) -> None:
         text = " ".join(" ".join(self.lines("--down", "flip1,flip2")).split())
-        note = "Note: flip1, flip2 down: 1 of 3 nodes remain, but the quorum is 2."
+        note = "Note: flip1, flip2 down: 1 of 3 nodes would remain, but the quorum is 2."
         assert_that(text, contains_string(note))
         assert_that(text, contains_string("Without a quorum, no resources would move."))
 

@@ -119,7 +119,7 @@ class QuorumTests(ConfigurationCase):
             "witness: with the witness, {} nodes form a quorum, so both sides of a partition can"
             " take over all resources if both reach it (split brain); {}"
         )
-        idle = "witness: a witness only breaks a tie, and {} have none; remove it"
+        idle = "witness: a witness only breaks a tie, and {} cannot have one; remove it"
         assert_that(self.warnings(), equal_to([idle.format("3 servers with a quorum of 2")]))
         self.servers["flip3"] = {"ip": "127.0.0.1", "port": 2203}
         self.description["quorum"] = 3

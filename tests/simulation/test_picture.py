@@ -159,7 +159,7 @@ class PictureTests(SynchronousTestCase):
         summary = texts(drawn(run("cut flip,flip2/flip1@20-40")))[1]
         assert_that(summary, starts_with("Longest without a live owner: 1."))
         assert_that(summary, contains_string("; longest with two owners: 18."))
-        assert_that(summary, contains_string("; 1 of 1 failure detected by all, within 1."))
+        assert_that(summary, contains_string("; 1 failure detected by all, within 1."))
 
     def test_node_state_label_is_placed_below_the_resource_bars(self) -> None:
         picture = drawn(run("kill flip1@20", "restart flip1@40", "freeze flip@45-57"))

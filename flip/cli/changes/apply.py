@@ -192,8 +192,8 @@ def _explain(answer: dict[str, Any]) -> None:
         else:
             silent.append(id)
     if silent and answer["outcome"] == "unchanged":
-        ids = " ".join(silent)
-        print(f"Only if they are permanently lost, run 'flip confirm-down {ids}' and try again.")
+        ids, lost = " ".join(silent), "it is" if len(silent) == 1 else "they are"
+        print(f"Only if {lost} permanently lost, run 'flip confirm-down {ids}' and try again.")
 
 
 def show(args: argparse.Namespace) -> int:

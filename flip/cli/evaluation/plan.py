@@ -13,6 +13,7 @@ from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, listing
 from flip.config.locations import shown, suggestion
 from flip.errors import BAD_CONFIGURATION
+from flip.plurals import portion, quantity
 
 if TYPE_CHECKING:
     from flip.allocation import Plan
@@ -31,7 +32,7 @@ class PlanScenario(NamedTuple):
     def label(self) -> str:
         names = ", ".join(sorted(self.down))
         if len(names) > 20:
-            return f"{len(self.down)} nodes down"
+            return f"{quantity(len(self.down), 'node')} down"
         return f"{names} down" if names else "all active"
 
 
@@ -128,7 +129,9 @@ def _print_placement(
     page: Page, config: Config, system: System, cases: Sequence[PlanScenario]
 ) -> None:
     """Print a system's placement: a row per scenario if that fits, or else a row per node."""
-    page.line(Cell(system.name, "bold"), f" ({system.type}, {len(system.data)} data points)")
+    page.line(
+        Cell(system.name, "bold"), f" ({system.type}, {quantity(len(system.data), 'data point')})"
+    )
     ids = sorted(config.servers)
     cells = {id: [_cell(config, system, case, id) for case in cases] for id in ids}
     wide: list[Row] = [["", *ids]]
@@ -184,7 +187,10 @@ def _print_moves(page: Page, config: Config, before: PlanScenario, after: PlanSc
                 direction = f"{move.source or '(none)'} -> {move.target or '(none)'}"
                 by_direction.setdefault(direction, []).append(move.datum)
         count = len({datum for data in by_direction.values() for datum in data})
-        page.line(f"{name} moves {count or 'none'} of {len(system.data)} data points")
+        total = len(system.data)
+        none = f"none of {total} data points" if total > 1 else "nothing"
+        moved = portion(count, total, "data point") if count else none
+        page.line(f"{name} moves {moved}")
         _print_list(
             page, [[f"  {direction}", listing(data)] for direction, data in by_direction.items()]
         )
@@ -193,7 +199,7 @@ def _print_moves(page: Page, config: Config, before: PlanScenario, after: PlanSc
 def _print_list(page: Page, rows: Sequence[Row]) -> None:
     page.table(rows[:MOST_LINES], header=False)
     if len(rows) > MOST_LINES:
-        page.line(f"  and {len(rows) - MOST_LINES} more lines; --json shows all")
+        page.line(f"  and {quantity(len(rows) - MOST_LINES, 'more line')}; --json shows all")
 
 
 def _print_note(page: Page, config: Config, case: PlanScenario) -> None:
@@ -202,6 +208,6 @@ def _print_note(page: Page, config: Config, case: PlanScenario) -> None:
         page.line()
         page.paragraph(
             Cell("Note:", "bold yellow"),
-            f"{case.label}: {active} of {servers} nodes remain, but the quorum is "
+            f"{case.label}: {portion(active, servers, 'node')} would remain, but the quorum is "
             f"{config.quorum}. Without a quorum, no resources would move.",
         )

@@ -15,6 +15,7 @@ from flip.config import Config, load_cluster
 from flip.config.locations import shown, suggestion
 from flip.config.paths import default_file
 from flip.errors import BadFault, UnusableOption
+from flip.plurals import quantity
 from flip.simulation.distributions import Distribution, Uniform
 from flip.simulation.faults import Fault, check, notation, parse
 from flip.simulation.faults.changes import Apply
@@ -197,7 +198,8 @@ def _check_work(schedule: Schedule, config: Config, runs: int) -> None:
     if runs * servers * (schedule.duration + data) > MOST_WORK:
         times = f" {runs:,} times" if runs > 1 else ""
         raise UnusableOption(
-            f"{servers:,} servers with {data:,} data points for {schedule.duration:,.0f} s{times}"
+            f"{quantity(servers, 'server')} with {quantity(data, 'data point')} for"
+            f" {schedule.duration:,.0f} s{times}"
             " would take weeks; use fewer runs, a shorter duration or fewer servers"
         )
 

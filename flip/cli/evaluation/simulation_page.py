@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from flip.cli.page import Cell, Page, Row, unescaped
+from flip.plurals import quantity
 from flip.simulation.observer import WorldObserver
 from flip.simulation.playback import RecordedRun
 from flip.simulation.repetition import AnswerDistribution, RepeatedRuns
@@ -52,7 +53,7 @@ def show(page: Page, rehearsal: RecordedRun) -> None:
     for line in lines[:MOST_LINES]:
         page.paragraph(Cell(f"{line.when:>{width}} ", STYLES[line.tone]), line.text)
     if len(lines) > MOST_LINES:
-        page.line(f"and {len(lines) - MOST_LINES} more lines; --json shows all")
+        page.line(f"and {quantity(len(lines) - MOST_LINES, 'more line')}; --json shows all")
     page.line()
     _show_assumption(page, rehearsal)
     _show_failures(page, answers)
@@ -84,7 +85,8 @@ def _show_failures(page: Page, answers: Answers) -> None:
         rows.append([name, *map(_seconds, times), _seconds(failure.back)])
     page.table(rows)
     if len(answers.failures) > MOST_FAILURES:
-        page.line(f"and {len(answers.failures) - MOST_FAILURES} more failures; --json shows all")
+        more = quantity(len(answers.failures) - MOST_FAILURES, "more failure")
+        page.line(f"and {more}; --json shows all")
     page.line()
 
 
@@ -161,7 +163,7 @@ def _show_traffic(page: Page, traffic: Mapping[str, Traffic]) -> None:
         amounts = sorted(sent.bytes for sent in traffic.values())
         middle = len(traffic) // 2
         page.line(
-            f"Each of the {len(traffic)} nodes sends {packets[middle]:.1f} datagrams and"
+            f"Each node sends {packets[middle]:.1f} datagrams and"
             f" {amounts[middle]:.0f} bytes per second (median); at most {packets[-1]:.1f} and"
             f" {amounts[-1]:.0f}."
         )
@@ -171,12 +173,12 @@ def _show_traffic(page: Page, traffic: Mapping[str, Traffic]) -> None:
 def _show_verdict(page: Page, answers: Answers) -> None:
     page.paragraph(
         Cell(f"{answers.duration:g} s, seed {answers.seed}:"),
-        f"{_times(answers.moves, 'move')}, {answers.unnecessary} unnecessary; live nodes"
-        f" falsely suspected {_times(answers.false_suspicions, 'time')}, falsely declared down"
-        f" {_times(answers.false_downs, 'time')}.",
+        f"{quantity(answers.moves, 'move')}, {answers.unnecessary} unnecessary; live nodes"
+        f" falsely suspected {quantity(answers.false_suspicions, 'time')}, falsely declared down"
+        f" {quantity(answers.false_downs, 'time')}.",
     )
     if count := len(answers.ownerless):
-        some = "1 data point ends" if count == 1 else f"{count} data points end"
+        some = quantity(count, "data point ends", "data points end")
         page.line(Cell(f"{some} without a live owner.", "bold red"))
     if answers.violation is not None:
         page.line(Cell("The run was aborted because a safety rule was violated:", "bold red"))
@@ -275,10 +277,6 @@ def _highest(
     """Return the median, p95 and maximum of the distribution with the highest maximum."""
     highest = max(found, key=lambda spread: spread.max or 0.0)
     return highest.median, highest.p95, highest.max
-
-
-def _times(count: int, noun: str) -> str:
-    return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
 def _seconds(value: float | None) -> str:

@@ -18,6 +18,7 @@ from flip.cli.page import Cell, Page, Row, lasted, listing, when
 from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.monitoring.check_status import checks_of, title
+from flip.plurals import quantity
 
 if TYPE_CHECKING:
     from flip.monitoring.status_types import NodeStatus
@@ -329,7 +330,7 @@ def show_addresses(status: Mapping[str, Any], page: Page) -> None:
             interfaces = ", ".join(sorted({one["interface"] for one in here}))
             left = [one["left"] for one in here if one["left"] is not None]
             lease = f"; if flip dies, the kernel removes them in {min(left):.1f} s" if left else ""
-            points = "1 data point" if len(here) == 1 else f"{len(here)} data points"
+            points = quantity(len(here), "data point")
             text = f"addresses of {points} are on {interfaces}{lease}"
             page.paragraph(Cell(f"{name}:"), text)
         _show_verified(name, managed, page)
@@ -377,7 +378,7 @@ def show_exclusive(status: Mapping[str, Any], page: Page) -> None:
     guard = status["guard"]
     if guard is not None:
         state = f"process {guard['pid']}" if guard["ready"] else "NOT READY"
-        points = "1 data point" if guard["armed"] == 1 else f"{guard['armed']} data points"
+        points = quantity(guard["armed"], "data point")
         page.line(f"The lease watchdog ({state}) protects {points}.")
         if device := guard.get("device"):
             state = "UNUSABLE" if any(device["systems"].values()) else "not armed"

@@ -20,6 +20,7 @@ from flip.config.identity import is_local
 from flip.config.locations import ValidationIssue
 from flip.config.sections.routes import unknown_sources, unknown_tables
 from flip.errors import BAD_CONFIGURATION, AddressError, ConfigError, SystemdUnavailable
+from flip.plurals import portion
 from flip.process import realtime
 from flip.service_check import missing_permissions, tls_warnings, unit_faults
 from flip.units.systemd import Systemd
@@ -79,7 +80,7 @@ def _purpose(config: Config) -> str:
         return f"joining: node {config.id} fetches the cluster configuration from {others}"
     own, all = len(config.me.systems), len(config.systems)
     return (
-        f"node {config.id}: {own} of {all} system{'s' if all != 1 else ''},"
+        f"node {config.id}: {portion(own, all, 'system')},"
         f" quorum {config.quorum} of {len(config.servers)}, digest {config.digest.hex()}"
     )
 

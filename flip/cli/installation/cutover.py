@@ -21,6 +21,7 @@ from flip.errors import (
     RollbackFailed,
     SystemdUnavailable,
 )
+from flip.plurals import portion
 
 if TYPE_CHECKING:
     from flip.cutover.daemons import ManagedDaemon
@@ -142,7 +143,7 @@ def run(args: argparse.Namespace) -> int:
         {id: cluster.servers[id].ip for id in scope.hosts if id != config.id},
         config.keys,
     )
-    count = f"{len(addresses)} of {len(scope.vips)} VIPs"
+    count = portion(len(addresses), len(scope.vips), "VIP")
     finished = new.is_running() and not old.is_running()
     checklist = Checklist(config, scope, old, new, addresses, _report)
 

@@ -26,6 +26,7 @@ from flip.config.sections.routes import local_entries, outliving
 from flip.config.validation import data_warnings
 from flip.config.validation.insecure_keys import why_insecure
 from flip.config.values import Config, Problem, Program, System
+from flip.plurals import quantity
 
 MAX_PER_RULE = 50  # maximum warnings reported per rule
 SHORT_KEY = 16  # characters; 32 bytes in base64 have 44
@@ -106,8 +107,8 @@ def witness(config: Config, host: Host) -> Iterator[ValidationIssue]:
         yield ValidationIssue(("witness",), "a single-node cluster needs no witness; remove it")
     elif not config.witness_counts:
         message = (
-            f"a witness only breaks a tie, and {count} servers with a quorum of {config.quorum}"
-            " have none; remove it"
+            f"a witness only breaks a tie, and {quantity(count, 'server')} with a quorum of"
+            f" {config.quorum} cannot have one; remove it"
         )
         yield ValidationIssue(("witness",), message)
     elif count > 2:

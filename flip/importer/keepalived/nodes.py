@@ -11,6 +11,7 @@ from flip.importer.keepalived.matching import Router
 from flip.importer.keepalived.reading import Instance, NodeFile
 from flip.importer.model import ImportOptions
 from flip.importer.syntax import Directive
+from flip.plurals import quantity
 
 MAX_NODES = 16
 
@@ -122,7 +123,7 @@ class Nodes:
             order = f", with the IDs of the @ lines, such as {self._files[0].host}"
         self._ledger.refuse(
             None,
-            f"--node ID=IP is missing for {missing} node{'s' * (missing > 1)}: the files and flags"
+            f"--node ID=IP is missing for {quantity(missing, 'node')}: the files and flags"
             f" give the address of {known}. Add it once for each host that runs keepalived{order}",
         )
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from flip.plurals import portion, quantity
 from flip.simulation.picture import palette
 from flip.simulation.picture.lanes import FILLS, WORDS, draw_lanes
 from flip.simulation.picture.palette import CAUTION, FAINT, INK, PROBLEM, colour, pale
 from flip.simulation.picture.plot import Plot
 from flip.simulation.picture.points import BRIEF, draw_points
 from flip.simulation.picture.scene import FaultSpan, Scene
-from flip.simulation.picture.svg import Canvas, counted, fitted, width_of
+from flip.simulation.picture.svg import Canvas, fitted, width_of
 from flip.simulation.report.answers import Answers
 from flip.simulation.report.recording import Recording
 
@@ -56,8 +57,8 @@ def _draw_title(plot: Plot, scene: Scene) -> float:
     plot.canvas.text(16, 28, title, 16, font_weight="bold", fill=palette.INK)
     plot.canvas.text(16, 48, fitted(summary(answers), room, 13), 13, fill=palette.INK)
     text = (
-        f"{counted(len(config.servers), 'node')}, quorum {config.quorum},"
-        f" {counted(len(scene.points), 'data point')}, seed {answers.seed}"
+        f"{quantity(len(config.servers), 'node')}, quorum {config.quorum},"
+        f" {quantity(len(scene.points), 'data point')}, seed {answers.seed}"
     )
     plot.canvas.text(16, 65, fitted(text, room, 11), 11, fill=palette.FAINT)
     if answers.violation is not None:
@@ -76,16 +77,16 @@ def summary(answers: Answers) -> str:
         f" without an answer: {answers.longest_unanswered:.2f} s"
     ]
     if answers.ownerless:
-        parts.append(f"{counted(len(answers.ownerless), 'data point')} ownerless at the end")
+        parts.append(f"{quantity(len(answers.ownerless), 'data point')} ownerless at the end")
     both = [span.length for point in answers.data for span in (*point.together, *point.apart)]
     if max(both, default=0) >= BRIEF:
         parts.append(f"longest with two owners: {max(both):.2f} s")
     seen = [found.down_everywhere for found in answers.failures]
     in_time = [seconds for seconds in seen if seconds is not None]
     if seen:
-        text = f"{len(in_time)} of {counted(len(seen), 'failure')} detected by all"
+        text = f"{portion(len(in_time), len(seen), 'failure')} detected by all"
         parts.append(f"{text}, within {max(in_time):.2f} s" if in_time else text)
-    parts.append(f"{counted(answers.moves, 'move')}, {answers.unnecessary} unnecessary")
+    parts.append(f"{quantity(answers.moves, 'move')}, {answers.unnecessary} unnecessary")
     return "; ".join(parts)
 
 

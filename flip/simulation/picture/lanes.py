@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from flip.plurals import quantity
 from flip.simulation.picture.palette import CALM, CAUTION, FAINT, INK, MANY, PROBLEM, colour, on
 from flip.simulation.picture.plot import Plot, draw_area
 from flip.simulation.picture.scene import Bar, Lane, Scene
-from flip.simulation.picture.svg import counted, fitted, width_of
+from flip.simulation.picture.svg import fitted, width_of
 from flip.simulation.report.failures import Opinion
 from flip.simulation.report.series import Interval, common, total
 
@@ -143,11 +144,11 @@ def _draw_opinions(plot: Plot, lane: Lane, y: float) -> None:
 def _draw_band(plot: Plot, lanes: Sequence[Lane], y: float) -> float:
     """Draw the nodes without events as a single band."""
     held = sum(len(row) for lane in lanes for row in lane.rows)
-    plot.name(y + 14, f"{len(lanes)} others")
+    plot.name(y + 14, quantity(len(lanes), "other"))
     plot.canvas.rect(plot.left, y, plot.right - plot.left, 20, fill=CALM, stroke="#d0d0d0")
     never = sum(total(_without_process(lane)) >= plot.end for lane in lanes)
-    running = f"{counted(len(lanes) - never, 'node')} running throughout"
-    text = f"{running} with no changes, holding {counted(held, 'data point')}"
+    running = f"{quantity(len(lanes) - never, 'node')} running throughout"
+    text = f"{running} with no changes, holding {quantity(held, 'data point')}"
     plot.canvas.text(plot.left + 8, y + 14, text, 10.5, fill=FAINT)
     return y + 20
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from flip.config.declarations import ONE_OWNER
+from flip.plurals import quantity
 from flip.simulation.picture.palette import FAINT, INK, PROBLEM, PROBLEM_TEXT, colour, on, pale
 from flip.simulation.picture.plot import Plot, draw_area
 from flip.simulation.picture.scene import NOTABLE, Scene
-from flip.simulation.picture.svg import counted, width_of
+from flip.simulation.picture.svg import width_of
 from flip.simulation.report.answers import Ownership
 from flip.simulation.report.series import Interval, without
 
@@ -37,7 +38,8 @@ def draw_points(plot: Plot, scene: Scene, y: float) -> float:
         _draw_row(plot, scene, point, y)
         y += ROW
     if quiet:
-        plot.name(y + 12, f"{len(quiet)} others" if affected else f"all {len(quiet)}")
+        everything = f"all {len(quiet)}" if len(quiet) > 1 else "all"
+        plot.name(y + 12, quantity(len(quiet), "other") if affected else everything)
         plot.canvas.rect(plot.left, y + 2, plot.right - plot.left, ROW - 4, fill="#d9e7ef", rx=1.5)
         text = "one live owner each throughout, except during handovers"
         plot.canvas.text(plot.left + 8, y + 12, text, 10, fill=FAINT)
@@ -71,7 +73,7 @@ def _draw_row(plot: Plot, scene: Scene, point: Ownership, y: float) -> None:
         if not is_shared:
             _label_first(plot, without(interval, against), id, y, on(shade))
     if is_shared and spans:
-        text = f"on {counted(len(original), 'node')}"
+        text = f"on {quantity(len(original), 'node')}"
         _label_first(plot, [Interval(min(spans)[0].begin, plot.end)], text, y, INK)
     _draw_gaps(plot, name, point, y)
     for gap in _gaps(point, plot.end):

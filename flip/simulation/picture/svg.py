@@ -14,11 +14,6 @@ def width_of(text: str, size: float, *, bold: bool = False) -> float:
     return len(text) * size * (WIDE if bold else CHARACTER)
 
 
-def counted(count: int, noun: str) -> str:
-    """Return a count with its noun in the right number: "1 move", "2 moves"."""
-    return f"{count} {noun}{'' if count == 1 else 's'}"
-
-
 def fitted(text: str, room: float, size: float) -> str:
     """Return `text`, truncated with an ellipsis if it is wider than `room` pixels."""
     if width_of(text, size) <= room:

@@ -18,6 +18,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, TextColumn, TimeRemaini
 
 from flip.config.declarations import MAX_VOTERS
 from flip.errors import FlipError
+from flip.plurals import quantity
 from flip.simulation.schedules.campaign import Generator, Progress, campaign, keep
 from flip.simulation.schedules.generator import generate
 from flip.simulation.schedules.play import play
@@ -106,7 +107,7 @@ def _report(progress: Progress) -> None:
         print(failure.report, end="\n\n")
     failed = len(tally.failures)
     print(
-        f"seeds {progress.first} to {progress.next - 1}: {tally.count - failed} schedules passed,"
+        f"seeds {progress.first} to {progress.next - 1}: {quantity(tally.count - failed, 'schedule')} passed,"
         f" {failed} failed, in {progress.seconds:.0f} s"
     )
     print(

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from flip.errors import BadSchedule
+from flip.plurals import quantity
 from flip.simulation.faults import Fault, read
 from flip.simulation.faults.changes import need_consensus
 from flip.simulation.faults.notation import LONGEST
@@ -90,5 +91,5 @@ class Schedule:
 
     def __str__(self) -> str:
         return "\n".join(
-            (f"seed {self.seed}, {len(self.config['servers'])} servers:", *self.faults)
+            (f"seed {self.seed}, {quantity(len(self.config['servers']), 'server')}:", *self.faults)
         )
