@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from typing import Any
 
 from hamcrest import assert_that, equal_to
@@ -88,6 +89,34 @@ class BrowserTests(DaemonTestCase):
         for command, shown in (("pause", True), ("resume", False)):
             self.nodes.flip(command, "-c", str(self.nodes.write()), "--id", "flip1")
             self.nodes.wait(lambda shown=shown: self.browser.value(paused) == shown, 30, command)
+
+    def test_drained_node_is_marked_until_it_is_undrained(self):
+        second, first = DATA
+        self.await_page("healthy", "", flip=[first], flip1=[second, MARKUP], flip2=[])
+        marked = '[...document.querySelectorAll(".doubtful h3")].map((one) => one.textContent)'
+        node = "-c", str(self.nodes.write()), "--id", "flip1"
+        self.assertEqual(self.nodes.flip("drain", "--wait", *node).returncode, 0)
+        self.assertCountEqual(self.nodes.status("flip")["systems"]["ip"]["held"], [*DATA, MARKUP])
+        self.nodes.wait(lambda: self.browser.value(marked) == ["flip1alive, drained"], 30, "marked")
+        self.nodes.flip("undrain", *node)
+        self.nodes.wait(lambda: not self.browser.value(marked), 30, "no longer marked")
+
+    def test_frozen_or_dead_node_is_noticed_before_its_status_is_old(self):
+        def await_headline(text):
+            self.nodes.wait(
+                lambda: text in (self.browser.value(SHOWN) or NOTHING)["headline"], 30, text
+            )
+
+        await_headline("healthy")
+        self.browser.value("performance.now = () => answered")  # the status never ages
+        for number, headline in (
+            (signal.SIGSTOP, "not responding"),
+            (signal.SIGCONT, "healthy"),
+            (signal.SIGKILL, "not responding"),
+        ):
+            self.nodes.nodes["flip"].send(number)
+            await_headline(headline)
+        self.assertEqual(self.browser.value("document.title"), "! flip - flip")
 
     def test_timeline_marks_nodes_confirmed_down(self):
         self.nodes.wait(lambda: self.nodes.status("flip")["settled"], 30, "flip is ready")

@@ -4,7 +4,9 @@
 const PAUSE = 5000; // milliseconds between polls while no events arrive
 const BRIEF = 1000; // minimum milliseconds between polls
 const PATIENCE = 8000; // request timeout in milliseconds
-const STALE = 12000; // milliseconds without a response before the page is marked stale
+const STALE = 12000; // milliseconds without a status before the page is marked stale
+const PROBE_TIMEOUT = 2000; // milliseconds in which a live node answers a probe
+const LABELS = { probably_down: "probably down", joining: "not ready", unfit: "unhealthy" }; // as in `flip status`
 const MOST_SHOWN = 200; // data points per node and system
 const MOST_EVENTS = 200;
 const MOST_PAGES = 15; // pages of events to load initially
@@ -15,6 +17,7 @@ const members = new Map(); // by node ID: its element, and a key for the rendere
 let status = null;
 let answered = performance.now();
 let asked = 0;
+let silent = false; // whether a probe has failed since the last status
 let due = 0; // the timer of the next poll
 let lastEvent = 0;
 let verdict = "connecting to the node ...";
@@ -30,7 +33,31 @@ function setText(where, text) {
   if (where.textContent !== text) where.textContent = text;
 }
 
+function quantity(count, noun) {
+  return `${number.format(count)} ${noun}${count === 1 ? "" : "s"}`;
+}
+
+function labelOf(value) {
+  return LABELS[value] ?? value;
+}
+
 // Status polling.
+
+// The status is too expensive to request every second, and a frozen node keeps its event stream open.
+async function probe() {
+  if (!document.hidden) {
+    try {
+      const answer = await fetch("v1/ready", { signal: AbortSignal.timeout(PROBE_TIMEOUT), cache: "no-store" });
+      // A node that is not ready answers with 503, but so may a proxy in front of a dead one.
+      if (!("ready" in (await answer.json()))) throw new Error(answer.statusText);
+      if (silent) await poll();
+    } catch {
+      silent = true;
+      tick();
+    }
+  }
+  setTimeout(probe, BRIEF);
+}
 
 async function poll() {
   clearTimeout(due);
@@ -41,6 +68,7 @@ async function poll() {
     if (!answer.ok) throw new Error(answer.statusText);
     status = await answer.json();
     answered = performance.now();
+    silent = false;
     show(status.troubles);
   } catch (error) {
     console.warn("status request failed:", error); // tick() marks the page stale
@@ -56,7 +84,8 @@ function schedulePoll(pause) {
 
 function tick() {
   const age = performance.now() - answered;
-  const stale = age > STALE;
+  const stale = silent || age > STALE;
+  if (status) document.title = `${silent || status.troubles.length ? "! " : ""}${status.id} - flip`;
   $("node").parentElement.classList.toggle("stale", stale);
   document.querySelector("main").classList.toggle("stale", stale);
   setText($("headline"), stale ? "the node is not responding" : verdict);
@@ -70,9 +99,8 @@ function tick() {
 function show(troubles) {
   const count = troubles.length;
   setText($("node"), status.id);
-  document.title = `${count ? "! " : ""}${status.id} - flip`;
   $("node").parentElement.className = count ? troubles[0].severity : "good";
-  verdict = !count ? "healthy" : count === 1 ? "1 problem" : `${count} problems`;
+  verdict = count ? quantity(count, "problem") : "healthy";
   $("troubles").replaceChildren(...troubles.map(trouble));
   $("systems").replaceChildren(...Object.entries(status.data).map(system));
   showMembers();
@@ -89,7 +117,7 @@ function trouble(one) {
 }
 
 function system([name, data]) {
-  const made = element("li", `${name}: ${number.format(data.points)} data point${data.points === 1 ? "" : "s"}`);
+  const made = element("li", `${name}: ${quantity(data.points, "data point")}`);
   const units = status.systems[name]?.units ?? [];
   if (units.length) made.append(", ", element("span", `units: ${few(units)}`, "dim"));
   if (data.unserved.length) made.append(", ", element("span", `unserved: ${few(data.unserved)}`, "bad"));
@@ -138,17 +166,22 @@ function reached(member) {
 
 function showMember(where, id, member, find) {
   const there = member.state === "alive" || member.state === "probably_down";
-  const doubtful = member.state === "probably_down" || !reached(member) || member.status !== "active";
+  const systems = Object.entries(member.systems);
+  // Waiting for failback and being a standby are normal for a spare node.
+  const excluded = systems.some(([, one]) => !one.eligible && !["returned", "standby"].includes(one.standing));
+  const drained = systems.length && systems.every(([, one]) => one.standing === "drained");
+  const doubtful =
+    member.state === "probably_down" || !reached(member) || member.status !== "active" || member.paused || excluded;
   where.className = member.state === "left" ? "left" : !there ? "away" : doubtful ? "doubtful" : "";
   const title = element("h3", id);
-  const state = there && member.status && member.status !== "active" ? member.status : member.state.replace("_", " ");
+  let state = labelOf(there && member.status && member.status !== "active" ? member.status : member.state);
+  if (there && drained) state += ", drained";
   title.append(element("span", id === status.id ? `${state}, this node` : state));
   const parts = [title];
   if (member.votes.length) parts.push(element("p", `unreachable from ${few(member.votes.map(voter))}`, "dim"));
   else if (!reached(member)) parts.push(element("p", "unreachable from this node; showing its last known state", "dim"));
-  const systems = Object.entries(member.systems);
   if (there && member.paused) parts.push(element("p", "paused by an operator", "dim"));
-  if (there) parts.push(...systems.flatMap(([name, one]) => points(name, one, find)));
+  if (there) parts.push(...systems.flatMap(([name, one]) => points(name, one, find, member.status)));
   if (!systems.length) parts.push(element("p", "arbiter", "dim"));
   where.replaceChildren(...parts);
   where.hidden = find !== "" && !where.querySelector(".data"); // no data point matches the search
@@ -158,12 +191,13 @@ function voter(id) {
   return id.startsWith("/") ? `the ${id.slice(1)}` : id;
 }
 
-function points(name, one, find) {
+function points(name, one, find, lifecycle) {
   const all = Object.keys(one.claims);
   const found = find ? all.filter((datum) => datum.toLowerCase().includes(find)) : all;
   if (find && !found.length) return [];
   const role = one.role === "unknown" ? "" : one.role;
-  const state = !one.eligible ? one.standing : one.penalty ? `penalty ${one.penalty}` : "";
+  const unready = one.standing === "failing" && lifecycle === "joining";
+  const state = !one.eligible ? labelOf(unready ? lifecycle : one.standing) : one.penalty ? `penalty ${one.penalty}` : "";
   const labels = state === "second" ? ["second primary"] : [...new Set([role, state].filter(Boolean))];
   const standing = labels.length ? ` (${labels.join(", ")})` : "";
   const title = element("p", `${name}${standing}: ${number.format(all.length)}`, "dim");
@@ -264,5 +298,6 @@ setInterval(tick, 1000);
 // Start only after the other scripts have loaded.
 document.addEventListener("DOMContentLoaded", () => {
   poll();
+  probe();
   follow();
 });

@@ -187,7 +187,7 @@ function rows(plot) {
 function drawOthers(plot, count, y) {
   const text = allLanes
     ? "show only nodes with events"
-    : `show ${count} more nodes without events`;
+    : `show ${quantity(count, "more node")} without events`;
   const made = shape("g", { class: "others" });
   made.append(bar(plot, { from: plot.start, to: plot.now }, y, 20, "calm"));
   made.append(shape("text", { x: plot.left + 8, y: y + 14 }, text));
@@ -239,7 +239,7 @@ function aboutServer(id) {
   const member = status.members[id];
   if (!member) return [id, "This node is no longer in the cluster."];
   const about = known.filter((event) => event.from === id || event.to === id).slice(-5).reverse();
-  const state = `${member.state.replace("_", " ")}, holds ${number.format(held(id))} data points`;
+  const state = `${labelOf(member.state)}, holds ${quantity(held(id), "data point")}`;
   return [id, state, ...about.map((event) => `${moment(event)}: ${event.text}`)];
 }
 
