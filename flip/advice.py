@@ -1,8 +1,11 @@
-"""Sysctl names and shell commands for messages, correct for every interface name."""
+"""Advice for messages; sysctl names and shell commands are correct for every interface name."""
 
 from __future__ import annotations
 
 import shlex
+
+# For a peer that responds over UDP. Probes are small, so they also pass an MTU black hole.
+CHECK_TCP = "that firewalls allow TCP to the gossip port, and that large packets pass (path MTU)"
 
 
 def sysctl_name(interface: str, setting: str, *, version: int = 4) -> str:

@@ -9,6 +9,8 @@ from __future__ import annotations
 import enum
 from typing import NamedTuple, Protocol, TypedDict
 
+from flip.advice import CHECK_TCP
+
 
 class Severity(enum.IntEnum):
     """The urgency of an alarm; the values are the exit statuses of monitoring plugins."""
@@ -41,12 +43,12 @@ class AlarmCode(enum.StrEnum):
     STARTING = "starting", WARNING, None
     STOPPING = "stopping", WARNING, None
     NO_QUORUM = "no-quorum", CRITICAL, None
-    NOT_READY = "not-ready", WARNING, "If this persists, check that TCP is open between the nodes"
+    NOT_READY = "not-ready", WARNING, f"If this persists, check {CHECK_TCP}"
     NODE_DOWN = "node-down", WARNING, "Start flip on that node"
     NODE_STOPPED = "node-stopped", WARNING, "Start flip on that node"
     NODE_UNREACHABLE = "node-unreachable", WARNING, None
     NODE_CONFIRMED_DOWN = "node-confirmed-down", WARNING, "Restart that node, or remove it"
-    SYNC_FAILED = "sync-failed", WARNING, "Open TCP on the same port as UDP"
+    SYNC_FAILED = "sync-failed", WARNING, f"Check {CHECK_TCP}"
     WITNESS_UNREACHABLE = (
         "witness-unreachable",
         WARNING,

@@ -17,6 +17,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
+from flip.advice import CHECK_TCP
 from flip.config.build import layout
 from flip.consensus.acceptor import log_write_failure
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorStore
@@ -276,7 +277,7 @@ def firewalled(membership: Membership, silent: list[str]) -> dict[str, str]:
     """Return a firewall hint for each node in `silent` that responds over UDP but not TCP."""
     roster, reachable = membership.roster, membership.quorum_tracker.reachable
     return {
-        id: "responds over UDP but not over TCP; allow TCP to its gossip port in the firewall"
+        id: f"responds over UDP but not over TCP; check {CHECK_TCP}"
         for id in silent
         if id in roster and roster.present(id) and reachable.get(id)
     }

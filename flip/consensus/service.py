@@ -356,7 +356,7 @@ class ConsensusService:
         return await self._explained(decision)
 
     async def _explained(self, decision: Decision) -> Decision:
-        """Add a firewall hint for acceptors that are alive but did not respond."""
+        """Add a network hint for acceptors that are alive but did not respond."""
         silent = [id for id in decision.missing if id not in self.without_vote]
         hints = await diagnose(self._membership, self._clock, silent)
         decision.complaints = hints | {**decision.complaints}
@@ -394,6 +394,8 @@ class ConsensusService:
         founded = self._initial_members.disks == founders
         decision = await self._paxos.decide(lambda state: None if state else encode(revision))
         if not self.number:
+            decision = await self._explained(decision)
+        if not self.number:  # a revision may have arrived during the diagnosis
             reasons = (
                 f"{id}: {decision.complaints.get(id, 'no response')}" for id in decision.missing
             )

@@ -20,6 +20,7 @@ from twisted.internet.task import deferLater
 from twisted.protocols.basic import Int32StringReceiver
 from twisted.python.failure import Failure
 
+from flip.advice import CHECK_TCP
 from flip.errors import (
     MalformedPacket,
     OwnKeyRevoked,
@@ -289,7 +290,7 @@ class Sync(Factory):
         if self._stopped or peer not in self._addresses:
             return
         error = failure.value
-        hint = " (check that firewalls allow TCP as well as UDP)"
+        hint = f" (check {CHECK_TCP})"
         if isinstance(error, WireError):
             self._dropped(error, self._addresses[peer])
             hint = ""

@@ -15,9 +15,11 @@ from hamcrest import (
     string_contains_in_order,
 )
 from twisted.internet.defer import Deferred, fail
+from twisted.internet.task import deferLater
 
 from flip.config import Problem
-from flip.errors import CheckFailed, ConfigError
+from flip.errors import CheckFailed, ConfigError, SyncFailed
+from flip.membership.sync import TIME_LIMIT, Sync
 from flip.simulation.faults import read
 from flip.simulation.health import SimulatedProber
 from flip.simulation.host import SimulatedHost
@@ -133,6 +135,27 @@ class RequestTests(ReconfigurationCase):
                 else self.refused(self.apply, changed)
             )
             assert_that(message, contains_string("firewall"))
+
+    def test_loss_of_large_requests_is_attributed_to_the_mtu(self):
+        round_trip = Sync._round_trip
+
+        async def black_hole(sync, peer, message):
+            if getattr(message, "document", b""):
+                await deferLater(sync._clock, TIME_LIMIT)
+                raise SyncFailed("(timeout)")
+            return await round_trip(sync, peer, message)
+
+        for founded in (False, True):
+            self.running(founded=founded)
+            patch = self.patch(Sync, "_round_trip", black_hole)
+            changed = self.file | {"ping_timeout": 1600}
+            message = (
+                self.apply(changed)["complaints"]["n1"]
+                if founded
+                else self.refused(self.apply, changed)
+            )
+            assert_that(message, contains_string("MTU"))
+            patch.restore()
 
 
 class EffectTests(ReconfigurationCase):
