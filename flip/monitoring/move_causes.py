@@ -44,7 +44,7 @@ class Cause(NamedTuple):
 VACANT = Cause("vacant", "no previous owner")
 RECOMPUTED = Cause("division", "the placement was recomputed")
 ISOLATED = Cause("isolated", "this node lost quorum")
-REANNOUNCED = Cause("reannounced", "after a repair, or in case a different node was the owner")
+REANNOUNCED = Cause("reannounced", "it is still the owner")
 CONFIGURATION = Cause("configuration", "the configuration changed")
 # For a member that advertises a state without its cause, as older versions do.
 STATE_CAUSES = {

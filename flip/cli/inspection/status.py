@@ -31,6 +31,7 @@ OUTSIDERS = {"/witness": "the witness", "/operator": "an operator"}  # voters th
 # Display names for the JSON values that are not shown as they are.
 LABELS = {
     "probably_down": "probably down",
+    "joining": "not ready",  # also after the loss of quorum
     "fit": "healthy",
     "unfit": "unhealthy",
     "second": "second primary",
@@ -151,7 +152,7 @@ def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
         quorum = Cell(f"NO QUORUM {needed}: cannot acquire resources", "bold red")
     elif not status["settled"]:
         quorum = Cell(f"has quorum {needed}, NOT SETTLED: waiting for peers", "yellow")
-    page.line(Cell(status["id"], "bold"), f" is {status['status']}, ", quorum)
+    page.line(Cell(status["id"], "bold"), f" is {_label(status['status'])}, ", quorum)
     witness = status["witness"]
     if witness is not None and witness["reached"]:
         answers = [one for one, ago in witness["answered"].items() if ago is not None]
@@ -194,7 +195,7 @@ def _show_members(status: Status, silent: Container[str], page: Page) -> None:
         lifecycle = member["status"] or ("" if id in silent else "never seen")
         label = _label(state)
         if lifecycle not in ("", "active", state):
-            label = f"{label}, {lifecycle}"
+            label = f"{label}, {_label(lifecycle)}"
         rows.append(
             [
                 f"{id} (me)" if me else id,
@@ -214,6 +215,11 @@ def _show_members(status: Status, silent: Container[str], page: Page) -> None:
 
 def _label(value: str) -> str:
     return LABELS.get(value, value)
+
+
+def _standing(standing: str, lifecycle: str | None) -> str:
+    """Return the label of an eligibility state; a node that is not ready advertises "failing"."""
+    return _label("joining" if (standing, lifecycle) == ("failing", "joining") else standing)
 
 
 def _voter_names(votes: list[str]) -> str:
@@ -239,7 +245,7 @@ def _member_problems(member: Mapping[str, Any]) -> list[str]:
     if member["config"] == "differs":
         problems.append("runs a different configuration")
     out = [
-        f"{name} ({_label(system['standing'])})"
+        f"{name} ({_standing(system['standing'], member['status'])})"
         for name, system in member["systems"].items()
         if not system["eligible"] and system["standing"] != "standby"
     ]
@@ -285,7 +291,8 @@ def _show_systems(status: Status, page: Page) -> None:
         if system["standing"] == "standby":
             page.paragraph(Cell(f"{name}:"), system["ineligible"] or "")
         elif system["ineligible"]:
-            lead = f"{name}: {_label(system['standing']).upper()}, NOT ELIGIBLE:"
+            standing = _standing(system["standing"], status["status"])
+            lead = f"{name}: {standing.upper()}, NOT ELIGIBLE:"
             page.paragraph(Cell(lead, "bold red"), system["ineligible"])
         for check in checks_of(system):
             if check["reason"] and check.get("role"):

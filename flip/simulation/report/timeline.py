@@ -83,7 +83,7 @@ ELIGIBILITY = {
     EligibilityState.FIT: Verb("is eligible for {what}", "are eligible for {what}", Tone.GOOD),
     EligibilityState.RETURNED: Verb("awaits failback of {what}", "await failback of {what}"),
     EligibilityState.DRAINED: Verb("is drained for {what}", "are drained for {what}"),
-    EligibilityState.FAILING: Verb("is failing for {what}", "are failing for {what}", Tone.BAD),
+    EligibilityState.FAILING: Verb("cannot serve {what}", "cannot serve {what}", Tone.BAD),
     EligibilityState.UNFIT: Verb("is unhealthy for {what}", "are unhealthy for {what}", Tone.BAD),
     EligibilityState.UNKNOWN: Verb(
         "awaits the first health check of {what}", "await the first health check of {what}"

@@ -107,7 +107,8 @@ def _report(progress: Progress) -> None:
         print(failure.report, end="\n\n")
     failed = len(tally.failures)
     print(
-        f"seeds {progress.first} to {progress.next - 1}: {quantity(tally.count - failed, 'schedule')} passed,"
+        f"seeds {progress.first} to {progress.next - 1}:"
+        f" {quantity(tally.count - failed, 'schedule')} passed,"
         f" {failed} failed, in {progress.seconds:.0f} s"
     )
     print(
