@@ -109,6 +109,11 @@ def suggestion(name: str, known: Iterable[str]) -> str:
     return f"; available: {printable(', '.join(names[:MOST_NAMES])) or 'none'}{more}"
 
 
+def not_a_system(node: str) -> str:
+    """Return the message for a node's ID in the place of a system."""
+    return f"{shown(node)} is a node, not a system"
+
+
 class Suggestions:
     """A bounded cache of `suggestion` suggestions for unknown names.
 

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from flip.config.locations import not_a_system
 from flip.control.events_page import read_events
 from flip.control.server import Command
 from flip.errors import BadRequest, CannotConfirm, CannotRelease
+from flip.monitoring.drain_progress import drain_progress
 from flip.monitoring.ownership import where
 from flip.monitoring.parts import RunningNode
 from flip.monitoring.status import status
@@ -42,6 +45,12 @@ def commands(
     def drain(request: Mapping[str, Any]) -> Deferred[bool]:
         return running.parts.reconciler.failback.drain(systems(request))
 
+    def progress(request: Mapping[str, Any]) -> dict[str, Any]:
+        waited = request.get("waited", 0)
+        if type(waited) not in (int, float) or not 0 <= waited <= sys.float_info.max:
+            raise BadRequest(f"waited must be a number of seconds, not {waited!r}.")
+        return drain_progress(running.parts, systems(request), waited)._asdict()
+
     def undrain(request: Mapping[str, Any]) -> Deferred[bool]:
         return running.parts.reconciler.failback.undrain(systems(request))
 
@@ -62,12 +71,23 @@ def commands(
         system = request.get("system")
         if system is None:
             return None
+        refuse_node(system)
         if not known:
             raise BadRequest("This node is an arbiter: it has no systems.")
         if not isinstance(system, str) or system not in known:
             listed = ", ".join(known)
             raise BadRequest(f"This node has no system {system!r}. Its systems: {listed}.")
         return [system]
+
+    def refuse_node(name: object) -> None:
+        """Refuse a node's ID in the place of a system, and say how to select that node."""
+        config = running.parts.config
+        if isinstance(name, str) and name in config.servers and name not in config.systems:
+            where = "this one" if name == config.id else f"{config.id}; run it on {name} instead"
+            raise BadRequest(
+                f"{not_a_system(name)}. The command takes no node: it acts on the node where it"
+                f" runs, which is {where}."
+            )
 
     def release(request: Mapping[str, Any]) -> None:
         system, datum = (_text(request, name) for name in ("system", "datum"))
@@ -78,6 +98,8 @@ def commands(
             )
         abandoned = [one.abandon(system, datum) for one in programs()]
         if not any(abandoned):
+            if system not in running.parts.reconciler.claims():  # they can outlast their system
+                refuse_node(system)
             running.parts.reconciler.force_release(system, datum)
 
     def confirm_down(request: Mapping[str, Any]) -> None:
@@ -102,6 +124,7 @@ def commands(
         "events": lambda request: read_events(running.parts.events, running.parts.clock, request),
         "retry": retry,
         "drain": drain,
+        "drain-progress": progress,
         "undrain": undrain,
         "pause": pause,
         "resume": lambda request: running.parts.reconciler.pauses.end(systems(request)),

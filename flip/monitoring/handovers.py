@@ -121,7 +121,7 @@ class Handovers:
         added, self._added = self._added, {}
         lost, gained = changed_slots(before.systems, config.systems)
         # A resource that comes from a different data point must be released there first.
-        allowances = {name: _allowance(system) for name, system in before.systems.items()}
+        allowances = {name: allowance(system) for name, system in before.systems.items()}
         release = {one.resource: allowances[one.system] for one in sorted(lost)}
         waits = {
             one[1:]: release[one.resource] for one in sorted(gained) if one.resource in release
@@ -142,7 +142,7 @@ class Handovers:
         """Return the transitions of a system that have not yet lasted longer than they should."""
         now, config = self._clock.seconds(), self._config
         gossip = config.gossip_interval + config.ping_timeout
-        began = now - gossip - _allowance(system)
+        began = now - gossip - allowance(system)
         added = self._added.get(system.name, {})
         moving: dict[str, str | None] = {one: None for one, at in added.items() if at > began}
         releasing, overtaken, overdue = {}, set(), set()
@@ -175,7 +175,7 @@ class Handovers:
         )
 
 
-def _allowance(system: System) -> float:
+def allowance(system: System) -> float:
     """Return the seconds within which a node normally acquires or releases its data points."""
     members = max((len(point.members) for point in system.special.values()), default=1)
     queued = len(system.data) // system.hook_concurrency if system.runs_programs else 0

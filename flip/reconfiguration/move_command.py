@@ -31,7 +31,7 @@ from flip.wire.messages import Record
 from flip.wire.roles import role_report
 
 ATTEMPTS = 3  # while concurrent changes come first
-SERVED, MOVING, FAILED = "served", "moving", "failed"
+SERVED, MOVING, FAILED, UNKNOWN = "served", "moving", "failed", "unknown"
 REMEDIES = {
     ExclusionCause.RETURNED: "it waits for failback. Run 'flip undrain {system}' there first",
     ExclusionCause.DRAINED: "it is drained. Run 'flip undrain {system}' there first",
@@ -148,7 +148,7 @@ class MoveCommand:
 
 
 def _selected(now: Revision, name: str, within: str | None) -> Selection:
-    return select(layout(now.cluster_settings()).systems, name, within)
+    return select(layout(now.cluster_settings()).systems, name, within, now.wanted)
 
 
 def _text(request: Mapping[str, Any], name: str) -> str:
@@ -213,7 +213,7 @@ def progress(
         problem = node.consensus and node.consensus.problem
         return (FAILED, problem) if problem else (MOVING, "this node is activating the revision")
     if not node.membership.ready:
-        return MOVING, "this node has no quorum or is not ready, and cannot follow the move"
+        return UNKNOWN, "this node has no quorum or is not ready, and cannot follow the move"
     homes = owners(config, name) if name in config.systems else {}
     if any(homes.get(datum) != target for datum in what.data):
         return FAILED, "A later change of the configuration has replaced it."

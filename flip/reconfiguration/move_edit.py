@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from dataclasses import replace
 from itertools import count
 from typing import Any, NamedTuple
@@ -12,7 +12,7 @@ from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.config.build import layout
 from flip.config.declarations import ONE_OWNER
-from flip.config.locations import shown, suggestion
+from flip.config.locations import not_a_system, shown, suggestion
 from flip.config.resources import resource_of, slots
 from flip.config.sections.points import Written, id_of
 from flip.consensus.revision import Revision, Values, encode
@@ -41,19 +41,30 @@ class MoveEdit(NamedTuple):
     pinned: dict[str, str]
 
 
-def select(systems: Mapping[str, System], name: str, within: str | None = None) -> Selection:
+def select(
+    systems: Mapping[str, System], name: str, within: str | None = None, nodes: Container[str] = ()
+) -> Selection:
     """Return what a name stands for: a system, or a data point by its ID or a member.
 
     :param within: the system that has the data point.
+    :param nodes: the node IDs, which are easily given in the wrong place.
     :raises CannotMove: the name is unknown or ambiguous, or cannot move by itself.
     """
     if within is not None:
         if within not in systems:
-            raise CannotMove(f"There is no system {shown(within)}{suggestion(within, systems)}")
+            problem = (
+                not_a_system(within) if within in nodes else f"There is no system {shown(within)}"
+            )
+            raise CannotMove(f"{problem}{suggestion(within, systems)}")
         systems = {within: systems[within]}
     found = [Selection(one.name, (id,)) for one in systems.values() for id in _matches(one, name)]
     if name in systems and not (within and found):
         found.append(Selection(name, systems[name].data))
+    if not found and name in nodes:
+        raise CannotMove(
+            f"{not_a_system(name)} or data point. Name what to move first, and then its new owner."
+            f" To move everything off {name}, run 'flip drain' there."
+        )
     if not found:
         known = [*systems, *(id for one in systems.values() for id in one.data)]
         raise CannotMove(f"There is no data point or system {shown(name)}{suggestion(name, known)}")

@@ -9,7 +9,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, greater_than
 from twisted.internet.defer import maybeDeferred
 from twisted.python.failure import Failure
 
-from flip.cli.changes import move
+from flip.cli import progress
 from flip.control import client
 from flip.control.commands import commands
 from flip.errors import BadRequest, ControlUnavailable, FlipError, RequestRefused
@@ -21,6 +21,7 @@ from tests.cli.case import CommandCase
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_consensus import ConsensusCase
 
+UNKNOWN, NOT_SERVED = 3, 5  # exit statuses
 START = {"n0": {"d0", "d3"}, "n1": {"d1", "d4"}, "n2": {"d2", "d5"}}
 
 
@@ -35,7 +36,7 @@ class CommandLineCase(ConsensusCase, CommandCase):
     def launch(self, description):
         self.world = world = self.running(description)
         self.patch(client, "request", self.request)
-        self.patch(move, "time", SimpleNamespace(sleep=world.run, monotonic=lambda: world.now))
+        self.patch(progress, "time", SimpleNamespace(sleep=world.run, monotonic=lambda: world.now))
 
     def request(self, path, command, *, timeout=5, **request):
         node, results = self.world[str(path)].node, []
@@ -122,8 +123,8 @@ class MoveTests(CommandLineCase):
             assert_that(self.world.now, less_than(limit))
             self.world.run(1)
 
-        self.patch(move.time, "sleep", sleep)
-        for line, status in (("move d0 n1", move.NOT_SERVED), ("move d2 n1", 1)):
+        self.patch(progress.time, "sleep", sleep)
+        for line, status in (("move d0 n1", NOT_SERVED), ("move d2 n1", 1)):
             assert_that(self.on("n2", line), equal_to(status))
         assert_that(self.err.getvalue(), contains_string("does not run the committed"))
 
@@ -166,7 +167,7 @@ class MoveTests(CommandLineCase):
     def test_move_back_works_after_a_repair(self):
         self.start(data=1, type="failover")
         self.world["n1"].failing.add(("alive", "d0"))
-        assert_that(self.on("n2", "move d0 n1"), equal_to(move.NOT_SERVED))
+        assert_that(self.on("n2", "move d0 n1"), equal_to(NOT_SERVED))
         self.world.run(3)
         assert_that(self.on("n2", "move d0 n0"), equal_to(0))
         self.world["n1"].failing.clear()
@@ -191,14 +192,14 @@ class MoveTests(CommandLineCase):
         self.start(data=1, type="failover")
         self.world["n1"].failing.add(("alive", "d0"))
         began = self.world.now
-        assert_that(self.on("n2", "move d0 n1"), equal_to(move.NOT_SERVED))
+        assert_that(self.on("n2", "move d0 n1"), equal_to(NOT_SERVED))
         assert_that(self.world.now - began, less_than(10))
         assert_that(self.err.getvalue(), contains_string("flip retry ip"))
 
     def test_failing_release_fails_the_command(self):
         self.start(data=1, type="failover")
         self.world["n0"].failing.add(("down", "d0"))
-        assert_that(self.on("n2", "move d0 n1"), equal_to(move.NOT_SERVED))
+        assert_that(self.on("n2", "move d0 n1"), equal_to(NOT_SERVED))
         assert_that(self.err.getvalue(), contains_string("release is failing on n0"))
 
     def test_later_move_ends_the_wait(self):
@@ -206,14 +207,14 @@ class MoveTests(CommandLineCase):
         self.world["n0"].hook_time = Uniform(5, 5)
         other = self.world["n1"].running_node.move_command
         self.world.schedule(2, lambda: other.commit({"name": "ip", "target": "n2"}))
-        assert_that(self.on("n2", "move d0 n1"), equal_to(move.NOT_SERVED))
+        assert_that(self.on("n2", "move d0 n1"), equal_to(NOT_SERVED))
         assert_that(self.err.getvalue(), contains_string("later change"))
 
     def test_outcome_is_unknown_if_the_local_node_dies(self):
         self.start(data=1, type="failover")
         self.world["n0"].hook_time = Uniform(5, 5)
         self.world.schedule(2, self.world["n2"].kill)
-        assert_that(self.on("n2", "move d0 n1"), equal_to(move.UNKNOWN))
+        assert_that(self.on("n2", "move d0 n1"), equal_to(UNKNOWN))
 
     def test_target_that_cannot_serve_is_refused(self):
         checks = [{"name": "a", "run": "a"}]

@@ -11,7 +11,7 @@ from typing import Any
 from flip.cli.arguments import add_node, control_socket, invalid
 from flip.cli.changes.apply import OVERTAKEN, add_answers, earlier, propose
 from flip.cli.help_text import add_command
-from flip.config.locations import shown, suggestion
+from flip.config.locations import not_a_system, shown, suggestion
 from flip.config.sections.points import id_of
 from flip.config.settings import PORT
 from flip.config.validation.partial import listed
@@ -139,7 +139,11 @@ def _system(args: argparse.Namespace, file: File) -> tuple[list[Any], str | None
     """Return the ``data`` list of the selected system, and an error message if there is none."""
     systems = file.get("cluster", {}).get("system", {})
     if args.system not in systems:
-        return [], f"there is no system {shown(args.system)}{suggestion(args.system, systems)}"
+        is_node = args.system in file["servers"]
+        problem = (
+            not_a_system(args.system) if is_node else f"there is no system {shown(args.system)}"
+        )
+        return [], f"{problem}{suggestion(args.system, systems)}"
     data: list[Any] = systems[args.system]["data"]
     return data, None
 

@@ -5,21 +5,17 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-import time
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from flip.cli.arguments import add_node, control_socket
-from flip.cli.changes.apply import REQUEST_TIMEOUT, UNKNOWN, report_outcome
+from flip.cli.changes.apply import REQUEST_TIMEOUT, report_outcome
 from flip.cli.help_text import add_command
+from flip.cli.progress import EXIT_STATUSES, follow
 from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.escaping import escape_line
-
-NOT_SERVED = 5
-POLL = 0.1  # seconds between requests for the progress
-REMINDER = 10.0  # seconds after which an unchanged progress is printed again
-PATIENCE = 30.0  # seconds for which the node may be silent, as in a restart
 
 
 def add(subparsers: Any) -> None:
@@ -64,7 +60,7 @@ def run(args: argparse.Namespace) -> int:
     status = 0
     if not args.dry_run:
         answer |= _wait(args, path, answer)
-        status = {"served": 0, "failed": NOT_SERVED}.get(answer["state"], UNKNOWN)
+        status = EXIT_STATUSES[answer["state"]]
     if args.json:
         print(json.dumps(answer, indent=2))
     return status
@@ -91,31 +87,13 @@ def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
 def _wait(args: argparse.Namespace, path: Path, answer: dict[str, Any]) -> dict[str, str]:
     """Print the progress until the move has ended; return its last `state` and `text`."""
     request = {key: answer[key] for key in ("system", "data", "revision")}
-    began = heard = printed = time.monotonic()
-    last = None
-    while True:
-        try:
-            now: dict[str, str] = client.request(
-                path,
-                "move-progress",
-                target=args.target,
-                waited=time.monotonic() - began,
-                **request,
-            )
-            heard = time.monotonic()
-        except ControlUnavailable as error:
-            if time.monotonic() - heard > PATIENCE:
-                print(f"flip move: the move is committed. {error}", file=sys.stderr)
-                return {"state": "unknown", "text": str(error)}
-            now = {"state": "moving", "text": "this node does not respond"}
-        if now["state"] == "failed":
-            text = f"flip move: {args.name} is not served by {args.target}. {now['text']}"
-            print(escape_line(text), file=sys.stderr)
-            print("The move was committed, and this command has not undone it.", file=sys.stderr)
-            return now
-        if not args.json and (now != last or time.monotonic() - printed > REMINDER):
-            last, printed = now, time.monotonic()
-            print(escape_line(f"{args.name}: {now['text']} ({printed - began:.1f} s)"), flush=True)
-        if now["state"] == "served":
-            return now
-        time.sleep(POLL)
+    ask = partial(client.request, path, "move-progress", target=args.target, **request)
+    end = follow(args.name, lambda waited: ask(waited=waited), quiet=args.json)
+    if end["state"] == "unknown":
+        text = f"flip move: the move is committed, but its result is unknown: {end['text']}"
+        print(escape_line(text), file=sys.stderr)
+    elif end["state"] == "failed":
+        text = f"flip move: {args.name} is not served by {args.target}. {end['text']}"
+        print(escape_line(text), file=sys.stderr)
+        print("The move was committed, and this command has not undone it.", file=sys.stderr)
+    return end

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from flip.cli.arguments import add_node, control_socket, duration
 from flip.cli.help_text import add_command
+from flip.cli.maintenance.drain_wait import wait_for_drain
 from flip.cli.page import lasted
 from flip.control import client
 
@@ -57,6 +58,16 @@ def _nothing(parser: argparse.ArgumentParser) -> None:
 def _system(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "system", nargs="?", metavar="SYSTEM", help="only this system (default: all systems)"
+    )
+
+
+def _drain(parser: argparse.ArgumentParser) -> None:
+    _system(parser)
+    parser.add_argument(
+        "--wait",
+        action="store_true",
+        help="wait until the resources have left this node and other nodes serve them; the exit"
+        " status is 5 if that fails, and 3 if the result is unknown",
     )
 
 
@@ -118,9 +129,9 @@ ORDERS = {
         " restart. Without a system, this includes systems that are added later. A drained node"
         " still votes, and serves resources if no other node can.",
         "The node is drained; 'flip status' shows what it still holds.",
-        _system,
+        _drain,
         lasts=True,
-        examples=("flip drain", "flip drain ip --id web1"),
+        examples=("flip drain", "flip drain --wait", "flip drain ip --id web1"),
     ),
     "undrain": NodeCommand(
         "return a drained node to service, or trigger failback",
@@ -179,9 +190,10 @@ def add(subparsers: Any) -> None:
 def run(name: str, args: argparse.Namespace) -> int:
     order, given = ORDERS[name], vars(args)
     arguments = {key: given[key] for key in REQUEST if given.get(key) is not None}
-    answer = client.request(control_socket(args), name, timeout=order.timeout, **arguments)
+    path = control_socket(args)
+    answer = client.request(path, name, timeout=order.timeout, **arguments)
     print(order.formatter(answer) if order.formatter else order.done.format_map(given))
     if order.lasts and not answer:
         print(FORGOTTEN, file=sys.stderr)
         return 1
-    return 0
+    return wait_for_drain(path, args.system) if given.get("wait") else 0

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from flip.config.declarations import KEYS
-from flip.config.locations import JsonPath, Suggestions, ValidationIssue, shown
+from flip.config.locations import JsonPath, Suggestions, ValidationIssue, not_a_system, shown
 from flip.config.sections.per_server import variants
 from flip.config.validation.partial import PartialDocument, listed
 
@@ -71,8 +71,9 @@ def systems_known(parts: PartialDocument) -> Iterator[ValidationIssue]:
         for key in ("systems", "system"):
             for at, name in enumerate(server.get(key, ())):
                 if name not in known:
-                    message = f"unknown system {shown(name)}{guesses[name]}"
-                    yield ValidationIssue(("servers", id, key, at), message)
+                    is_node = name in parts.servers
+                    message = not_a_system(name) if is_node else f"unknown system {shown(name)}"
+                    yield ValidationIssue(("servers", id, key, at), message + guesses[name])
 
 
 def systems_used(parts: PartialDocument) -> Iterator[ValidationIssue]:

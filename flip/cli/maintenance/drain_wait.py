@@ -1,0 +1,53 @@
+"""``flip drain --wait``: wait until other nodes serve the resources."""
+
+from __future__ import annotations
+
+import math
+import sys
+from pathlib import Path
+
+from flip.cli.progress import EXIT_STATUSES, PATIENCE, Progress, follow
+from flip.control import client
+from flip.errors import RequestRefused
+from flip.escaping import escape_line, escape_text
+
+GRACE = 5.0  # seconds for an obstacle to clear by a retry, or by news of a peer's undrain
+
+
+def wait_for_drain(path: Path, system: str | None) -> int:
+    """Print the progress of a drain until it has ended, and return the exit status."""
+    try:
+        end = follow("drain", _Deadlines(path, system).ask)
+    except RequestRefused as error:  # by an older version, or because the system is gone
+        end = {"state": "unknown", "text": str(error)}
+    if end["state"] == "failed":
+        print(escape_line(f"flip drain: not handed over: {end['text']}."), file=sys.stderr)
+    elif end["state"] == "unknown":
+        print(escape_text(f"flip drain: the result is unknown: {end['text']}"), file=sys.stderr)
+    if end["state"] != "served":
+        print("This command has not undone the drain; see 'flip status'.", file=sys.stderr)
+    return EXIT_STATUSES[end["state"]]
+
+
+class _Deadlines:
+    """Fails a drain that stays blocked, or that comes no closer to its end."""
+
+    def __init__(self, path: Path, system: str | None) -> None:
+        self._path = path
+        self._system = system
+        self._fewest = math.inf  # steps left; only a new minimum counts, so flapping also ends
+        self._advanced = self._unblocked = 0.0
+
+    def ask(self, waited: float) -> Progress:
+        """Request the progress, `waited` seconds after the drain."""
+        now = client.request(self._path, "drain-progress", system=self._system, waited=waited)
+        state, text = now["state"], now["text"]
+        if state != "blocked":
+            self._unblocked = waited
+        if state in ("served", "unknown"):
+            return {"state": state, "text": text}
+        if now["steps"] < self._fewest:
+            self._fewest, self._advanced = now["steps"], waited
+        if (stalled := waited - self._advanced) > now["allowance"] + PATIENCE:
+            return {"state": "failed", "text": f"no progress for {stalled:.0f} s; {text}"}
+        return {"state": "failed" if waited - self._unblocked > GRACE else "moving", "text": text}

@@ -1,0 +1,118 @@
+"""Whether the resources of a drained node have left it, and other nodes serve them."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from typing import Literal, NamedTuple
+
+from flip.log import few
+from flip.monitoring.handovers import allowance
+from flip.monitoring.impairments import PROGRAM_ALARMS
+from flip.monitoring.parts import NodeParts
+from flip.monitoring.problems import NAMED
+from flip.monitoring.status import availability, server_view
+from flip.wire.claims import Phase
+from flip.wire.eligibility import ExclusionCause
+
+
+class DrainProgress(NamedTuple):
+    """The response to a `drain-progress` request.
+
+    :ivar steps: the releases and acquisitions that remain.
+    :ivar allowance: the seconds that one of them may take.
+    """
+
+    state: Literal["served", "moving", "blocked", "unknown"]
+    text: str
+    steps: int = 0
+    allowance: float = 0.0
+
+
+def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -> DrainProgress:
+    """Return the progress of a drain that began `waited` seconds ago.
+
+    :param only: the drained systems; None for the whole node, including its former systems.
+    """
+    reconciler = node.reconciler
+    names = list(only or reconciler.systems)
+    own = [
+        datum
+        for name, claims in reconciler.claims().items()
+        if not only or name in only
+        for datum in claims
+    ]
+    if not names and not own:
+        return DrainProgress("served", "this node has no systems")
+    if not node.membership.ready:
+        return DrainProgress("unknown", "this node has no quorum or is not ready")
+    vacant = _vacant(node, names, node.clock.seconds() - waited)
+    steps = len(own) + len(vacant)
+    longest = max((allowance(node.config.systems[name]) for name in names), default=0.0)
+    if obstacle := next(_obstacles(node, names), None):
+        return DrainProgress("blocked", obstacle, steps, longest)
+    if awaited := next(_awaited(node, names, own, vacant), None):
+        return DrainProgress("moving", f"waiting for {awaited}", steps, longest)
+    return DrainProgress("served", f"other nodes serve {few(names, NAMED)}")
+
+
+def _vacant(node: NodeParts, names: Sequence[str], since: float) -> list[str]:
+    """Return the data points that no peer is known to hold, and probe the holders in doubt.
+
+    The claims of a peer that has just died remain, so only peers that have responded `since` count.
+    """
+    membership = node.membership
+    held: set[tuple[str, str]] = set()
+    for id in membership.roster.others:
+        peer = server_view(node, membership.roster[id])
+        points = {
+            (name, datum)
+            for name in names
+            for datum, phase in peer.claims.get(name, {}).items()
+            if phase is Phase.HELD
+        }
+        if points and membership.quorum_tracker.last_any_ack.get(id, -math.inf) < since:
+            membership.detector.probe_soon([id])
+        elif peer.absence is None:
+            held |= points - peer.impairments.defects.unanswered
+    systems = node.config.systems
+    return [datum for name in names for datum in systems[name].data if (name, datum) not in held]
+
+
+def _obstacles(node: NodeParts, names: Sequence[str]) -> Iterator[str]:
+    """Yield what keeps the drain from completing without an operator."""
+    reconciler = node.reconciler
+    for name in names:
+        system = reconciler.systems[name]
+        if not reconciler.eligibility.has(ExclusionCause.DRAINED, name):
+            yield f"{name} has been undrained meanwhile"
+        if system.wanted and node.config.id in reconciler.cluster_view.candidates(name).servers:
+            yield f"no other node is eligible for {name}, so this node keeps serving it"
+        for datum, holding in system.holdings.items():
+            if holding.error is not None and holding.phase is Phase.RELEASING:
+                yield f"{name}: the release of {datum} is failing: {holding.error}"
+
+
+def _awaited(
+    node: NodeParts, names: Sequence[str], own: Sequence[str], vacant: Sequence[str]
+) -> Iterator[str]:
+    """Yield what has yet to happen; the expensive verdict comes last."""
+    if own:
+        yield f"this node to release {few(own, NAMED)}"
+    if vacant:
+        yield f"other nodes to serve {few(vacant, NAMED)}"
+    # These programs often stop the service that belongs to a VIP.
+    for alarm in node.alarms.active():
+        if alarm.code in PROGRAM_ALARMS and alarm.subject in names:
+            yield f"a successful retry ({alarm.message})"
+    prefixes = tuple(f"{name}: " for name in names)
+    for programs in (node.state_hooks, *node.notifiers):
+        yield from (call for call in programs.pending if call.startswith(prefixes))
+    verdict = availability(node).verdict.data
+    for name in names:
+        if name not in verdict:
+            yield "this node to be a member of the cluster"
+        elif wrong := verdict[name]["unserved"] + verdict[name].get("moving", []):
+            yield f"other nodes to serve {few(wrong, NAMED)}"
+        elif wrong := verdict[name]["twice"]:
+            yield f"the split brain of {few(wrong, NAMED)} to end"

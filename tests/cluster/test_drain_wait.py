@@ -1,0 +1,140 @@
+"""`flip drain --wait` against simulated nodes."""
+
+from __future__ import annotations
+
+from flip.alarms import AlarmCode
+from flip.control import client
+from flip.errors import RequestRefused
+from flip.simulation.distributions import Uniform
+from tests.cluster.case import holdings, larger
+from tests.cluster.test_move import NOT_SERVED, UNKNOWN, CommandLineCase
+
+DATA = {f"d{number}" for number in range(6)}
+
+
+class DrainWaitTests(CommandLineCase):
+    def drain(self, status, text="", line="drain --wait", during=None):
+        """Run the command on n0; call `during` once, when it has waited for a second."""
+        actions = [during] if during else []
+
+        def request(path, command, **fields):
+            self.assertLess(fields.get("waited", 0), 300, "the command hangs")
+            if actions and fields.get("waited", 0) > 1:
+                actions.pop()()
+            return self.request(path, command, **fields)
+
+        self.patch(client, "request", request)
+        self.assertEqual(self.on("n0", line), status, self.out.getvalue() + self.err.getvalue())
+        self.assertIn(text, self.err.getvalue())
+        self.assertEqual(actions, [])
+        if status == 0:
+            held = holdings(self.world)
+            self.assertEqual((held["n0"], held["n1"] | held["n2"]), (set(), DATA))
+
+    def test_success_awaits_the_release_and_the_acquisition(self):
+        for settings in ({}, {"type": "failover"}, {"type": "replicate"}, {"exclusive": True}):
+            self.start(**settings)
+            self.fault("slow-hook n0/down", 0)
+            self.fault("slow-hook n1,n2/alive", 0)
+            self.drain(0)
+            self.drain(0, line="drain ip --wait")
+
+    def test_long_drain_that_advances_is_awaited(self):
+        self.start(type="failover", hook_concurrency=1)
+        self.fault("slow-hook n0/down", 0)
+        self.drain(0)
+
+    def test_arbiter_has_nothing_to_wait_for(self):
+        description = larger(3, 6)
+        del description["servers"]["n0"]["systems"]
+        self.launch(description)
+        self.drain(0)
+
+    def test_last_resort_fails(self):
+        for type in ("shard", "replicate"):
+            self.start(type=type)
+            self.fault("drain n1,n2")
+            self.drain(NOT_SERVED, "no other node is eligible")
+
+    def test_obstacle_may_clear_at_once(self):
+        self.start()
+        for id in ("n1", "n2"):
+            self.on(id, "drain")
+        self.world.run(5)
+        self.drain(0, during=lambda: self.on("n1", "undrain"))
+
+    def test_failing_release_fails(self):
+        self.start()
+        self.fault("fail-hook n0/down", 0)
+        self.drain(NOT_SERVED, "is failing")
+
+    def test_failing_acquisitions_fail(self):
+        self.start()
+        self.fault("fail-hook n1,n2/alive", 0)
+        self.drain(NOT_SERVED)
+
+    def test_resources_that_no_node_serves_end_the_wait(self):
+        self.start(check={"run": "a"}, all_unfit="release")
+        self.fault("fail-check n0,n1,n2", 15)
+        self.drain(NOT_SERVED, "no progress")
+
+    def test_replicas_that_are_held_but_missing_do_not_count(self):
+        self.start(type="replicate")
+        self.fault("drain n0")
+        for id in ("n1", "n2"):
+            self.world[id].node.parts.reconciler.systems["ip"].holdings["d0"].missing = True
+        self.world.run(5)
+        self.drain(NOT_SERVED, "to serve d0")
+
+    def test_on_release_is_awaited(self):
+        self.start(on_release="release")
+        self.world.run(10)
+        self.world["n0"].hook_time = Uniform(3, 3)
+        self.drain(0)
+        self.assertTrue(self.world["n0"].node.parts.state_hooks.idle)
+
+    def test_failed_notify_script_is_no_success(self):
+        self.start()
+        self.world["n0"].node.parts.alarms.set(AlarmCode.NOTIFY_SCRIPT_FAILED, "exit 1", "ip")
+        self.drain(NOT_SERVED, "exit 1")
+
+    def test_partition_makes_the_result_unknown_even_before_it_is_detected(self):
+        for type in ("shard", "replicate"):
+            self.start(type=type)
+            self.fault("cut n0", 0.01)
+            self.drain(UNKNOWN, "no quorum")
+
+    def test_partition_also_ends_the_wait_for_a_move(self):
+        self.start()
+        self.fault("slow-hook n1/alive", 0)
+        self.drain(UNKNOWN, "no quorum", "move d0 n1", lambda: self.fault("cut n0", 0))
+
+    def test_wait_outlasts_a_restart(self):
+        for kind in ("restart", "upgrade"):
+            self.start()
+            self.fault("slow-hook n1,n2/alive", 0)
+            self.drain(0, during=lambda kind=kind: self.fault(f"{kind} n0", 0))
+
+    def test_death_makes_the_result_unknown(self):
+        self.start()
+        self.fault("slow-hook n0/down", 0)
+        self.drain(UNKNOWN, "not running", during=self.world["n0"].reboot)
+
+    def test_undrain_fails_the_wait(self):
+        self.start()
+        self.fault("slow-hook n0/down", 0)
+        self.drain(NOT_SERVED, "undrained", during=lambda: self.on("n0", "undrain"))
+
+    def test_older_daemon_makes_the_result_unknown(self):
+        def request(path, command, **fields):
+            if command != "drain":
+                raise RequestRefused(f"Unknown command {command!r}")
+            return True
+
+        self.patch(client, "request", request)
+        self.assertEqual(self.on("n0", "drain --wait"), UNKNOWN)
+
+    def test_invalid_time_is_refused(self):
+        self.start()
+        for waited in ("1", None, -1, float("nan"), 10**400):
+            self.assertRaises(RequestRefused, self.request, "n0", "drain-progress", waited=waited)
