@@ -175,7 +175,9 @@ class Notifier(Service):
         topics = dict.fromkeys(job.topic for job in jobs)
         if count := len(self._queue.waiting) + sum(map(self._queue.take_dropped, topics)):
             _log.warn(
-                "notify: shutting down with {events} undelivered", events=quantity(count, "event")
+                "notify: shutting down with {events} undelivered",
+                count=count,
+                events=quantity(count, "event"),
             )
         await self._runner.end_all()
 

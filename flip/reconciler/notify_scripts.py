@@ -278,6 +278,7 @@ class NotifyScriptRunner:
             _log.warn(
                 "{system}: the notify scripts are too slow; skipped {transitions}",
                 system=name,
+                count=skipped,
                 transitions=quantity(skipped, "transition"),
             )
         failed = self._queue.failed.values()

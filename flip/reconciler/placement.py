@@ -229,6 +229,8 @@ class SystemPlacement:
             _log.info(
                 "{system}: {points} {move}: {ways}",
                 system=self._system.name,
+                count=len(moving),
+                all=len(self._system.data),
                 points=portion(len(moving), len(self._system.data), "data point"),
                 move="moves" if len(moving) == 1 else "move",
                 ways=", ".join(listed) + (", ..." if len(moves) > LISTED else ""),

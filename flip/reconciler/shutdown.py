@@ -213,6 +213,7 @@ class Shutdown:
                 "stopping although {points} could not be released within the hook"
                 " timeout: {left}; peers take over after voting this node down, and its next start"
                 " cleans up",
+                count=len(left),
                 points=quantity(len(left), "data point"),
                 left=few(left),
             )

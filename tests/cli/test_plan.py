@@ -249,7 +249,7 @@ class PlanTests(SynchronousTestCase):
                 "server19",
                 contains_string("server05 -> (none)  a, b"),
                 "  server05 -> server12  10.0.0.113, 10.0.1.169, 10.0.2.225",
-                "  and 1 more lines; --json shows all",
+                "  and 1 more line; --json shows all",
             ),
         )
         assert_that(len(lines), less_than(80))

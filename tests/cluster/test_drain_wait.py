@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+
 from flip.alarms import AlarmCode
 from flip.control import client
 from flip.errors import RequestRefused
+from flip.monitoring import impairments
 from flip.simulation.distributions import Uniform
+from flip.wire.impairments import Defects
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_move import NOT_SERVED, UNKNOWN, CommandLineCase
 
@@ -85,6 +89,25 @@ class DrainWaitTests(CommandLineCase):
             self.world[id].node.parts.reconciler.systems["ip"].holdings["d0"].missing = True
         self.world.run(5)
         self.drain(NOT_SERVED, "to serve d0")
+
+    def test_address_that_is_left_here_or_unanswered_there_is_no_success(self):
+        for id, defect in (("n0", "stray"), ("n1", "unanswered")):
+            self.start()
+            found = Defects(**{defect: frozenset({("ip", "d1")})})
+            defects = defaultdict(Defects, {id: found})
+            self.patch(impairments, "_defects", lambda node, by=defects: by[node.config.id])
+            self.world.run(5)
+            self.drain(NOT_SERVED, "d1")
+
+    def test_primary_cannot_be_drained_but_a_standby_can(self):
+        for primary, status in (("n0", NOT_SERVED), ("n1", 0)):
+            description = larger(3, 6)
+            role = {"type": "failover", "check": {"run": "a", "role": True}}
+            description["cluster"]["system"]["ip"] |= role
+            self.launch(description)
+            self.fault("demote n0,n1,n2", 15)
+            self.fault(f"promote {primary}", 15)
+            self.drain(status, "no other node" if status else "")
 
     def test_on_release_is_awaited(self):
         self.start(on_release="release")
