@@ -15,8 +15,6 @@ from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING
 
-from flip.plurals import quantity
-
 if TYPE_CHECKING:
     from flip.process.spool import Spool
 
@@ -99,6 +97,7 @@ def _errors() -> Spool[str]:
     # Created lazily: the guard logs through the daemon for as long as the daemon runs.
     from threading import Event
 
+    from flip.plurals import quantity
     from flip.process.sinks import SharedStream
     from flip.process.spool import Spool
 
