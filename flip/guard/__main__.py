@@ -97,13 +97,16 @@ def _errors() -> Spool[str]:
     # Created lazily: the guard logs through the daemon for as long as the daemon runs.
     from threading import Event
 
+    from flip.plurals import quantity
     from flip.process.sinks import SharedStream
     from flip.process.spool import Spool
 
     stream = SharedStream(2, Event())
     spool = Spool(
         lambda lines: stream.write("".join(lines).encode("utf-8", "backslashreplace")),
-        lambda count, seconds: f"[flip-guard] {count} log lines were dropped\n",
+        lambda count, seconds: (
+            f"[flip-guard] {quantity(count, 'log line was', 'log lines were')} dropped\n"
+        ),
     )
     spool.start()
     return spool

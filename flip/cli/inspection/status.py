@@ -18,6 +18,7 @@ from flip.cli.page import Cell, Page, Row, lasted, listing, when
 from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.monitoring.check_status import checks_of, title
+from flip.plurals import quantity
 
 if TYPE_CHECKING:
     from flip.monitoring.status_types import NodeStatus
@@ -30,6 +31,7 @@ OUTSIDERS = {"/witness": "the witness", "/operator": "an operator"}  # voters th
 # Display names for the JSON values that are not shown as they are.
 LABELS = {
     "probably_down": "probably down",
+    "joining": "not ready",  # also after the loss of quorum
     "fit": "healthy",
     "unfit": "unhealthy",
     "second": "second primary",
@@ -150,7 +152,7 @@ def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
         quorum = Cell(f"NO QUORUM {needed}: cannot acquire resources", "bold red")
     elif not status["settled"]:
         quorum = Cell(f"has quorum {needed}, NOT SETTLED: waiting for peers", "yellow")
-    page.line(Cell(status["id"], "bold"), f" is {status['status']}, ", quorum)
+    page.line(Cell(status["id"], "bold"), f" is {_label(status['status'])}, ", quorum)
     witness = status["witness"]
     if witness is not None and witness["reached"]:
         answers = [one for one, ago in witness["answered"].items() if ago is not None]
@@ -193,7 +195,7 @@ def _show_members(status: Status, silent: Container[str], page: Page) -> None:
         lifecycle = member["status"] or ("" if id in silent else "never seen")
         label = _label(state)
         if lifecycle not in ("", "active", state):
-            label = f"{label}, {lifecycle}"
+            label = f"{label}, {_label(lifecycle)}"
         rows.append(
             [
                 f"{id} (me)" if me else id,
@@ -213,6 +215,11 @@ def _show_members(status: Status, silent: Container[str], page: Page) -> None:
 
 def _label(value: str) -> str:
     return LABELS.get(value, value)
+
+
+def _standing(standing: str, lifecycle: str | None) -> str:
+    """Return the label of an eligibility state; a node that is not ready advertises "failing"."""
+    return _label("joining" if (standing, lifecycle) == ("failing", "joining") else standing)
 
 
 def _voter_names(votes: list[str]) -> str:
@@ -238,7 +245,7 @@ def _member_problems(member: Mapping[str, Any]) -> list[str]:
     if member["config"] == "differs":
         problems.append("runs a different configuration")
     out = [
-        f"{name} ({_label(system['standing'])})"
+        f"{name} ({_standing(system['standing'], member['status'])})"
         for name, system in member["systems"].items()
         if not system["eligible"] and system["standing"] != "standby"
     ]
@@ -284,7 +291,8 @@ def _show_systems(status: Status, page: Page) -> None:
         if system["standing"] == "standby":
             page.paragraph(Cell(f"{name}:"), system["ineligible"] or "")
         elif system["ineligible"]:
-            lead = f"{name}: {_label(system['standing']).upper()}, NOT ELIGIBLE:"
+            standing = _standing(system["standing"], status["status"])
+            lead = f"{name}: {standing.upper()}, NOT ELIGIBLE:"
             page.paragraph(Cell(lead, "bold red"), system["ineligible"])
         for check in checks_of(system):
             if check["reason"] and check.get("role"):
@@ -329,7 +337,7 @@ def show_addresses(status: Mapping[str, Any], page: Page) -> None:
             interfaces = ", ".join(sorted({one["interface"] for one in here}))
             left = [one["left"] for one in here if one["left"] is not None]
             lease = f"; if flip dies, the kernel removes them in {min(left):.1f} s" if left else ""
-            points = "1 data point" if len(here) == 1 else f"{len(here)} data points"
+            points = quantity(len(here), "data point")
             text = f"addresses of {points} are on {interfaces}{lease}"
             page.paragraph(Cell(f"{name}:"), text)
         _show_verified(name, managed, page)
@@ -377,7 +385,7 @@ def show_exclusive(status: Mapping[str, Any], page: Page) -> None:
     guard = status["guard"]
     if guard is not None:
         state = f"process {guard['pid']}" if guard["ready"] else "NOT READY"
-        points = "1 data point" if guard["armed"] == 1 else f"{guard['armed']} data points"
+        points = quantity(guard["armed"], "data point")
         page.line(f"The lease watchdog ({state}) protects {points}.")
         if device := guard.get("device"):
             state = "UNUSABLE" if any(device["systems"].values()) else "not armed"
