@@ -60,7 +60,7 @@ REMOVE_NODE = Procedure(CHANGES, "Remove a node", ("server remove web3", "system
 PATCH_HOST = Procedure(
     MAINTENANCE,
     "Patch or reboot a host",
-    ("health", "plan --down web1", "flip drain", "status", "flip undrain", "health"),
+    ("health", "plan --down web1", "flip drain --wait", "flip undrain", "health"),
 )
 
 MIGRATION = "guides/migration.md"

@@ -183,6 +183,7 @@ class HostTests(ProcedureCase):
         with self.pinged("patch a host"):
             for line in before:
                 self.type(self.web1, line)
+            assert_that(self.web1.addresses(), equal_to([self.web1.address]))
             self.wait_for_failover(self.web1)
             self.web1.shut_down("reboot")
             self.revive(self.web1)
