@@ -112,7 +112,8 @@ revision and only cluster-wide settings are wrong. Besides invalid values, these
 | scope | errors |
 |---|---|
 | file | an unknown setting; a duplicate key in an object |
-| servers | a listed system that does not exist; an address that is valid on only one link or host |
+| servers | a listed system that does not exist; an address that is valid on only one link or \
+host; two servers with the same address and port |
 | systems | a system that no server lists; a string that occurs twice in `data`, in any form; a \
 preferred server that does not list the system |
 | hooks | a hook that cannot be found or executed, in a system that this server lists |
@@ -134,7 +135,9 @@ flip warns about:
 - a route that would outlive its address's lease;
 - a server with a loopback address;
 - a cluster or system without redundancy;
-- a data point or VIP that looks like a mistake;
+- a data point that is empty, has surrounding whitespace or is an unexpanded placeholder, and
+  a VIP that occurs twice, is a server's address or the target of a check or witness, or is a
+  network, broadcast, multicast or loopback address;
 - names that look identical;
 - an ineffective health check;
 - `failback` in a system that follows a primary;

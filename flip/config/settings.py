@@ -81,7 +81,7 @@ TOP = (
         ID,
         None,
         "This node's entry in `servers`; `--id` and `FLIP_ID` override it. Otherwise exactly one"
-        " server must match the host's name or addresses.",
+        " server must match the host's name, with or without its domain, or its addresses.",
         "the server that matches this host",
     ),
     Setting(

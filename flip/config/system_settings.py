@@ -6,7 +6,6 @@ from flip.config.declarations import (
     DATUM,
     EXCLUSIVE_HOOK_TIMEOUT,
     FLAG,
-    GUARD_DELAY,
     HOOK,
     ID,
     MAX_VOTERS,
@@ -173,7 +172,7 @@ SYSTEM = (
         "retry_after",
         milliseconds(0),
         60000,
-        "The minimum duration of a [quarantine](../guides/health-checks.md#quarantine).",
+        "The wait before a quarantined node [may retry](eligibility.md#when-a-quarantine-ends).",
     ),
     Setting(
         "check",
@@ -257,10 +256,9 @@ SYSTEM = (
         "lease",
         milliseconds(10),
         None,
-        "The duration of a lease, measured from when it was requested. The minimum is"
-        f" `ping_timeout` + `hook_timeout` + the larger of `hook_timeout` and {GUARD_DELAY}."
-        " Failover after a crash can be delayed by up to this time.",
-        "2 x `ping_timeout` + 2 x `hook_timeout`",
+        "The duration of a lease, measured from when it was requested. Failover after a crash"
+        " waits for it. [Lease timing](lease-timing.md) gives all defaults and minimums.",
+        "2 x `ping_timeout` + 2 x `hook_timeout`, except with a `fence`",
     ),
     Setting(
         "voters",

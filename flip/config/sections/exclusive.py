@@ -1,6 +1,6 @@
 """Computed defaults and validation of the settings of exclusive systems.
 
-docs/guides/split-brain.md explains leases and their minimum length.
+docs/reference/lease-timing.md gives the default and minimum length of a lease.
 """
 
 from __future__ import annotations
