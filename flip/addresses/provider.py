@@ -290,10 +290,14 @@ class AddressProvider:
             job.ends = None if valid is None else now + valid
             if job.call.undo is not None:
                 job.before = [one for one in addresses if one in present]
-            additions = job.assignment.additions(valid, *self._lifetimes.bounds(job.point))
-            job.changes = [*self._labelled(job), *additions, *self._stale_copies(job)]
+            job.changes = job.assignment.additions(valid, *self._lifetimes.bounds(job.point))
             self._ours.add(job.point)
-            self._link_local |= {one: job.point for one in addresses if is_link_local(one.ip)}
+            ips = [one.ip for one in addresses]
+            if any(map(self._kernel.places, ips)):
+                job.changes = [*self._labelled(job), *job.changes, *self._stale_copies(job)]
+            for one in addresses:
+                if is_link_local(one.ip):
+                    self._link_local[one] = job.point
             return
         # If this run never held the data point, its clients have already moved elsewhere.
         resets = job.assignment.resets and job.point in self._managed
@@ -365,12 +369,15 @@ class AddressProvider:
         now, at = self._clock.seconds(), 0
         acquired: list[ManagedPoint] = []
         done: list[_Job] = []
+        if not (failures := any(errors)):
+            self._note_added([change for job in jobs for change in job.changes], errors)
         with self._journal_batch():
             for job in jobs:
-                own, at = errors[at : at + len(job.changes)], at + len(job.changes)
-                self._note_added(job.changes, own)
-                if any(own) and self._has_failed(job, own):
-                    continue
+                if failures:
+                    own, at = errors[at : at + len(job.changes)], at + len(job.changes)
+                    self._note_added(job.changes, own)
+                    if self._has_failed(job, own):
+                        continue
                 if job.call.event == "down":
                     self._ours.discard(job.point)
                 else:
@@ -378,8 +385,9 @@ class AddressProvider:
                     self._managed.add(acquired[-1])
                 done.append(job)
             self._announcer.announce(acquired)  # first, because the outage lasts until then
+            results = {one: HookResult(now - one.began) for one in {job.batch for job in done}}
             for job in done:
-                job.batch.end(job.place, HookResult(now - job.batch.began))
+                job.batch.end(job.place, results[job.batch])
         self._acquired([held.point for held in acquired])
 
     def _note_added(

@@ -36,6 +36,7 @@ from flip.membership.datagram import GossipProtocol
 from flip.membership.roster import Roster
 from flip.observers import isolated
 from flip.process.memories import Parts
+from flip.reconciler.cluster_view import SERVING
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
 from flip.timers import Timers
@@ -356,7 +357,8 @@ class AddressService:
         held = self._managed.owner(address)
         if held is None or not self._has_one_owner(held.point):
             return False
-        return self._reconciler.cluster_view.rivals(*held.point).served
+        claims = self._reconciler.cluster_view.claims(*held.point)
+        return any(phase in SERVING for phase in claims.values())
 
     def _has_one_owner(self, point: Point) -> bool:
         return point[0] in self._view.current.single_owner

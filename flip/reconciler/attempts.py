@@ -6,6 +6,7 @@ import enum
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import NamedTuple
 
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
@@ -220,6 +221,16 @@ class AttemptResult(enum.Enum):
     UNDECIDED = "undecided"
 
 
+class FinishedBatch(NamedTuple):
+    """The provider's results for a batch, whose hooks count as running until `record` is called.
+
+    :ivar can_wait: whether every job has acquired its data point, so that none needs a reaction.
+    """
+
+    record: Callable[[], list[AttemptResult]]
+    can_wait: bool
+
+
 class Attempts:
     """Runs `alive` and `down` for the data points of one system.
 
@@ -270,10 +281,14 @@ class Attempts:
 
     @property
     def provided(self) -> bool:
-        """True if a built-in provider implements the hooks, so that `together` can be used."""
+        """True if a built-in provider implements the hooks, so that `provide` can be used."""
         return self._provider is not None and not self._resource_table.system.runs_programs
 
     async def together(self, jobs: Sequence[Job]) -> list[AttemptResult]:
+        """Like `provide`, but record the results at once."""
+        return (await self.provide(jobs)).record()
+
+    async def provide(self, jobs: Sequence[Job]) -> FinishedBatch:
         """Run a batch of `alive` and `down` jobs, none of them outdated or previously failed."""
         assert self._provider is not None
         began, calls = self._clock.seconds(), []
@@ -285,15 +300,22 @@ class Attempts:
             holding.running, holding.overtaken, holding.began = event, False, began
         running = maybeDeferred(self._provider.run_all, calls)
         results = await running.addErrback(lambda failure: [_failed(failure)] * len(calls))
-        seconds, ends = self._clock.seconds() - began, []
-        for call, job, before, result in zip(calls, jobs, untouched, results, strict=True):
-            event, _, holding = job
-            error = self._note(call, holding, result, seconds)
-            if event == "alive":
-                ends.append(self._after_alive(call, holding, error, before))
-            else:
-                ends.append(self._after_down(holding, error))
-        return ends
+        seconds, due = self._clock.seconds() - began, self._hook_queue.outstanding
+
+        def record() -> list[AttemptResult]:
+            ends = []
+            for call, job, before, result in zip(calls, jobs, untouched, results, strict=True):
+                event, _, holding = job
+                error = self._note(call, holding, result, seconds, due)
+                if event == "alive":
+                    ends.append(self._after_alive(call, holding, error, before))
+                else:
+                    ends.append(self._after_down(holding, error))
+            return ends
+
+        succeeded = set(map(type, results)) == {HookResult}
+        acquired = succeeded and {holding.phase for _, _, holding in jobs} == {Phase.TAKING}
+        return FinishedBatch(record, can_wait=acquired and not self._stopped)
 
     async def alive(self, datum: str, holding: Holding) -> AttemptResult:
         """Run `alive`."""
@@ -404,16 +426,24 @@ class Attempts:
                 raise CancelledError()
         else:
             ended = await attempt(self._runner, needed)
-        return self._note(call, holding, ended, self._clock.seconds() - began)
+        seconds = self._clock.seconds() - began
+        return self._note(call, holding, ended, seconds, self._hook_queue.outstanding)
 
     def _note(
-        self, call: HookCall, holding: Holding, ended: HookResult | HookFailed, seconds: float
+        self,
+        call: HookCall,
+        holding: Holding,
+        ended: HookResult | HookFailed,
+        seconds: float,
+        due: int,
     ) -> HookFailed | None:
-        """Record a hook's result; return its failure, or None on success."""
+        """Record a hook's result; return its failure, or None on success.
+
+        :param due: the number of hooks that were running or queued when it ended.
+        """
         holding.running = None
         succeeded = isinstance(ended, HookResult)
         self.durations[call.event, succeeded].add(seconds)
-        due = self._hook_queue.outstanding
         if isinstance(ended, HookResult):
             redundant = holding.phase is Phase.HELD or holding.kept or not holding.recorded
             self.durations.succeeded(call, ended.duration, redundant=redundant)

@@ -5,7 +5,9 @@ from __future__ import annotations
 import enum
 import heapq
 import math
+from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sized
+from contextlib import AbstractContextManager
 from itertools import islice
 
 from twisted.internet.defer import Deferred
@@ -32,6 +34,7 @@ PATIENCE = 0.1  # seconds to wait for the next owner to acquire a released data 
 SLOW = 1.0  # seconds to wait instead, while next owners are acquiring late
 # seconds after which a stopping node no longer waits for slow next owners
 LINGER = 3.0
+BACKLOG = 10  # batches of acquisitions whose results may wait for later batches
 
 
 class Handover:
@@ -102,6 +105,45 @@ class Handover:
             left = next(iter(self._waiting.values())) + patience - now
             self._timers.start(min(left, PATIENCE), self._expire)
         self._scheduler.ask()
+
+
+class ResultBacklog:
+    """Postpones the bookkeeping for acquired addresses while others are still unserved.
+
+    They already answer, and their claims are journaled and published as taking.
+
+    :param transaction: returns a context in which journal writes become one.
+    :ivar running: the number of batches that the provider is working on.
+    """
+
+    def __init__(
+        self, scheduler: PassScheduler, transaction: Callable[[], AbstractContextManager[None]]
+    ) -> None:
+        self.running = 0
+        self._scheduler = scheduler
+        self._transaction = transaction
+        self._waiting: deque[Callable[[], None]] = deque()
+
+    def add(self, record: Callable[[], None], count: int) -> None:
+        """Record `count` acquisitions later; at once if a `Handover` may be waiting for them."""
+        if count > MOST or self._waiting:
+            self._waiting.append(record)
+        else:
+            record()
+
+    def advance(self) -> None:
+        """Record the oldest batch if the provider is idle, and any beyond `BACKLOG`."""
+        self._shorten(BACKLOG if self.running else max(0, len(self._waiting) - 1))
+
+    def flush(self) -> None:
+        """Record all batches."""
+        self._shorten(0)
+
+    def _shorten(self, length: int) -> None:
+        while len(self._waiting) > length:
+            self._scheduler.ask()
+            with self._transaction():
+                self._waiting.popleft()()
 
 
 class ClaimBatcher:

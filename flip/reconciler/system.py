@@ -30,6 +30,7 @@ from flip.reconciler.hook_queue import (
     HookPriority,
     HookQueue,
     PassScheduler,
+    ResultBacklog,
     UniqueQueue,
     concurrency,
     stuck_after,
@@ -92,6 +93,7 @@ class SystemReconciler:
         self._due = UniqueQueue(scheduler)
         self._configure(resource_table.system)
         self._handover = Handover(clock, scheduler, self._is_served)
+        self._backlog = ResultBacklog(scheduler, journal.batch)
         self._hook_queue = HookQueue(
             clock,
             scheduler,
@@ -291,6 +293,7 @@ class SystemReconciler:
 
     def lose(self, data: Iterable[str]) -> None:
         """Mark held data points as unsure, because they expired and peers may hold them by now."""
+        self._backlog.flush()  # those results predate the loss
         for datum in data:
             holding = self.holdings.get(datum)
             if holding is None:
@@ -304,6 +307,7 @@ class SystemReconciler:
 
     def stop(self) -> None:
         """Cancel all timers and queued hooks; running hooks are allowed to finish."""
+        self._backlog.flush()
         self.placement.stop()
         self.quarantine.stop()
         self._attempts.stop()
@@ -451,9 +455,10 @@ class SystemReconciler:
             elif provided and holding.outdated is None and holding.error is None:
                 together.append((event, datum, holding))
             else:
-                self._begin([(event, datum, holding)], self._run(event, datum, holding))
+                self._begin(self._run(event, datum, holding), 1)
         if together:
-            self._begin(together, self._attempts.together(together))
+            self._begin(self._run_together(together), len(together))
+        self._backlog.advance()
         if not self._hook_queue.outstanding:
             more = bool(self._due) or self._resource_table.held < len(self.wanted)
             self._attempts.hook_log.idle(more=more)
@@ -472,14 +477,26 @@ class SystemReconciler:
             return "down"
         return None
 
-    async def _run(self, event: str, datum: str, holding: Holding) -> list[AttemptResult]:
+    async def _run(self, event: str, datum: str, holding: Holding) -> None:
         take = self._verifier.keep if self._verifier.may_be_kept(holding) else self._attempts.alive
-        return [await (take if event == "alive" else self._attempts.down)(datum, holding)]
+        end = await (take if event == "alive" else self._attempts.down)(datum, holding)
+        self._ended([end], [(event, datum, holding)])
 
-    def _begin(self, jobs: Sequence[Job], hooks: Coroutine[Any, Any, list[AttemptResult]]) -> None:
-        ended = Deferred.fromCoroutine(hooks).addCallback(self._ended, jobs)
+    async def _run_together(self, jobs: Sequence[Job]) -> None:
+        self._backlog.running += 1
+        try:
+            batch = await self._attempts.provide(jobs)
+        finally:
+            self._backlog.running -= 1
+        if batch.can_wait and not self.system.exclusive:  # a lapsed lease needs a prompt release
+            self._backlog.add(lambda: self._ended(batch.record(), jobs), len(jobs))
+        else:
+            self._ended(batch.record(), jobs)
+
+    def _begin(self, hooks: Coroutine[Any, Any, None], count: int) -> None:
+        ended = Deferred.fromCoroutine(hooks)
         ended.addErrback(lambda why: _log.failure("unexpected error handling a hook result", why))
-        self._hook_queue.begun(ended, len(jobs))
+        self._hook_queue.begun(ended, count)
 
     def _ended(self, ends: Sequence[AttemptResult], jobs: Sequence[Job]) -> None:
         """Record hook results, and mark the data points that need a new decision."""

@@ -21,13 +21,14 @@ from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config import Config, System
+from flip.errors import HookFailed
 from flip.exclusive.permit import Permit, UnrestrictedPermit
 from flip.journal.journal import Held
 from flip.programs.runner import HookCall, HookResult
 from flip.reconciler.attempts import Attempts
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.hook_queue import FEWEST, LINGER, PATIENCE, SHARE, PassScheduler
+from flip.reconciler.hook_queue import BACKLOG, FEWEST, LINGER, MOST, PATIENCE, SHARE, PassScheduler
 from flip.reconciler.resource_table import ResourceTable
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
@@ -299,6 +300,74 @@ class ManyAddressesTests(SystemTestCase):
         for datum in self.data[:FEWEST]:
             self.hooks.succeed(datum)
         assert_that(self.settle(), has_length(FEWEST))
+
+
+class ResultBacklogTests(SystemTestCase):
+    """Unserved addresses go ahead of the bookkeeping for those that already answer."""
+
+    def begin(self, batches: int = 2, wanted: int | None = None, **settings: Any) -> None:
+        self.data = [f"10.0.{batch}.{n}" for batch in range(batches) for n in range(SHARE)]
+        self.build(addresses(self.data, **settings))
+        self.batches: list[tuple[Deferred, int]] = []
+        self.hooks.run_all = self.run_all
+        self.reconciler._attempts._provider = self.hooks
+        self.want(*self.data[:wanted])
+
+    def run_all(self, calls: list[HookCall]) -> Deferred:
+        self.batches.append((Deferred(), len(calls)))
+        return self.batches[-1][0]
+
+    def finish(self, *errors: HookFailed) -> None:
+        done, count = self.batches.pop(0)
+        done.callback([HookResult(0.0)] * (count - len(errors)) + [*errors])
+        self.settle()
+
+    def assert_held(self, count: int) -> None:
+        assert_that([*phases(self.journal).values()].count("HELD"), equal_to(count))
+
+    def test_results_wait_for_the_last_batch(self) -> None:
+        self.begin()
+        self.finish()
+        assert_that(phases(self.journal), equal_to(dict.fromkeys(self.data, "TAKING")))
+        self.finish()
+        self.assert_held(2 * SHARE)
+
+    def test_the_backlog_is_bounded(self) -> None:
+        self.begin(BACKLOG + 2)
+        for _ in range(BACKLOG + 1):
+            self.finish()
+        self.assert_held(SHARE)
+
+    def test_a_batch_of_a_handover_does_not_wait(self) -> None:
+        self.begin(wanted=MOST)
+        self.want(*self.data)
+        self.finish()
+        self.assert_held(MOST)
+
+    def test_a_failure_does_not_wait(self) -> None:
+        self.begin()
+        self.finish(HookFailed("address: refused"))
+        assert_that(self.reconciler.failures(), has_length(1))
+
+    def test_an_exclusive_system_does_not_wait(self) -> None:
+        self.begin(exclusive=True)
+        self.finish()
+        self.assert_held(SHARE)
+
+    def test_an_earlier_result_does_not_hide_a_loss(self) -> None:
+        self.begin()
+        self.finish()
+        self.reconciler.lose(self.data[:1])
+        assert_that(self.reconciler.claims()[self.data[0]], equal_to(Phase.UNSURE))
+
+    def test_nothing_waits_after_a_stop(self) -> None:
+        self.begin()
+        self.finish()
+        self.scheduler.stop()
+        self.reconciler.stop()
+        self.assert_held(SHARE)
+        self.finish()
+        self.assert_held(2 * SHARE)
 
 
 class SimultaneousClaimTests(SystemTestCase):

@@ -10,7 +10,7 @@ a source. Scope and position only change when an address is deleted and added ag
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection
 from itertools import count
 from typing import NamedTuple
 
@@ -60,12 +60,12 @@ class AddressOrder:
             self._virtual[number][ip] = _Position(UNIVERSE, serial)
             self._changed()
 
-    def add_all(self, number: int, ips: Iterable[str], scope: int) -> None:
+    def add_all(self, number: int, ips: Collection[str], scope: int) -> None:
         """Record /32 addresses that flip added without a notification from the kernel."""
         position, virtual = _Position(scope, next(self._serials)), self._virtual[number]
+        self.sources.claim_all(number, ips)
+        self._claimed.update(ips)
         for ip in ips:
-            self.sources.claim(number, ip)
-            self._claimed.add(ip)
             virtual.setdefault(ip, position)
 
     def add(self, message: AddressMessage) -> bool:

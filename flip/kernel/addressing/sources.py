@@ -110,6 +110,15 @@ class SourceRule:
         self._claimed.add(ip)
         self._reclassify(number, ip)
 
+    def claim_all(self, number: int, ips: Collection[str]) -> None:
+        """Like `claim`, for many IPv4 addresses, of which this host has usually seen none."""
+        seen = {ip for ip, _ in self._own[number, 4]}.union(*self._waits.values())
+        usable = self._usable[number]
+        for ip in ips:
+            if ip in seen or ip in usable:
+                self.claim(number, ip)
+        self._claimed.update(ips)
+
     def disown(self, number: int, ip: str) -> None:
         """Do not wait for a lost address, because it was a VIP."""
         link = self._carrier(number) if self._waits else None
