@@ -1,4 +1,4 @@
-"""Failover time and idle cost at three intervals: this checkout, keepalived and an earlier release.
+"""Failover time and idle cost at three intervals: this checkout beside keepalived.
 
 Run it as root: python -m benchmarks.failover.intervals
 """
@@ -11,12 +11,14 @@ import os
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from statistics import median
+from typing import NamedTuple
 
+from benchmarks.failover.cpu_limit import half_a_cpu
 from benchmarks.failover.flip_program import BASELINE, ROOT
-from benchmarks.failover.grid import Grid, Results, trials
+from benchmarks.failover.grid import Grid, Results
 from benchmarks.failover.lab import MEGABYTE
 from benchmarks.failover.measures import Outcome
 from benchmarks.failover.programs import missing
@@ -24,26 +26,65 @@ from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.trial import Trial
 from tests.network.namespaces import unavailable
 
-PROGRAMS = ("flip", "baseline", "keepalived")
-TIMERS = {"": "default timers", "-fast": "0.1 s timers", "-fastest": "0.02 s timers"}
-# The fault, the key in `TIMERS`, the number of VIPs, and the divisor of the number of runs.
-CELLS = (
-    *(("crash", timers, 1, 1) for timers in TIMERS),
-    ("crash", "-fast", 1000, 1),
-    ("stop", "", 1, 3),
-    ("return", "", 1, 3),
-)
+TIMERS = {"": "defaults", "-fast": "100/200 ms", "-fastest": "20/40 ms"}
+IDLE_RUNS = 5  # trials per cell that measure the idle cost, and watch for late moves
+ATTEMPTS = 3  # per trial, because one that the host disturbs is discarded
+
+
+class Scenario(NamedTuple):
+    """One row of the table.
+
+    :ivar timers: a key of `TIMERS`.
+    """
+
+    fault: str
+    timers: str
+    vips: int = 1
+    half_cpu: bool = False
+
+    @property
+    def title(self) -> str:
+        """The row heading."""
+        vips = f"{self.vips:,} VIP{'s' * (self.vips > 1)}"
+        return f"{self.fault}, {vips}, {TIMERS[self.timers]}{', half a CPU' * self.half_cpu}"
+
+    def trials(self, program: str, crashes: int) -> list[Trial]:
+        """Return a program's trials; a handover varies less than a crash, and needs fewer."""
+        runs = crashes if self.fault == "crash" else max(1, crashes // 3)
+        return [
+            Trial(
+                program + self.timers,
+                self.fault,
+                self.vips,
+                run,
+                one_owner=True,
+                half_cpu=self.half_cpu,
+                # With default timers, a cluster needs the idle time to settle after its start.
+                brief=bool(self.timers) and (self.vips > 1 or run > IDLE_RUNS),
+            )
+            for run in range(1, runs + 1)
+        ]
+
+
+def scenarios(*, handovers: bool) -> list[Scenario]:
+    """Return the rows that this host can measure."""
+    found = [*(Scenario("crash", timers) for timers in TIMERS), Scenario("crash", "-fast", 1000)]
+    try:
+        with half_a_cpu(()):
+            found.append(found[-1]._replace(half_cpu=True))
+    except OSError as error:
+        print(f"omitting the row for half a CPU: {error}")
+    return [*found, Scenario("stop", ""), Scenario("return", "")] if handovers else found
 
 
 def export(commit: str, directory: str) -> None:
-    """Extract a commit's sources, and compile both trees so that neither starts more slowly."""
+    """Extract and compile a commit's sources."""
     archive = subprocess.check_output(["git", "-C", ROOT, "archive", commit, "flip", "twisted"])
     subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
-    for root in (Path(directory), ROOT):
-        compileall.compile_dir(root / "flip", quiet=1)
+    compileall.compile_dir(Path(directory, "flip"), quiet=1)
 
 
-def is_brief(trial: Trial) -> bool:
+def runs_alone(trial: Trial) -> bool:
     """Return whether an outage is so short that another lab's startup could double it."""
     return trial.fault != "crash" or trial.program.endswith("-fastest")
 
@@ -54,26 +95,25 @@ def row(title: str, cells: list[str], values: list[float]) -> None:
     print("|", " | ".join([title, *cells, *ratios]), "|")
 
 
-def report(found: dict[tuple[str, str, int], list[list[Outcome]]]) -> None:
+def report(names: Sequence[str], found: dict[Scenario, list[list[Outcome]]]) -> None:
     """Print the medians as a Markdown table, with the worst gap in parentheses."""
 
     def cost(title: str, timers: str, unit: str, value: Callable[[Outcome], float]) -> None:
-        medians = [median(map(value, runs)) for runs in found["crash", timers, 1]]
+        medians = [
+            median(map(value, runs[:IDLE_RUNS])) for runs in found[Scenario("crash", timers)]
+        ]
         row(title, [unit.format(one) for one in medians], medians)
 
-    print("| |", " | ".join([*PROGRAMS, *(f"flip / {name}" for name in PROGRAMS[1:])]), "|")
-    for (fault, timers, count), programs in found.items():
+    print("| |", " | ".join([*names, *(f"flip / {name}" for name in names[1:])]), "|")
+    print("|---" * 2 * len(names) + "|")
+    for scenario, programs in found.items():
         gaps = [[1000 * one.gap.median for one in runs] for runs in programs]
         cells = [f"{median(one):.0f} ({max(one):.0f}) ms" for one in gaps]
-        row(
-            f"{fault}, {count:,} VIP{'s' * (count > 1)}, {TIMERS[timers]}",
-            cells,
-            [*map(median, gaps)],
-        )
+        row(scenario.title, cells, [*map(median, gaps)])
     for timers, title in TIMERS.items():
         cost(f"idle CPU, {title}", timers, "{:.2f} %", lambda one: one.costs.idle)
     cost("memory (RSS)", "", "{:.1f} MiB", lambda one: one.costs.rss * MEGABYTE / 2**20)
-    for at, name in enumerate(PROGRAMS):
+    for at, name in enumerate(names):
         runs = [one for programs in found.values() for one in programs[at]]
         overlaps = sum(one.two.worst > 0 for one in runs)
         print(f"{name}: two owners in {overlaps} of {len(runs)} trials")
@@ -82,7 +122,8 @@ def report(found: dict[tuple[str, str, int], list[list[Outcome]]]) -> None:
 def main() -> int:
     """Run the missing trials and print the table; return 1 if a trial failed."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--baseline", default="8b399aa", help="the earlier commit (%(default)s)")
+    parser.add_argument("--baseline", metavar="COMMIT", help="add a column for an earlier build")
+    parser.add_argument("--handovers", action="store_true", help="add a stop and a failback")
     parser.add_argument("--runs", type=int, default=15, help="crashes per cell (%(default)s)")
     parser.add_argument("--parallel", type=int, default=3, help="labs at once (%(default)s)")
     parser.add_argument("--results", type=Path, default=Path("intervals.jsonl"), help="resumable")
@@ -90,25 +131,28 @@ def main() -> int:
     if lacking := missing(["ip", "bridge", "nft", "keepalived"]) or unavailable():
         parser.error(lacking)
     install_signal_handlers()
+    names = ["flip", "keepalived", *(["baseline"] if args.baseline else [])]
     wanted = {
-        (fault, timers, count): [
-            trials([name + timers], [fault], [count], max(1, args.runs // divisor), one_owner=True)
-            for name in PROGRAMS
-        ]
-        for fault, timers, count, divisor in CELLS
+        scenario: [scenario.trials(name, args.runs) for name in names]
+        for scenario in scenarios(handovers=args.handovers)
     }
+    compileall.compile_dir(ROOT / "flip", quiet=1)
     results = Results(args.results)
     everything = [trial for cell in wanted.values() for runs in cell for trial in runs]
     everything.sort(key=lambda trial: trial.run)
     with tempfile.TemporaryDirectory(prefix="flip-baseline-") as directory:
-        export(args.baseline, directory)
-        os.environ[BASELINE] = directory
-        Grid(results, args.parallel).run([one for one in everything if not is_brief(one)])
-        Grid(results, 1).run([one for one in everything if is_brief(one)])
+        if args.baseline:
+            export(args.baseline, directory)
+            os.environ[BASELINE] = directory
+        for _ in range(ATTEMPTS):
+            Grid(results, args.parallel).run([one for one in everything if not runs_alone(one)])
+            Grid(results, 1).run([one for one in everything if runs_alone(one)])
+            if not results.missing(everything):
+                break
     if lacking_trials := results.missing(everything):
         print(f"{len(lacking_trials)} trials failed; run the same command again to repeat them")
         return 1
-    report({
+    report(names, {
         key: [[outcome for _, outcome in results.of(runs)] for runs in cell]
         for key, cell in wanted.items()
     })  # fmt: skip

@@ -117,11 +117,12 @@ class Lab:
         if not self.await_stable(0, START_LIMIT):
             raise NotStable(self.describe())
 
-    def await_stable(self, least: float, most: float) -> bool:
+    def await_stable(self, least: float, most: float, quiet: float = STABLE_FOR) -> bool:
         """Wait until every address has one owner and nothing changes; return False on timeout.
 
         :param least: the minimum wait, in seconds.
         :param most: the timeout, in seconds.
+        :param quiet: the seconds for which nothing must change.
         :raises NotStable: a daemon exited unexpectedly.
         :raises InstrumentFailed: the client's prober exited.
         """
@@ -133,7 +134,7 @@ class Lab:
                 moving = now < last_change + POLL  # a scan of all addresses would disturb it
                 if not moving and (self._silent or not self._has_one_owner_each()):
                     last_change = now
-            if now >= begun + least and now >= last_change + STABLE_FOR:
+            if now >= begun + least and now >= last_change + quiet:
                 return True
             if failed := self.program.failed():
                 raise NotStable(failed)
@@ -192,11 +193,11 @@ class Lab:
 
     def signal(self, node: int, number: signal.Signals) -> None:
         """Send a signal to every process of the program on a node."""
-        _signal(self._processes(node), number)
+        _signal(self.processes(node), number)
 
     def crash(self, node: int) -> None:
         """Simulate a power failure on a node."""
-        pids = self._processes(node)
+        pids = self.processes(node)
         with self._lock:
             self.died[node] = time.monotonic()
             self._holders.dead.add(node)
@@ -230,14 +231,14 @@ class Lab:
                 sum(one.rss for one in found),
             )
             for node in range(len(self.network.nodes))
-            for found in [[one for pid in self._processes(node) for one in _usage(pid)]]
+            for found in [[one for pid in self.processes(node) for one in _usage(pid)]]
         ]
 
     def add_instrument(self, process: subprocess.Popen[str]) -> None:
         """Mark a process on a node as an instrument, so that faults and usage exclude it."""
         self._instruments.add(process.pid)
 
-    def _processes(self, node: int) -> list[int]:
+    def processes(self, node: int) -> list[int]:
         """Return the PIDs of the program on a node."""
         namespace = self.network.nodes[node].namespace
         listed = subprocess.run(

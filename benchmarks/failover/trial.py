@@ -14,11 +14,13 @@ import shutil
 import sys
 import tempfile
 import time
+from contextlib import ExitStack
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from statistics import fmean
 
 from benchmarks.failover.contenders import BASELINES, PROGRAMS
+from benchmarks.failover.cpu_limit import half_a_cpu
 from benchmarks.failover.faults import FAULTS, Fault
 from benchmarks.failover.lab import MEGABYTE, Lab, rates
 from benchmarks.failover.measures import Costs, Outcome, Spread, Window, gap, measure, within
@@ -29,6 +31,7 @@ MEMORY = "/dev/shm"  # the programs write here, if it exists, so that no trial m
 SAMPLE, OF_MANY = 10, 25  # addresses
 LONG = 30.0  # seconds
 IDLE = 2.0  # seconds over which CPU and traffic are measured before the fault
+BRIEF = 0.5  # stable seconds that end a brief trial: two reports of the prober
 GOLDEN, SCATTER = 0.618034, 0.1  # seconds; multiples of the golden ratio never cluster
 FEW = 100  # addresses; above this, only a sample is probed at every tick
 
@@ -39,6 +42,8 @@ class Trial:
 
     :ivar run: the number of the repetition.
     :ivar one_owner: whether one server owns all addresses, so that all of them move.
+    :ivar half_cpu: whether the program is limited to half a CPU per node, once it has started.
+    :ivar brief: whether to omit the idle cost, and to end soon after all addresses answer again.
     """
 
     program: str
@@ -46,6 +51,8 @@ class Trial:
     addresses: int
     run: int
     one_owner: bool = False
+    half_cpu: bool = False
+    brief: bool = False
 
 
 def perform(trial: Trial, directory: Path) -> Outcome:
@@ -59,17 +66,20 @@ def perform(trial: Trial, directory: Path) -> Outcome:
     sample, slower = probing(trial)
     lab = Lab(make, directory, trial.addresses, sample=sample, slower=slower)
     lab.program.one_owner = trial.one_owner
-    with lab:
+    with ExitStack() as limits, lab:
         lab.start()
+        if trial.half_cpu:
+            for node in range(len(lab.network.nodes)):
+                limits.enter_context(half_a_cpu(lab.processes(node)))
         target = _only(lab.owners()[lab.addresses[0]])
         concerned = [one for one, nodes in lab.owners().items() if nodes == {target}]
-        costs = _idle_costs(lab, target)
+        costs = Costs() if trial.brief else _idle_costs(lab, target)
         fault.before(lab, target)
         time.sleep(phase(trial.run))
         if fault.loops:
             _synchronise(READY)
         owners, died = lab.owners(), set(lab.died)
-        window, costs.busy = _inject(lab, fault, target)
+        window, costs.busy = _inject(lab, fault, target, brief=trial.brief)
         silences = lab.finish()
         gone = {node: at for node, at in lab.died.items() if node not in died}
         counted = within(lab.events, window, gone, owners)
@@ -110,7 +120,7 @@ def _idle_costs(lab: Lab, owner: int) -> Costs:
     )
 
 
-def _inject(lab: Lab, fault: Fault, target: int) -> tuple[Window, float]:
+def _inject(lab: Lab, fault: Fault, target: int, *, brief: bool) -> tuple[Window, float]:
     """Inject and undo a fault; return its window and the CPU percentage of the other nodes."""
     used, begin = lab.usage(), time.monotonic()
     fault.begin(lab, target)
@@ -120,7 +130,10 @@ def _inject(lab: Lab, fault: Fault, target: int) -> tuple[Window, float]:
         time.sleep(max(0.0, begin + fault.seconds - time.monotonic()))
     over = begin if fault.seconds is None else time.monotonic()
     fault.end(lab, target)
-    lab.await_stable(fault.least, fault.most)
+    if brief:
+        lab.await_stable(0, fault.most, BRIEF)
+    else:
+        lab.await_stable(fault.least, fault.most)
     end = time.monotonic()
     busy = rates(used, lab.usage(), end - begin)
     return Window(begin, over, end), fmean(one for n, one in enumerate(busy) if n != target)
