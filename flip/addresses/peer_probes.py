@@ -244,13 +244,14 @@ class PeerProbes:
             return
         if change.claims is None or self._timers.stopped:
             return
+        held, released = Phase.HELD, (None, Phase.RELEASING)
         for name in self._view.current.verifiers:
             now = change.claims.get(name, {})
             for datum in differing((change.claims_before or NO_CLAIMS).get(name, {}), now):
                 phase = now.get(datum)
-                if phase is Phase.HELD:
+                if phase is held:
                     self._due[name, datum] = None
-                elif phase in (None, Phase.RELEASING):
+                elif phase in released:
                     self._forget((name, datum))
         if self._due and self._round is None:
             self._timers.ensure(PROBE_DELAY, self._ask)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
+from itertools import compress
+from operator import ne
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -217,10 +219,10 @@ class SystemPlacement:
         self.provisional = frozenset(datum for datum in waiting if placed.get(datum) == self._me)
 
     def _report(self, before: Mapping[str, str]) -> None:
-        now, then = self.owners.get, before.get
-        moving = [datum for datum in self._system.data if now(datum) != then(datum)]
+        now, then, data = self.owners.get, before.get, self._system.data
+        moving = list(compress(data, map(ne, map(now, data), map(then, data))))
         if len(moving) > LISTED:
-            moves = Counter((then(datum), now(datum)) for datum in moving)
+            moves = Counter(zip(map(then, moving), map(now, moving), strict=True))
             listed = [
                 f"{count} from {source or NOBODY} to {target or NOBODY}"
                 for (source, target), count in moves.most_common(LISTED)

@@ -46,6 +46,7 @@ from flip.wire.eligibility import EligibilityState
 
 MANY = 50  # outstanding hook processes above which claim updates are batched
 RETURN_TIME = 2.0  # seconds for peers to learn that this node is eligible again, and to withdraw
+CLAIMING = (Step.TAKE, Step.ASK, Step.CLAIM)
 
 _log = Logger()
 
@@ -375,7 +376,7 @@ class SystemReconciler:
         table = self._resource_table
         if step is Step.RELEASE and now.left_to_cohost(datum, holding, table):
             step, holding.cleaning = Step.WITHDRAW, True
-        if step in (Step.CLAIM, Step.ASK, Step.TAKE):
+        if step in CLAIMING:
             if holding.phase is not Phase.TAKING:
                 table.claim(datum, holding, Phase.TAKING)
                 holding.taken = self._clock.seconds()

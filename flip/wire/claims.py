@@ -75,8 +75,10 @@ class Phases(dict[str, Phase]):
             if phase is not None:
                 new[datum] = phase
             if at is not None:
-                for one in filter(None, (before, phase)):
-                    toggled[one][at >> 3] ^= 1 << (at & 7)
+                if before is not None:
+                    toggled[before][at >> 3] ^= 1 << (at & 7)
+                if phase is not None:
+                    toggled[phase][at >> 3] ^= 1 << (at & 7)
             elif phase is not None:
                 new.named[datum] = phase
             else:
