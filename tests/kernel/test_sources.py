@@ -187,6 +187,15 @@ class SourceTests(ChangesTestCase):
         self.acquire()
         self.assert_sources([True, True])
 
+    def test_vips_added_in_bulk_are_not_awaited(self):
+        ips = [f"10.0.1.{n}" for n in range(10)]
+        self.host.add(leftover := (2, pack(ips[-1]), 32))
+        self.harness.advance()
+        self.host.remove(leftover)
+        self.harness.advance()
+        self.apply(*(AddAddress(Address("eth0", ip, 32)) for ip in ips))
+        assert_that({one.ip for one in self.kernel.misplaced()}, equal_to(set(ips)))
+
     def test_link_local_vip_is_never_a_source(self):
         self.apply(AddAddress(Address("eth0", "fe80::7", 128)))
         assert_that(self.host.addresses[2, pack("fe80::7"), 128].preferred, equal_to(0))
