@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from flip import config
-from flip.cli.local_nodes import files_here, find
+from flip.cli.local_nodes import files_here, find, socket_of
 from flip.config.paths import SYSTEM_FILE, default_file
 from flip.errors import BAD_CONFIGURATION, ConfigError
 
@@ -70,7 +70,10 @@ def control_socket(args: argparse.Namespace) -> Path:
         return socket
     if args.config is None:
         return find(args.id or os.environ.get("FLIP_ID"))
-    return _socket_in_file(args) or load_config(args).control
+    if found := _socket_in_file(args):
+        return found
+    loaded = load_config(args)
+    return socket_of(loaded.id, args.config, loaded.control) or loaded.control
 
 
 def _socket_in_file(args: argparse.Namespace) -> Path | None:
@@ -96,9 +99,9 @@ def _socket_in_file(args: argparse.Namespace) -> Path | None:
         if len(running) == 1 and ((located and located[0] in running) or _is_valid(args.config)):
             args.id = running[0]
             located = locate(args.config, document, args.id)
-    if args.command != "reload" and located is not None and located[1].control.is_socket():
-        return located[1].control
-    return None
+    if args.command == "reload" or located is None:
+        return None
+    return socket_of(located[0], args.config, located[1].control)
 
 
 def _is_valid(path: str) -> bool:

@@ -6,6 +6,7 @@ import os
 import shlex
 import sys
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from flip.abbreviation import few
@@ -85,11 +86,29 @@ def _no_node_message(silent: Sequence[Path], user: int) -> str:
 
 def files_here() -> dict[str, str]:
     """Return the configuration file of each node that answers on this host."""
+    return {id: file for id, file in map(_identify, _answering()) if id}
+
+
+def socket_of(id: str, file: str, expected: Path) -> Path | None:
+    """Return `expected` if it is a socket, or else that of the node with this ID and this file.
+
+    They differ if the node has a different user or environment, or if `control` has been edited.
+    """
+    with suppress(OSError):  # this user may not search the directory
+        if expected.is_socket():
+            return expected
+    for control in _answering():
+        name, its_file = _identify(control)
+        if name == id and os.path.realpath(its_file) == os.path.realpath(file):
+            return control
+    return None
+
+
+def _answering() -> Iterable[Path]:
     from flip.control.socket_discovery import directories, discover
 
     user = os.geteuid()
-    found: Iterable[Path] = discover(directories(os.environ, user), user).answering
-    return {id: file for id, file in map(_identify, found) if id}
+    return discover(directories(os.environ, user), user).answering
 
 
 def _identify(control: Path) -> tuple[str, str]:

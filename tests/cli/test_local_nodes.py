@@ -12,6 +12,8 @@ from typing import Any
 from hamcrest import assert_that, contains_string, equal_to, matches_regexp
 
 import flip.control.client
+from flip.cli import command_line
+from flip.cli.arguments import control_socket
 from flip.config import identity, paths
 from flip.control.socket_discovery import VARIABLE
 from flip.errors import ControlUnavailable
@@ -55,6 +57,7 @@ class RunningTests(CommandCase):
         self.addCleanup(rmtree, self.directory)
         os.environ[VARIABLE] = str(self.directory)
         self.ids: dict[str, str] = {}
+        self.files: dict[str, str] = {}
         self.contacted: list[str] = []
         self.patch(flip.control.client, "request", self.answer)
 
@@ -65,7 +68,8 @@ class RunningTests(CommandCase):
             return None
         if not self.ids[path.name]:
             raise ControlUnavailable("No answer.")
-        return {"id": self.ids[path.name], "config": {"path": f"/etc/{path.name}.json"}}
+        file = self.files.get(path.name, f"/etc/{path.name}.json")
+        return {"id": self.ids[path.name], "config": {"path": file}}
 
     def run_node(self, name: str, id: str) -> None:
         """Listen on a control socket for a fake node."""
@@ -124,6 +128,17 @@ class RunningTests(CommandCase):
         self.run_node("b", "of another cluster")
         assert_that(self.flip("retry", "-c", self.write()), equal_to(0))
         assert_that(self.contacted, equal_to([first]))
+
+    def test_file_selects_its_node_although_that_listens_on_a_different_path(self) -> None:
+        """The default path depends on the user and the environment, and `control` can be edited."""
+        self.description |= {"control": "/nowhere/{id}", "id": "flip1"}
+        file = self.write()
+        for name, id in (("other-cluster", "flip1"), ("peer", "flip2"), ("wanted", "flip1")):
+            self.run_node(name, id)
+        self.files = dict.fromkeys(("peer.sock", "wanted.sock"), os.path.abspath(file))
+        for command in ("retry", "reload"):
+            args = command_line().parse_args([command, "-c", file])
+            assert_that(control_socket(args).name, equal_to("wanted.sock"), command)
 
     def selected_by_file(self, *running: str) -> list[str]:
         """Return the socket that ``-c`` selects, if the server flip1 matches this host."""

@@ -67,7 +67,7 @@ class ReadTests(SynchronousTestCase):
             raise PermissionError(13, "Permission denied", path)
 
         self.patch(builtins, "open", refuse)  # file modes do not restrict root
-        expected = f"permission denied for user {os.geteuid()}; change the file's owner or mode"
+        expected = f"permission denied for user {os.geteuid()}; use sudo, or give this user access"
         assert_that(self.problem("flip.json"), equal_to(expected))
 
     def test_file_above_the_size_limit_is_rejected(self) -> None:

@@ -55,7 +55,7 @@ def read(path: str) -> Document:
     except IsADirectoryError:
         _fail("is a directory; specify the configuration file in it")
     except PermissionError:
-        _fail(f"permission denied for user {os.geteuid()}; change the file's owner or mode")
+        _fail(f"permission denied for user {os.geteuid()}; use sudo, or give this user access")
     except (OSError, ValueError) as error:
         _fail(f"cannot be read: {_reason(error)}")
     if len(content) > MAX_SIZE:
