@@ -8,7 +8,7 @@ COMMITTED = "committed for all nodes"
 LOCAL_ONLY = "this node only"
 
 # Refused changes and commands
-ALIVE_FAILING = "its alive hook is failing"
+ALIVE_FAILING = "its resources fail to start"
 BIND_UNREACHABLE = "could not reach this node"
 CONFIRMS_ITSELF = "is this node"
 DOWN_FAILING = "the down hook is failing"

@@ -354,6 +354,11 @@ class System:
         return self.runs_programs and not self.units
 
     @property
+    def started_parts(self) -> tuple[str, ...]:
+        """The names that messages give to what an acquisition starts; empty without units."""
+        return (*self.units, "a VIP") if self.units and self.provider else self.units
+
+    @property
     def guarded(self) -> bool:
         """True if the system needs the guard process."""
         return self.exclusive and (self.runs_programs or self.fence is not None)

@@ -11,7 +11,7 @@ from flip.monitoring.handovers import allowance
 from flip.monitoring.impairments import PROGRAM_ALARMS
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.problems import NAMED
-from flip.monitoring.status import availability, server_view
+from flip.monitoring.status import availability, pause_caveat, server_view
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ExclusionCause
 
@@ -46,17 +46,26 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
         return DrainProgress("served", "this node has no systems")
     if not node.membership.ready:
         return DrainProgress("unknown", "this node has no quorum or is not ready")
-    vacant = _vacant(node, names, node.clock.seconds() - waited)
+    points = _vacant(node, names, node.clock.seconds() - waited)
+    vacant = [datum for _, datum in points]
     steps = len(own) + len(vacant)
     longest = max((allowance(node.config.systems[name]) for name in names), default=0.0)
-    if obstacle := next(_obstacles(node, names), None):
-        return DrainProgress("blocked", obstacle, steps, longest)
+    if blocked := {name: why for name in names if (why := next(_obstacles(node, name), None))}:
+        text = "; ".join(blocked.values())
+        if others := sorted({name for name, _ in points} - blocked.keys()):
+            text += f"; the handover of {few(others, NAMED)} has not finished"
+        return DrainProgress("blocked", text, steps, longest)
     if awaited := next(_awaited(node, names, own, vacant), None):
         return DrainProgress("moving", f"waiting for {awaited}", steps, longest)
-    return DrainProgress("served", f"other nodes serve {few(names, NAMED)}")
+    roster = node.membership.roster
+    owners = (
+        id for id in roster.others if any(map(server_view(node, roster[id]).claims.get, names))
+    )
+    caveat = pause_caveat(node, owners)
+    return DrainProgress("served", f"other nodes serve {few(names, NAMED)}{caveat}")
 
 
-def _vacant(node: NodeParts, names: Sequence[str], since: float) -> list[str]:
+def _vacant(node: NodeParts, names: Sequence[str], since: float) -> list[tuple[str, str]]:
     """Return the data points that no peer is known to hold, and probe the holders in doubt.
 
     The claims of a peer that has just died remain, so only peers that have responded `since` count.
@@ -76,21 +85,23 @@ def _vacant(node: NodeParts, names: Sequence[str], since: float) -> list[str]:
         elif peer.absence is None:
             held |= points - peer.impairments.defects.unanswered
     systems = node.config.systems
-    return [datum for name in names for datum in systems[name].data if (name, datum) not in held]
+    return [(name, one) for name in names for one in systems[name].data if (name, one) not in held]
 
 
-def _obstacles(node: NodeParts, names: Sequence[str]) -> Iterator[str]:
-    """Yield what keeps the drain from completing without an operator."""
+def _obstacles(node: NodeParts, name: str) -> Iterator[str]:
+    """Yield what keeps a system's drain from completing without an operator."""
     reconciler = node.reconciler
-    for name in names:
-        system = reconciler.systems[name]
-        if not reconciler.eligibility.has(ExclusionCause.DRAINED, name):
-            yield f"{name} has been undrained meanwhile"
-        if system.wanted and node.config.id in reconciler.cluster_view.candidates(name).servers:
+    system = reconciler.systems[name]
+    if not reconciler.eligibility.has(ExclusionCause.DRAINED, name):
+        yield f"{name} has been undrained meanwhile"
+    if system.wanted and node.config.id in reconciler.cluster_view.candidates(name).servers:
+        if node.config.systems[name].role_check:
+            yield f"this node is the primary of {name}, so switch the service over to a standby"
+        else:
             yield f"no other node is eligible for {name}, so this node keeps serving it"
-        for datum, holding in system.holdings.items():
-            if holding.error is not None and holding.phase is Phase.RELEASING:
-                yield f"{name}: the release of {datum} is failing: {holding.error}"
+    for datum, holding in system.holdings.items():
+        if holding.error is not None and holding.phase is Phase.RELEASING:
+            yield f"{name}: the release of {datum} is failing: {holding.error}"
 
 
 def _awaited(

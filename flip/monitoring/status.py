@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import NamedTuple
 
 import flip
+from flip.abbreviation import few
 from flip.alarms import AlarmCode
 from flip.checks.check import CheckResults
 from flip.config.build import Layout, layout
@@ -141,6 +142,16 @@ def server_view(node: NodeParts, member: Member) -> ServerView:
     same = record is not None and record.config_digest == config.digest
     impaired = reported(record, config.servers if same else (), points)
     return ServerView(_absence(member), record, claims, impairments=impaired)
+
+
+def pause_caveat(node: NodeParts, owners: Iterable[str]) -> str:
+    """Return a suffix for the statement that `owners` serve; empty unless one is paused.
+
+    A record does not say which system is paused, so any pause counts.
+    """
+    roster = node.membership.roster
+    paused = [id for id in owners if server_view(node, roster[id]).impairments.paused]
+    return f"; not verified, because of a pause on {few(paused)}" if paused else ""
 
 
 def _absence(member: Member) -> str | None:
@@ -279,7 +290,7 @@ def _held(phases: Mapping[str, Phase]) -> list[str]:
 
 def _relapses(reconciler: SystemReconciler) -> dict[str, str]:
     return {
-        datum: f"still missing after the alive hook has run again: {one.relapse}"
+        datum: f"still missing after a repair: {one.relapse}"
         for datum, one in reconciler.holdings.items()
         if one.relapse is not None
     }

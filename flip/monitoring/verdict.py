@@ -446,7 +446,8 @@ class _Cluster:
                 yield f"{id} runs an outdated configuration"
             elif host.record is not None and system.name in host.record.ineligible:
                 cause = exclusion_cause(host.record, system.name)
-                yield f"{id} is not eligible" + (f" ({cause.message})" if cause else "")
+                why = cause.describe(system.started_parts)
+                yield f"{id} is not eligible" + (f" ({why})" if cause else "")
 
     def _quorum_causes(self) -> Iterator[str]:
         yield from (f"{id} {host.absence}" for id, host in self.hosts.items() if host.absence)

@@ -131,7 +131,7 @@ class Quarantine:
     def alarm(self) -> str:
         """The alarm message; empty unless this node is quarantined."""
         stage = self.state.stage
-        return self._describe(stage.cause.message) if isinstance(stage, Quarantined) else ""
+        return self._describe(stage.cause) if isinstance(stage, Quarantined) else ""
 
     @property
     def indefinite(self) -> bool:
@@ -158,7 +158,8 @@ class Quarantine:
             trust = level if version == self._version else max(0, level)
             self.state = replace(self.state, trust=trust)
             held = any(one.phase is Phase.HELD for one in recorded)
-            self._feed(ColdStart(held), "the alive hook failed repeatedly in previous runs")
+            what = ExclusionCause.ALIVE_FAILED.describe(self._system.started_parts)
+            self._feed(ColdStart(held), f"{what} in previous runs")
 
     def memory(self) -> QuarantineMemory:
         """Return the state for the next run."""
@@ -319,7 +320,7 @@ class Quarantine:
             self._journal.remember_trust(self._name, record)
         self._schedule()
         if isinstance(before, Free) and isinstance(stage, Quarantined):
-            text = self._describe(what or stage.cause.message)
+            text = self._describe(stage.cause, what)
             text += " (run 'flip retry' to make it eligible now)"
             _log.error("{text}", text=text)
             self._journal.note_event("gave-up", text, EventDetails(self._name))
@@ -336,7 +337,8 @@ class Quarantine:
             if running and stage.dry_run is not before.dry_run:
                 self._dry_run()
 
-    def _describe(self, what: str) -> str:
+    def _describe(self, cause: ExclusionCause, what: str = "") -> str:
+        what = what or cause.describe(self._system.started_parts)
         outlook = f"this node retries once after {self._system.retry_after:g} s"
         if self.indefinite:
             outlook = "this node is quarantined until there is evidence of recovery"

@@ -209,7 +209,7 @@ def _while_quarantined(stage: Quarantined, input: Input, now: float) -> Free | Q
     if not isinstance(input, Claims):
         return stage
     if input.regained or (input.holds and not stage.held):
-        return Free("the alive hook succeeded")
+        return Free("the resources have started")
     if input.testable and stage.dry_run is DryRun.UNTRIED:
         stage = replace(stage, dry_run=DryRun.FIRST)
     if stage.claimed and not input.claimed:  # only now can the peers acquire them

@@ -47,12 +47,18 @@ def forecast_of(change: Proposal, id: str) -> Forecast:
         unchanged = name in before and _terms(before[name]) == _terms(system)
         if answer is None and can_answer(record):
             outlook = _unable(outlook, SILENT, unchanged=unchanged)
-        elif answer is not None and answer.complaints and answer.running:
+        elif objects(change, id):
             outlook = _unable(outlook, OBJECTING, unchanged=unchanged)
         elif answer is not None:
             outlook = _with_reports(outlook, system, answer.unservable)
         outlooks[name] = structs.replace(outlook, undrained=undrained.get(name, ()))
     return Forecast(outlooks, released)
+
+
+def objects(change: Proposal, id: str) -> bool:
+    """Return whether a node has sent objections instead of a forecast."""
+    answer = change.answers.get(id)
+    return bool(answer and answer.forecast is None and answer.complaints and answer.running)
 
 
 def _systems(config: Config, id: str) -> dict[str, System]:

@@ -67,7 +67,7 @@ def missing_voters(change: Proposal, system: System) -> list[str]:
 
 
 def untested(change: Proposal, name: str) -> list[str]:
-    """Return the older nodes of a system, which do not forecast the results of its new checks."""
+    """Return the older or objecting nodes of a system, which do not try its new checks."""
     if name not in change.settled.systems:
         return []
     former, checks = change.before.systems.get(name), {*change.settled.systems[name].checks}

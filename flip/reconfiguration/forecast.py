@@ -329,7 +329,7 @@ class _Forecaster:
             failing = _recurring_failures(reconciler, system)
             if failing and (name == system.name or not system.points.keys().isdisjoint(failing)):
                 data = () if not self._held(name) else tuple(failing)
-                yield Impediment("its alive hook is failing", data, fails=True, presumed=True)
+                yield Impediment("its resources fail to start", data, fails=True, presumed=True)
 
     def _run_times(self, system: System) -> dict[str, dict[str, float]]:
         """Return the known run times of a changed system's hooks, under whichever name they ran."""

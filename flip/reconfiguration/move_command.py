@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -15,7 +15,7 @@ from flip.consensus.revision import Revision
 from flip.errors import BadRequest, CannotMove
 from flip.log import few
 from flip.monitoring.parts import NodeParts, RunningNode
-from flip.monitoring.status import server_view
+from flip.monitoring.status import pause_caveat, server_view
 from flip.reconciler.alarms import ROLLOUT
 from flip.reconfiguration.config_commands import (
     IN_FORCE,
@@ -177,8 +177,9 @@ def obstacle(node: NodeParts, system: str, target: str, *, begun: bool = False) 
         return f"{prefix} it {absence or 'is down'}. {wait}."
     if not begun and target in view.behind():
         return f"{prefix} {OUTDATED}."
+    parts = config.systems[system].started_parts
     if config.systems[system].role_check:
-        why = _role_obstacle(member.record, system)
+        why = _role_obstacle(member.record, system, parts)
         return why and f"{prefix} {why}."
     state, chosen = states[target], view.candidates(system).servers
     if state <= EligibilityState.RETURNED and target in chosen:
@@ -189,11 +190,11 @@ def obstacle(node: NodeParts, system: str, target: str, *, begun: bool = False) 
             f" {view.penalty(target, system)}. 'flip status' on that node names the check."
         )
     cause = exclusion_cause(member.record, system)
-    why = state.name.lower() if cause is ExclusionCause.UNTOLD else cause.message
+    why = state.name.lower() if cause is ExclusionCause.UNTOLD else cause.describe(parts)
     return f"{prefix} {REMEDIES.get(cause, REMEDY).format(system=system, why=why)}."
 
 
-def _role_obstacle(record: Record, system: str) -> str | None:
+def _role_obstacle(record: Record, system: str, parts: Sequence[str]) -> str | None:
     """Return why a node could not serve as the primary; a bar or a drain is no reason."""
     if not role_report(record, system).role.passes:
         return "its role check does not pass. Promote its service first"
@@ -201,7 +202,7 @@ def _role_obstacle(record: Record, system: str) -> str | None:
     fails = system in record.ineligible and cause.state >= EligibilityState.FAILING
     if not fails or cause is ExclusionCause.BARRED:
         return None
-    return REMEDIES.get(cause, REMEDY).format(system=system, why=cause.message)
+    return REMEDIES.get(cause, REMEDY).format(system=system, why=cause.describe(parts))
 
 
 def progress(
@@ -240,7 +241,7 @@ def progress(
     if points & (defects.failing | defects.missing):
         return MOVING, f"{target} has failed to start it, and is retrying"
     if all(claims.get(datum) is Phase.HELD for datum in what.data):
-        return SERVED, f"served by {target}"
+        return SERVED, f"served by {target}{pause_caveat(node, [target])}"
     return MOVING, f"{target} is acquiring it" if claims else f"waiting for {target} to claim it"
 
 

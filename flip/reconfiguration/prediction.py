@@ -17,7 +17,7 @@ from flip.config.resources import linked_resource, linked_slots, system_origins
 from flip.exclusive.lease import kept
 from flip.log import few
 from flip.reconciler.acquisitions import outdated
-from flip.reconfiguration.assumptions import forecast_of
+from flip.reconfiguration.assumptions import OBJECTING, forecast_of, objects
 from flip.reconfiguration.effects import LISTED, Proposal, missing_voters, untested
 from flip.reconfiguration.inspection import sets_addresses
 from flip.reconfiguration.predicted_placement import (
@@ -180,6 +180,8 @@ def _adopts_unknown_addresses(before: System, after: System) -> bool:
 
 
 def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
+    if objecting := [id for id in change.present if objects(change, id)]:
+        yield f"{few(objecting)} {OBJECTING}, so the preview assumes that nothing can start there"
     followers = {name: one for name, one in change.before.systems.items() if one.role_check}
     followed = system_origins(followers, change.final.systems) if followers else {}
     for name, system in change.final.systems.items():
@@ -192,7 +194,11 @@ def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
                 hosts.setdefault(text, []).append(id)
             state = eligibility_state(change.records.get(id), name)
             known = answer is not None and any(one.system == name for one in answer.unservable)
-            if outlook.state >= EligibilityState.FAILING > state and not known:
+            if (
+                outlook.state >= EligibilityState.FAILING > state
+                and not known
+                and id not in objecting
+            ):
                 yield f"{id} would be ineligible for {name}: {outlook.reason}"
             if outlook.undrained:
                 yield (
@@ -200,7 +206,7 @@ def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
                     f" resources again as part of {name}; drain {name} there to prevent that"
                 )
         yield from (f"{name}: on {few(ids)}, {text}" for text, ids in hosts.items())
-        if older := untested(change, name):
+        if older := [id for id in untested(change, name) if id not in objecting]:
             yield (
                 f"{name}: the flip version on {few(older)} cannot forecast its health under the new"
                 " checks, so resources may move"

@@ -1,9 +1,11 @@
-"""The text in which commands report the releases that a change causes."""
+"""The text in which commands report the moves and releases that a change causes."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from typing import Any
+
+from flip.abbreviation import few
 
 OUTCOMES = {
     "reacquired": "then acquired there again",
@@ -11,6 +13,15 @@ OUTCOMES = {
     "unserved": "then served by no node",
     "removed": "no longer configured",
 }
+
+
+def move_lines(moves: Iterable[Mapping[str, Any]]) -> list[str]:
+    """Return a line for each system and direction in the `moves` of a review."""
+    grouped: dict[tuple[str, str], list[str]] = {}
+    for one in moves:
+        direction = f"from {one['source'] or '(none)'} to {one['target'] or '(none)'}"
+        grouped.setdefault((one["system"], direction), []).append(one["datum"])
+    return [f"{name}: {few(data, 5)} ({len(data)}): {way}" for (name, way), data in grouped.items()]
 
 
 def release_lines(releases: Iterable[Mapping[str, Any]]) -> list[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Annotated
 
@@ -80,7 +80,7 @@ class ExclusionCause(enum.IntEnum):
     UNGUARDED = 9, _State.FAILING, "unguarded", "the lease watchdog is not running"
     FLAPPING = 10, _State.FAILING, "failing", "flapping: voted down repeatedly"
     VANISHING = 11, _State.FAILING, "failing", "resources disappeared repeatedly"
-    ALIVE_FAILED = 12, _State.FAILING, "failing", "the alive hook failed repeatedly"
+    ALIVE_FAILED = 12, _State.FAILING, "failing", "resources repeatedly failed to start"
     PROGRAM = 13, _State.UNFIT, "unfit", "a program is missing"
     SETTING = 14, _State.UNFIT, "unfit", "a host setting keeps its VIPs from answering"
     UNDETECTED = 15, _State.UNFIT, "link", "the interface of a VIP cannot be detected"
@@ -88,6 +88,12 @@ class ExclusionCause(enum.IntEnum):
     STANDBY = 17, _State.EXCLUDED, "role", "not the primary"
     BARRED = 18, _State.EXCLUDED, "role", "the role check passes, but a different node is primary"
     UNITS = 19, _State.EXCLUDED, "unfit", "a unit is missing or not permitted"
+
+    def describe(self, parts: Sequence[str]) -> str:
+        """Return the `message` for a system with these `System.started_parts`."""
+        if self is ExclusionCause.ALIVE_FAILED and parts:
+            return f"{' or '.join(parts)} repeatedly failed to start"
+        return self.message
 
     @property
     def advertised(self) -> EligibilityState:

@@ -60,6 +60,38 @@ class DrainWaitTests(CommandLineCase):
             self.fault("drain n1,n2")
             self.drain(NOT_SERVED, "no other node is eligible")
 
+    def test_every_blocked_or_unfinished_system_is_named(self):
+        description = larger(3, 6)
+        systems = description["cluster"]["system"]
+        systems["wk"] = systems["ip"] | {"data": ["w0"]}
+        for server in description["servers"].values():
+            server["systems"] = ["ip", "wk"]
+        self.launch(description)
+        self.fault("drain n1,n2")
+        self.drain(NOT_SERVED, "eligible for ip")
+        self.assertIn("eligible for wk", self.err.getvalue())
+        self.launch(description)
+        for id in ("n1", "n2"):
+            self.on(id, "drain wk")
+            self.world[id].hook_time = Uniform(9, 9)
+        self.drain(NOT_SERVED, "serving it; the handover of ip has not finished")
+
+    def test_only_a_paused_owner_is_reported_as_unverified(self):
+        self.start(type="failover")
+        for id in ("n0", "n2", "n1"):
+            self.assertNotIn("not verified", self.out.getvalue())
+            self.on(id, "pause")
+            self.world.run(3)
+            self.drain(0)
+        self.assertIn("not verified, because of a pause on n1 (", self.out.getvalue())
+
+    def test_message_names_the_system_if_only_one_is_affected(self):
+        self.start()
+        for command in ("drain", "undrain"):
+            for system, text in (("ip", "drained for ip;"), ("", "drained;")):
+                self.on("n0", f"{command} {system}")
+                self.assertIn(text, self.out.getvalue().splitlines()[-1])
+
     def test_obstacle_may_clear_at_once(self):
         self.start()
         for id in ("n1", "n2"):
@@ -107,7 +139,7 @@ class DrainWaitTests(CommandLineCase):
             self.launch(description)
             self.fault("demote n0,n1,n2", 15)
             self.fault(f"promote {primary}", 15)
-            self.drain(status, "no other node" if status else "")
+            self.drain(status, "switch the service over" if status else "")
 
     def test_on_release_is_awaited(self):
         self.start(on_release="release")

@@ -20,6 +20,8 @@ from flip.simulation.faults import language
 from tests.cli.case import CommandCase
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_consensus import ConsensusCase
+from tests.cluster.test_unit_watch import UNIT
+from tests.cluster.test_unit_watch import description as with_unit
 
 UNKNOWN, NOT_SERVED = 3, 5  # exit statuses
 START = {"n0": {"d0", "d3"}, "n1": {"d1", "d4"}, "n2": {"d2", "d5"}}
@@ -195,6 +197,34 @@ class MoveTests(CommandLineCase):
         assert_that(self.on("n2", "move d0 n1"), equal_to(NOT_SERVED))
         assert_that(self.world.now - began, less_than(10))
         assert_that(self.err.getvalue(), contains_string("flip retry ip"))
+
+    def test_unit_that_fails_to_start_is_named_and_no_hook_is_blamed(self):
+        self.launch(with_unit())
+        self.fault("fail-start n1,n2", 0)
+        failure = f"{UNIT} repeatedly failed to start"
+        assert_that(self.on("n2", "move ip n1"), equal_to(NOT_SERVED))
+        self.assertIn(failure, self.err.getvalue())
+        self.world.run(5)
+        self.on("n2", "move ip n2")
+        self.world.run(5)
+        for id, text in (("n0", f"({failure})"), ("n1", f"ip: {failure}")):
+            status = str(self.request(id, "status"))
+            self.assertIn(text, status)
+            self.assertNotIn("alive hook", status)
+
+    def test_moves_are_listed(self):
+        self.start()
+        self.on("n2", "move d0 n1 --dry-run")
+        self.assertIn("ip: d0 (1): from n0 to n1", self.out.getvalue())
+
+    def test_only_a_paused_target_is_reported_as_unverified(self):
+        self.start()
+        self.on("n0", "pause")
+        self.world.run(3)
+        for id, target in (("n2", "n0"), ("n0", "n0"), ("n2", "n1")):
+            assert_that(self.on(id, f"move d0 {target}"), equal_to(0))
+            last = self.out.getvalue().splitlines()[-1]
+            self.assertEqual("not verified, because of a pause on n0" in last, target == "n0")
 
     def test_failing_release_fails_the_command(self):
         self.start(data=1, type="failover")

@@ -154,6 +154,15 @@ class ReviewTests(UnitWatchCase):
         answer = self.apply(with_system(self.file, order=["n1"]))
         assert_that((answer["moves"], self.owners()), equal_to(([], ["n0"])))
 
+    def test_nodes_that_object_get_one_warning_and_are_not_taken_for_older_ones(self):
+        world = self.running(description())
+        for id in ("n1", "n2"):
+            world[id].lacks.add("new.service")
+        file = with_system(self.file, units=["new.service"], check={"tcp": "127.0.0.1:80"})
+        warnings = self.apply(file, dry=True)["doubts"]
+        (warning,) = (one for one in warnings if "n1" in one)
+        assert_that(warning, contains_string("n1, n2 cannot use the configuration"))
+
     def test_new_hazards_are_reported_with_their_hosts(self):
         def hazards(host, systems):
             slow = [("ip", "it is slow")] * (systems[0].exclusive and host._machine.id != "n1")

@@ -42,7 +42,7 @@ EXPECTED = {
     "UNGUARDED": (9, "FAILING", "unguarded", "the lease watchdog is not running"),
     "FLAPPING": (10, "FAILING", "failing", "flapping"),
     "VANISHING": (11, "FAILING", "failing", "resources disappeared repeatedly"),
-    "ALIVE_FAILED": (12, "FAILING", "failing", "the alive hook failed repeatedly"),
+    "ALIVE_FAILED": (12, "FAILING", "failing", "resources repeatedly failed to start"),
     "PROGRAM": (13, "UNFIT", "unfit", "a program is missing"),
     "SETTING": (14, "UNFIT", "unfit", "a host setting keeps its VIPs from answering"),
     "UNDETECTED": (15, "UNFIT", "link", "the interface of a VIP cannot be detected"),

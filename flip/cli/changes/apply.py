@@ -237,21 +237,14 @@ def _list(revisions: list[dict[str, Any]]) -> int:
 
 
 def _describe(answer: dict[str, Any]) -> None:
-    from flip.log import few
-    from flip.reconfiguration.summary import release_lines
+    from flip.reconfiguration.summary import move_lines, release_lines
 
     for change in answer["changes"]:
         print(escape_line(change))
     for warning in answer.get("doubts", ()):
         print(f"warning: {escape_line(warning)}")
-    moves: dict[tuple[str, str | None, str | None], list[str]] = {}
-    for one in answer["moves"]:
-        moves.setdefault((one["system"], one["source"], one["target"]), []).append(one["datum"])
-    for (system, source, target), data in moves.items():
-        direction = f"{source or '(none)'} to {target or '(none)'}"
-        print(f"{system}: {escape_line(few(data, 5))} ({len(data)}): from {direction}")
     releases = release_lines(answer.get("releases", ()))
-    for line in releases:
+    for line in (*move_lines(answer["moves"]), *releases):
         print(escape_line(line))
     for name in answer.get("uncertain", ()):
         causes = "timing, a silent node or a hook that has failed"

@@ -68,8 +68,10 @@ def run(args: argparse.Namespace) -> int:
 
 def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
     from flip.log import few
+    from flip.reconfiguration.summary import move_lines
 
-    lines = [*answer["changes"], *(f"warning: {one}" for one in answer["doubts"])]
+    lines = [*answer["changes"], *move_lines(answer["moves"])]
+    lines += (f"warning: {one}" for one in answer["doubts"])
     if pinned := [*answer["pinned"]]:
         lines.append(
             f'warning: {few(pinned)} would move too, and gets a "prefer" for its present owner;'

@@ -28,7 +28,7 @@ FORGOTTEN = (
 class NodeCommand(NamedTuple):
     """A command that sends its arguments to the node as a single request.
 
-    :ivar done: the success message; a format string that may refer to the arguments.
+    :ivar done: the success message; a format string that may refer to the arguments and `scope`.
     :ivar lasts: whether the response says if the change was persisted.
     :ivar formatter: formats the response for printing; replaces `done`.
     :ivar timeout: request timeout in seconds.
@@ -128,7 +128,7 @@ ORDERS = {
         " owner acquires it. The node gets no resources until 'flip undrain', even after a"
         " restart. Without a system, this includes systems that are added later. A drained node"
         " still votes, and serves resources if no other node can.",
-        "The node is drained; 'flip status' shows what it still holds.",
+        "The node is drained{scope}; 'flip status' shows what it still holds.",
         _drain,
         lasts=True,
         examples=("flip drain", "flip drain --wait", "flip drain ip --id web1"),
@@ -137,7 +137,7 @@ ORDERS = {
         "return a drained node to service, or trigger failback",
         "Make a running node eligible for resources again: after 'flip drain', or after it was"
         " down or unhealthy and is waiting because of the failback setting.",
-        "The node is no longer drained; 'flip status' shows what it acquires.",
+        "The node is no longer drained{scope}; 'flip status' shows what it acquires.",
         _system,
         lasts=True,
         examples=("flip undrain", "flip undrain ip --id web1"),
@@ -192,7 +192,8 @@ def run(name: str, args: argparse.Namespace) -> int:
     arguments = {key: given[key] for key in REQUEST if given.get(key) is not None}
     path = control_socket(args)
     answer = client.request(path, name, timeout=order.timeout, **arguments)
-    print(order.formatter(answer) if order.formatter else order.done.format_map(given))
+    scope = f" for {args.system}" if given.get("system") else ""
+    print(order.formatter(answer) if order.formatter else order.done.format(**given, scope=scope))
     if order.lasts and not answer:
         print(FORGOTTEN, file=sys.stderr)
         return 1
