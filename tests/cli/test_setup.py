@@ -15,7 +15,7 @@ from hamcrest import assert_that, calling, contains_string, empty, equal_to, rai
 
 import flip
 import twisted
-from flip.cli.installation.setup import check_usable, write_caches
+from flip.cli.installation.setup import check_loadable, check_usable, write_caches
 from flip.errors import SetupFailed
 from tests.cli.case import CommandCase
 from tests.required import require
@@ -34,6 +34,18 @@ class RefusalTests(CommandCase):
         (self.path / "flip").touch()
         checking = calling(check_usable).with_args(self.path / "flip")
         assert_that(checking, raises(SetupFailed, "cannot access"))
+
+    def test_library_that_only_root_can_read_is_refused(self):
+        if os.geteuid() != 0:
+            raise SkipTest("needs root")
+        home = self.path.resolve()
+        venv.create(home)
+        (site,) = home.glob("lib/*/site-packages")
+        (site / "twisted.py").write_text("raise SystemExit(0)")
+        (site / "twisted.py").chmod(0o640)
+        checking = calling(check_loadable).with_args(home / "bin/python", "nobody")
+        assert_that(checking, raises(SetupFailed, "nobody cannot load"))
+        check_loadable(home / "bin/python", "root")
 
 
 class CacheTests(CommandCase):

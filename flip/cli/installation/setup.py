@@ -33,13 +33,29 @@ PLACEHOLDER = "/opt/flip/bin/"  # the directory of the programs in the distribut
 SHARED_PLACEHOLDER = "/opt/flip/share/flip/"  # and that of the manual
 STAMP = "# Installed by 'flip setup'; change it with 'systemctl edit'. Checksum: "
 HOMES = ("/home", "/root")  # hidden from the service by its sandbox
-# Run in a new interpreter. The imports compile the libraries, as far as a node loads them.
-WRITE_CACHES = """
-import compileall, flip.tap, flip.daemon, twisted.internet.reactor, twisted.scripts.twistd
-from twisted import plugin, plugins
-compileall.compile_dir(flip.__path__[0], quiet=2)
-plugin.getCache(plugins)
+REMEDY = "Install flip in a virtual environment such as /opt/flip, with umask 022."
+# Scripts for a new interpreter. The first loads what a start loads, which also fills the caches.
+LOAD = """
+from twisted.scripts.twistd import ServerOptions
+ServerOptions().parseOptions(["--nodaemon", "flip"])
+from flip.process.reactor import daemon_reactor
+daemon_reactor()
+import flip.daemon
 """
+WRITE_CACHES = f"""{LOAD}
+import compileall, contextlib, os, twisted.plugins
+compileall.compile_dir(flip.__path__[0], quiet=2)
+for directory in twisted.plugins.__path__:
+    with contextlib.suppress(OSError):
+        os.chmod(os.path.join(directory, "dropin.cache"), 0o644)
+"""
+LOAD_AS_USER = f"""
+import os, pwd, sys
+user = pwd.getpwnam(sys.argv[1])
+os.initgroups(user.pw_name, user.pw_gid)
+os.setgid(user.pw_gid)
+os.setuid(user.pw_uid)
+{LOAD}"""
 
 
 def add(subparsers: Any) -> None:
@@ -95,8 +111,6 @@ def _install(root: Path, *, force: bool) -> None:
     if needs_link and os.path.lexists(link):
         foreign.append(link)
     _set_aside(foreign, force=force)
-    if root == ROOT:
-        write_caches(Path(sys.executable))
     _share_configuration(root / CONFIGURATION, _create_account(root))
     for path, text in units.items():
         _write_unit(path, text)
@@ -106,6 +120,9 @@ def _install(root: Path, *, force: bool) -> None:
         print(f"Linked {link} to {command}.")
     if root == ROOT and Path("/run/systemd/system").is_dir():  # systemd is running
         call("systemctl", "daemon-reload")
+    if root == ROOT:
+        write_caches(Path(sys.executable))
+        check_loadable(Path(sys.executable), ACCOUNT)
 
 
 def check_usable(command: Path) -> None:
@@ -113,13 +130,12 @@ def check_usable(command: Path) -> None:
 
     :raises SetupFailed: it cannot.
     """
-    remedy = "Install flip in a virtual environment such as /opt/flip, with umask 022."
     for needed in (command, command.with_name("twistd"), Path(sys.executable), Path(flip.__file__)):
         if not needed.exists():
-            raise SetupFailed(f"{needed} does not exist. {remedy}")
+            raise SetupFailed(f"{needed} does not exist. {REMEDY}")
         for directory in needed.resolve().parents:
             if str(directory) in HOMES or not directory.stat().st_mode & stat.S_IXOTH:
-                raise SetupFailed(f"The service cannot access {directory} for {needed}. {remedy}")
+                raise SetupFailed(f"The service cannot access {directory} for {needed}. {REMEDY}")
 
 
 def write_caches(python: Path) -> None:
@@ -130,7 +146,25 @@ def write_caches(python: Path) -> None:
 
     :raises SetupFailed: the daemon cannot be imported.
     """
-    call(str(python), "-I", "-c", WRITE_CACHES)
+    _load(python, WRITE_CACHES, "root")
+
+
+def check_loadable(python: Path, user: str) -> None:
+    """Check that a user can load the daemon and its libraries, as twistd does.
+
+    :raises SetupFailed: it cannot.
+    """
+    _load(python, LOAD_AS_USER, user)
+
+
+def _load(python: Path, script: str, user: str) -> None:
+    try:
+        ended = run_command([str(python), "-I", "-", user], input=script, timeout=COMMAND_TIMEOUT)
+    except NoExitStatus as error:
+        raise SetupFailed(f"{error.details}.") from error
+    if ended.returncode:
+        reason = ended.stderr.strip().rpartition("\n")[2]
+        raise SetupFailed(f"The user {user} cannot load the daemon ({reason}). {REMEDY}")
 
 
 def _unit(name: str, programs: Path) -> str:
@@ -224,7 +258,7 @@ def _write_unit(path: Path, text: str) -> None:
 
 
 def call(program: str, *arguments: str) -> None:
-    """Run one of systemd's programs, or Python.
+    """Run one of systemd's programs.
 
     :raises SetupFailed: it is not installed, or has failed.
     """
