@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
@@ -28,14 +29,21 @@ def find(root: Path) -> str:
         return _of_checkout(root)
     # An unpacked source release, or an installed wheel.
     files = [*root.glob("PKG-INFO")] or [*root.glob("flip-*.dist-info/METADATA")]
-    if len(files) == 1 and (found := re.search(rb"(?m)^Version: (\S+)", files[0].read_bytes())):
-        return found[1].decode()
+    if len(files) == 1:
+        return _in_metadata(files[0])
     from importlib import metadata  # knows all other layouts, but stays in memory with 1.5 MiB
 
     try:
         return metadata.version("flip")
     except metadata.PackageNotFoundError:
         return f"{NEXT}.dev0"
+
+
+def _in_metadata(file: Path) -> str:
+    with suppress(OSError):
+        if found := re.search(rb"(?m)^Version: ([!-~]+)", file.read_bytes()):
+            return found[1].decode()
+    return f"{NEXT}.dev0"
 
 
 def _of_checkout(root: Path) -> str:

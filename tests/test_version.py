@@ -65,6 +65,10 @@ class FindTests(SynchronousTestCase):
             (directory / "METADATA").write_text(f"Metadata-Version: 2.1\nVersion: {version}\n")
         assert_that(find(self.root), equal_to("7.8.9+g1"))
 
+    def test_unreadable_metadata_does_not_prevent_a_start(self) -> None:
+        (self.root / "flip-7.dist-info" / "METADATA").mkdir(parents=True)
+        assert_that(find(self.root), equal_to(f"{NEXT}.dev0"))
+
     def test_broken_repository_gives_the_next_version_without_a_date(self) -> None:
         (self.root / ".git").mkdir()
         assert_that(find(self.root), equal_to(f"{NEXT}.dev0"))
