@@ -77,7 +77,8 @@ def makeService(options: Mapping[str, Any]) -> IService:
     This happens before twistd daemonizes, while the operator can still see the output.
     """
     with collector_paused():
-        reactor = daemon_reactor()  # before anything else imports Twisted's transports
+        # Before anything else imports Twisted's transports.
+        reactor = daemon_reactor(shared=not isinstance(options, Options))
 
         from flip.checks.resolver import ThreadedResolver
         from flip.consensus.active_config import start

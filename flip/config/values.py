@@ -428,7 +428,7 @@ class Config:
     gossip_interval: float
     ping_timeout: float
     ping_per_interval: int
-    keys: tuple[str, ...]
+    keys: tuple[str, ...] = field(repr=False)
     log_level: str
     servers: Mapping[str, Server]
     systems: Mapping[str, System]

@@ -6,14 +6,17 @@ import heapq
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import Any
 
 
-def daemon_reactor() -> Any:
-    """Return the global reactor; call this before anything else imports or uses it."""
-    with _hidden("OpenSSL"):
+def daemon_reactor(*, shared: bool = False) -> Any:
+    """Return the global reactor; call this before anything else imports or uses it.
+
+    :param shared: whether an application uses it too, and may need its TLS.
+    """
+    with nullcontext() if shared else _hidden("OpenSSL"):
         from twisted.internet import reactor
 
     use_monotonic_clock(reactor)

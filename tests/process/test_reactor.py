@@ -20,6 +20,14 @@ print([name for name in ("OpenSSL", "jsonschema") if name in sys.modules])
 from twisted.internet import endpoints
 print(endpoints.TLSMemoryBIOFactory is not None)
 """
+KEEPS_TLS = """
+import contextlib
+from flip import tap
+with contextlib.suppress(SystemExit):
+    tap.makeService({"config": "absent.json", "id": None})
+from twisted.internet import interfaces, reactor
+print(interfaces.IReactorSSL.providedBy(reactor))
+"""
 
 
 class ReactorTests(SynchronousTestCase):
@@ -42,6 +50,10 @@ class ReactorTests(SynchronousTestCase):
             delattr(reactor, name)
             skip_obsolete_timers(reactor)
             assert_that(reactor.timeout, equal_to(timeout), name)
+
+    def test_application_that_embeds_a_node_keeps_tls(self):
+        ran = subprocess.run([sys.executable, "-c", KEEPS_TLS], capture_output=True, text=True)
+        assert_that(ran.stdout.split(), equal_to(["True"]))
 
     def test_tls_is_loaded_on_demand(self):
         output = subprocess.check_output([sys.executable, "-c", LOADS_TLS_LATER], text=True)

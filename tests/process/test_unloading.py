@@ -17,13 +17,14 @@ SOURCES = {
 }
 ALIASES = {"spare_user.part": "spare.part", "spare_user.scale": "spare.part:scale"}
 UNDER_TWISTD = """
-import sys
+import contextlib, sys
 from twisted.scripts.twistd import ServerOptions
-ServerOptions().parseOptions(["-n", "flip"])
-from flip.process.reactor import daemon_reactor
-daemon_reactor()
-import flip.daemon, flip.kernel.linux, flip.addresses.service
-print([name for name in ("unittest", "http.cookiejar", "html") if name in sys.modules])
+options = ServerOptions()
+options.parseOptions(["-n", "flip", "-c", "absent.json"])
+with contextlib.suppress(SystemExit):
+    options.loadedPlugins["flip"].makeService(options.subOptions)
+import flip.kernel.linux, flip.addresses.service
+print([name for name in ("unittest", "http.cookiejar", "html", "OpenSSL") if name in sys.modules])
 import flip.web.site, flip.checks.http, urllib
 from twisted.python import compat
 print(compat.escape("<"), urllib.request.Request("http://example.org/a").selector)
@@ -67,5 +68,5 @@ class UnloadTests(SynchronousTestCase):
 class TwistdTests(SynchronousTestCase):
     def test_node_runs_without_the_libraries_until_it_needs_them(self):
         command = [sys.executable, "-W", "ignore", "-c", UNDER_TWISTD]
-        output = subprocess.check_output(command, text=True)
+        output = subprocess.check_output(command, stderr=subprocess.PIPE, text=True)
         assert_that(output.split(), equal_to(["[]", "&lt;", "/a"]))
