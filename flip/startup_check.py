@@ -12,6 +12,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from twisted.application.service import IServiceMaker
+from twisted.plugin import getPlugins
+
 import flip
 from flip.errors import BAD_CONFIGURATION, CannotRestart, FlipError
 from flip.process.predecessor import Predecessor
@@ -31,6 +34,7 @@ def check(file: str, id: str, running: Predecessor | None) -> None:
         # node chooses the ID in its own code.
         if "flip" in running.argv:
             options["id"] = running.option("--id")
+            _find_plugin(running)
     node = makeService(options).node  # type: ignore[attr-defined]
     if node.config.id != id:
         raise CannotRestart(f"It would start as {node.config.id}, and abandon what {id} holds.")
@@ -38,6 +42,15 @@ def check(file: str, id: str, running: Predecessor | None) -> None:
     from flip.reconfiguration.rehearsal import rehearse  # after the reactor has been installed
 
     rehearse(node.config, node.reactor, running)
+
+
+def _find_plugin(running: Predecessor) -> None:
+    """Look for the plugin as twistd does. Other launchers may search a path of their own."""
+    standard = any(Path(word).name in ("twistd", "twist") for word in running.argv)
+    if standard and not any(one.tapname == "flip" for one in getPlugins(IServiceMaker)):
+        raise CannotRestart(
+            "twisted/plugins/flip_plugin.py is missing or unreadable. Install flip again."
+        )
 
 
 if __name__ == "__main__":

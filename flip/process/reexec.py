@@ -8,6 +8,7 @@ import signal
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from pathlib import Path
 
 from flip.process import realtime
 
@@ -49,13 +50,24 @@ def replace_at_exit(environment: Mapping[str, str], state: Callable[[], str | No
             return
         with suppress(OSError):  # loading the new version must not starve the host
             realtime.leave()
+        variables = {**environment, **_early_fallback(environment), STATE: passed}
         try:
-            os.execve(sys.executable, sys.orig_argv, {**environment, STATE: passed})
+            os.execve(sys.executable, sys.orig_argv, variables)
         except OSError as error:
             print(f"cannot execute {sys.executable}: {error}", file=sys.stderr, flush=True)
             os._exit(1)  # a failure, so that the supervisor starts the node again
 
     atexit.register(replace)
+
+
+def _early_fallback(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that make Python load `early_fallback`; none if it would not."""
+    directory = Path(__file__).with_name("early_fallback").resolve()
+    ignored = sys.flags.ignore_environment or sys.flags.no_site or os.pathsep in str(directory)
+    if ignored or not os.access(directory / "sitecustomize.py", os.R_OK):  # gone after a downgrade
+        return {}
+    entries = str(directory), environment.get("PYTHONPATH")
+    return {"PYTHONPATH": os.pathsep.join(filter(None, entries))}
 
 
 class Fallback:
