@@ -18,7 +18,7 @@ from twisted.plugin import getPlugins
 import flip
 from flip.errors import BAD_CONFIGURATION, CannotRestart, FlipError
 from flip.process.predecessor import Predecessor
-from flip.tap import makeService
+from flip.tap import Options, makeService
 
 
 def check(file: str, id: str, running: Predecessor | None) -> None:
@@ -27,7 +27,8 @@ def check(file: str, id: str, running: Predecessor | None) -> None:
     :raises SystemExit: the configuration is invalid, which has been reported.
     :raises FlipError: the start would fail for another reason.
     """
-    options: dict[str, Any] = {"config": file, "id": id}
+    options: dict[str, Any] = Options()  # like the plugin, which loads TLS only if it is configured
+    options.update(config=file, id=id)
     if running is not None:
         options["former_state_dir"] = Path(running.state_dir)
         # Without --id, the plugin finds out again which node it is. An application that embeds the

@@ -119,6 +119,11 @@ class LaunchTests(SynchronousTestCase):
         error = self.assertRaises(RequestRefused, request, self.control, "restart", timeout=LIMIT)
         assert_that(str(error), contains_string("flip_plugin.py"))
 
+    def test_broken_library_that_the_node_does_not_use_is_no_obstacle(self):
+        self.start(TWISTD, *FOREGROUND, *PLUGIN)
+        self.write("OpenSSL.py", "raise AttributeError")
+        self.check_kept()
+
     def test_daemonized_application_restarts_until_it_breaks(self):
         self.start(TWISTD, "--pidfile=pid", "-y", "app.tac")
         self.check_kept()
