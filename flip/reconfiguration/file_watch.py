@@ -164,7 +164,7 @@ class FileWatch:
 
     def _key_alarm(self, reason: str | None) -> None:
         self._locked_out = reason is not None
-        message = reason and f"this node could not rejoin after a loss of its state: {reason}"
+        message = reason and f"this node would be locked out if it lost its state: {reason}"
         self._node.parts.alarms.set(AlarmCode.KEY_OUTDATED, message)
 
     async def _compare_with_revision(self) -> bool:
