@@ -17,6 +17,7 @@ class KeyTests(CommandCase):
 
     def setUp(self) -> None:
         super().setUp()
+        self.outcomes: list[str] = []  # of the next requests
         self.away: tuple[str, ...] = ()
         self.requests: list[tuple[str, dict[str, Any]]] = []
         self.patch(flip.control.client, "request", self.answer)
@@ -28,7 +29,9 @@ class KeyTests(CommandCase):
         outcome = "not asked"
         if request.get("dry") and command == "apply":
             assert_that(request["seen"], equal_to("that file"))  # or a concurrent change is lost
-        if not request.get("dry"):
+        if self.outcomes:
+            outcome = self.outcomes.pop(0)
+        elif not request.get("dry"):
             outcome = "decided"
             self.requests.append((command, request))
         return {"changes": [], "moves": [], "revision": 4, "outcome": outcome, "away": self.away}
@@ -46,6 +49,25 @@ class KeyTests(CommandCase):
         files = [request["file"] for _, request in self.requests]
         assert_that({file["key"] for file in files} | {"old"}, has_length(3))
         assert_that([file | {"key": "old"} for file in files], equal_to([FILE, FILE]))
+
+    def test_rotate_retries_after_a_conflict(self) -> None:
+        self.outcomes = ["overtaken", "not asked", "overtaken"]
+        assert_that((self.key("--rotate")[0], len(self.requests)), equal_to((0, 1)))
+
+    def test_rotate_does_not_retry_after_a_concurrent_rotation(self) -> None:
+        def answer(path: object, command: str, **request: Any) -> Any:
+            rotated = {} if self.outcomes else {"file": FILE | {"key": "other"}}
+            return self.answer(path, command, **request) | rotated
+
+        self.patch(flip.control.client, "request", answer)
+        self.outcomes = ["overtaken"]
+        assert_that((self.key("--rotate")[0], self.requests), equal_to((4, [])))
+
+    def test_drop_says_if_there_is_no_previous_key(self) -> None:
+        self.outcomes = ["in force"]
+        status, output = self.key("--drop")
+        assert_that(status, equal_to(0))
+        assert_that(output, contains_string("no previous key"))
 
     def test_drop_needs_force_while_a_node_is_offline(self) -> None:
         """An offline node may have only the previous key."""

@@ -10,7 +10,8 @@ from typing import Any
 
 from flip.cli.arguments import add_node, control_socket, invalid, or_exit
 from flip.cli.changes import saved_key
-from flip.cli.changes.apply import REQUEST_TIMEOUT, add_answers, propose, report_outcome
+from flip.cli.changes.apply import OVERTAKEN, REQUEST_TIMEOUT, add_answers, propose, report_outcome
+from flip.cli.changes.edit_commands import TRIES
 from flip.cli.help_text import add_command
 from flip.cli.installation.keygen import new_key
 from flip.cli.installation.private_files import Account, service_account, warn_if_output_is_public
@@ -120,8 +121,20 @@ def _confirmed_config(socket: Path) -> dict[str, Any]:
 
 
 def _rotate(args: argparse.Namespace) -> int:
+    """Commit a new key; with ``--yes``, retry after a conflict with an unrelated change."""
     answer = client.request(control_socket(args), "config")
-    status = propose(args, answer["file"] | {"key": new_key()}, answer.get("seen"))
+    for left in reversed(range(TRIES if args.yes else 1)):
+        file = answer["file"] | {"key": new_key()}
+        status = propose(args, file, answer.get("seen"), last=not left)
+        if status != OVERTAKEN or not left:
+            break
+        latest = client.request(control_socket(args), "config")
+        if latest["file"]["key"] != answer["file"]["key"]:
+            # A second rotation would displace the key that the hosts' files still have.
+            empty: dict[str, Any] = {"changes": [], "moves": [], "releases": [], "uncertain": []}
+            conflict = {"outcome": "overtaken", "revision": latest["revision"], "ignored": []}
+            return report_outcome(args, empty | conflict)
+        answer = latest
     if status == 0 and not (args.dry_run or args.json):
         print("Run 'flip key --save' on every host: a node that loses its state needs the new key.")
         print("'flip key --drop' then revokes the old one.")
@@ -141,4 +154,8 @@ def _drop(args: argparse.Namespace) -> int:
         return 1
     if not args.dry_run and answer["outcome"] == "not asked":
         answer = client.request(path, "drop-key", force=args.force, timeout=REQUEST_TIMEOUT)
+    if answer["outcome"] == "in force" and not args.json:
+        print("Nothing was revoked: there is no previous key, and the current key stays valid.")
+        print("To replace the current key, run 'flip key --rotate' first.")
+        return 0
     return report_outcome(args, answer)
