@@ -170,6 +170,8 @@ class NoHealthyNodeAlarm:
             alarm = self._describe(name, system.placement.candidates)
             if alarm == self.alarms.get(name, ""):
                 continue
+            if alarm and self._cluster_view.awaits_restart(name):
+                continue  # that says nothing about the node's health
             if alarm:
                 self.alarms[name] = alarm
                 _log.critical("{alarm}", alarm=alarm)

@@ -21,7 +21,9 @@ from flip.reconciler.candidates import Candidates, candidates, least_penalized
 from flip.wire.claims import Phase, differing
 from flip.wire.eligibility import (
     EligibilityState,
+    ExclusionCause,
     eligibility_state,
+    exclusion_cause,
     penalties,
     state_without_setting,
 )
@@ -309,6 +311,11 @@ class ClusterView:
         # A peer that does not run the role check yet, or cannot, advertises itself as eligible.
         silent = role_report(record, system).role is ServiceRole.UNKNOWN
         return max(state, EligibilityState.UNKNOWN) if silent else state
+
+    def awaits_restart(self, system: str) -> bool:
+        """Return whether a node is ineligible for a system because it hands over for a restart."""
+        records = (self._roster[id].record for id in self.eligibility_states(system))
+        return ExclusionCause.RESTARTING in (exclusion_cause(one, system) for one in records if one)
 
     def penalty(self, id: str, system: str) -> int:
         """Return the sum of the penalties of a node's failing checks for a system."""

@@ -19,6 +19,7 @@ from hamcrest import (
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
+from twisted.logger import LogLevel, capturedLogs
 
 from flip.alarms import AlarmCode
 from flip.errors import CannotRestart
@@ -28,7 +29,16 @@ from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.observer import WorldObserver
 from flip.wire.claims import Phase
 from flip.wire.messages import RESTART_GRACE, RestartState
-from tests.cluster.case import ALL_ACTIVE, FLIP1_DOWN, ONE, TWO, ClusterTestCase, holdings, system
+from tests.cluster.case import (
+    ALL_ACTIVE,
+    FLIP1_DOWN,
+    ONE,
+    TWO,
+    ClusterTestCase,
+    holdings,
+    larger,
+    system,
+)
 
 IDS = ("flip", "flip1", "flip2")
 MOVES = {"taken", "released", "probably-down", "down", "returned", "unfit"}
@@ -484,3 +494,18 @@ class CarriedStateTests(RestartTestCase):
         world.run(1)
         until = world["flip2"].running_node.parts.hold_down.until
         assert_that(self.restart("flip2").silence.until, close_to(until, 0.001))
+
+
+class SingleNodeTests(RestartTestCase):
+    def test_releasing_for_a_restart_is_not_reported_as_unhealthy(self):
+        description = larger(1, 1)
+        description["cluster"]["system"]["ip"]["exclusive"] = True
+        self.world = world = self.cluster(description)
+        world.start()
+        self.await_holdings(world, {"n0": {"d0"}}, 60)
+        before = world["n0"].node
+        with capturedLogs() as events:
+            self.upgrade("n0")
+            world.run_until(lambda: world["n0"].node not in (None, before), 30)
+            self.await_holdings(world, {"n0": {"d0"}}, 60)
+        assert_that([one for one in events if one["log_level"] is LogLevel.critical], empty())
