@@ -7,10 +7,14 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import partial
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, succeed
+from twisted.python.failure import Failure
 
+from flip.addresses.managed import with_addresses
+from flip.addresses.on_demand import import_provider
 from flip.checks.prober import Prober
 from flip.config import Config
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, AcceptorStore
@@ -84,10 +88,11 @@ class ReconfigurableNode(Node):
     ) -> None:
         self._env, history = env, env.history
         self.guard: RemoteGuard | None = None
+        self._undone: tuple[Config, Failure] | None = None  # the last switch that failed midway
         self._provide_guard(loaded.config)
         self.acceptor_store = store = None if stored is None else _acceptor_store(env, stored)
         self._reload = reload = Reload(
-            loaded, self, env.in_thread, self._switch, env.host, env.prober
+            loaded, self, env.in_thread, self._switch, env.host, self._try_parts
         )
         former_keys = history.keys if history else lambda: succeed([])
         self.config_commands = ConfigCommands(self, reload, former_keys)
@@ -147,9 +152,40 @@ class ReconfigurableNode(Node):
 
     async def _switch(self, loaded: ActiveConfig) -> None:
         """Switch to a different configuration, completely or not at all."""
+        if self._undone is not None and self._undone[0] == loaded.config:
+            self._undone[1].raiseException()  # retries would keep switching back and forth
+        self._try_parts(loaded)
+        before, membership = self._reload.loaded, self.parts.membership
         with self._env.switching(loaded):
-            await self.parts.membership.move(loaded.config)
-            self.activate(loaded)
+            await membership.move(loaded.config)
+            try:
+                self.activate(loaded)
+            except Exception:
+                self._undone = loaded.config, Failure()
+                await membership.move(before.config)
+                self.activate(before)
+                raise
+
+    def _try_parts(self, loaded: ActiveConfig) -> Prober:
+        """Build the on-demand parts of a configuration without starting them; return its prober.
+
+        Their imports can fail, which must happen in a review, and before a switch changes anything.
+        """
+        env, config = self._env, loaded.config
+        systems = [config.systems[name] for name in config.me.systems]
+        prober = env.prober(loaded)
+        if any(check.kind == "link" for one in systems for check in one.checks):
+            prober.links()
+        if _checks_use_tls(config) and not _checks_use_tls(self.config):
+            import_module("flip.checks.tls")
+        if self.parts.addresses is None and with_addresses(config, config.me.systems):
+            import_provider()
+            env.kernel()
+        if self.guard is None and any(one.guarded for one in systems):
+            env.guard(config, 0.0)
+        if config.witness:
+            env.echo()
+        return prober
 
     def _provide_guard(self, config: Config) -> None:
         """Create the lease watchdog if a system needs one, and give it the new settings."""
@@ -165,6 +201,10 @@ class ReconfigurableNode(Node):
         else:
             self.guard.switch(longest)
         self.guard.use_device(config.watchdog_device, config.fenced_leases)
+
+
+def _checks_use_tls(config: Config) -> bool:
+    return any(one.uses_tls for name in config.me.systems for one in config.systems[name].probed)
 
 
 def _acceptor_store(env: NodeEnvironment, stored: AcceptorState) -> AcceptorStore:

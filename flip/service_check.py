@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 def missing_permissions(config: Config) -> Iterator[ValidationIssue]:
     """Yield what a node with this process's rights could not do."""
     from flip.kernel import capabilities
-    from flip.membership import ping
 
     for name, why in preflight.problems(config.state_dir, config.control).items():
         yield ValidationIssue((name,), f"cannot be used: {why}")
@@ -38,6 +37,8 @@ def missing_permissions(config: Config) -> Iterator[ValidationIssue]:
         where = ("cluster", "system", provided[0], "provider")
         yield ValidationIssue(where, f"not permitted here: {missing}")
     if config.witness is not None:
+        from flip.membership import ping
+
         families = [AF_INET6 if ":" in one else AF_INET for one in config.witness.addresses]
         if missing := ping.complaint(families):
             yield ValidationIssue(("witness",), f"cannot be pinged here: {missing}")
@@ -57,6 +58,9 @@ def tls_warnings(config: Config, *, expiry: bool = True) -> list[ValidationIssue
         from flip.web.tls import Credentials
     except ModuleNotFoundError:
         return [ValidationIssue(("http", "certificate"), "TLS needs: pip install pyOpenSSL")]
+    except Exception as error:  # noqa: BLE001 - a broken library can raise anything
+        message = f"TLS cannot be loaded ({error!r}); repair the installation of pyOpenSSL"
+        return [ValidationIssue(("http", "certificate"), message)]
     try:
         problem = Credentials(config.http.tls).problem()
     except TlsFileUnreadable as error:

@@ -39,6 +39,7 @@ BASE = {
     "flip.plurals",
     "flip.subprocesses",
     "flip.timers",
+    "flip.unexpected",
     "flip.unit_names",
     "flip.version",
 }
@@ -63,6 +64,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.plurals": set(),
     "flip.subprocesses": set(),
     "flip.timers": set(),
+    "flip.unexpected": set(),
     "flip.unit_names": set(),
     "flip.version": set(),
     "flip.config": set(),

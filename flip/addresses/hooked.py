@@ -13,20 +13,21 @@ from collections.abc import Callable, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.error import CannotListenError
 from twisted.internet.protocol import Factory
 from twisted.protocols.basic import LineOnlyReceiver
-from twisted.python.failure import Failure
 
 from flip.addresses.view import ViewHolder
 from flip.config import Config, System
+from flip.errors import AddressError, FlipError
 from flip.kernel.interface import Address, Kernel
 from flip.log import Logger
 from flip.programs.hooks import is_own
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
 from flip.timers import Timers
+from flip.unexpected import UnexpectedErrors
 
 if TYPE_CHECKING:
     from flip.addresses.gate import AnnouncementGate
@@ -86,6 +87,7 @@ class HookedAddresses:
         self._port: Any = None
         self._closing = self._refused = False
         self._timers = Timers(reactor)
+        self._errors = UnexpectedErrors("preparing to probe", AddressError)
         self._kernel: Kernel | None = None
         self.gate: AnnouncementGate | None = None
         self._waiting: dict[Address, None] = {}  # requests that arrived before the gate existed
@@ -149,10 +151,22 @@ class HookedAddresses:
 
     def _open(self) -> None:
         if self._kernel is None:
-            kernel = self._kernel = self._connect()
-            kernel.start().addCallbacks(
-                lambda _: self._opened(kernel), lambda failure: self._failed(kernel, failure)
-            ).addErrback(lambda failure: _log.failure("unexpected error in the gate", failure))
+            Deferred.fromCoroutine(self._start_gate()).addErrback(
+                lambda failure: _log.failure("unexpected error in the gate", failure)
+            )
+
+    async def _start_gate(self) -> None:
+        kernel = None
+        try:
+            with self._errors.converted():
+                kernel = self._kernel = self._connect()
+                await kernel.start()
+                self._opened(kernel)
+        except (FlipError, CancelledError) as error:
+            if kernel is self._kernel:
+                self._refused = True
+                self._close()
+                self._report(str(error))
 
     def _opened(self, kernel: Kernel) -> None:
         from flip.addresses.gate import AnnouncementGate
@@ -168,12 +182,6 @@ class HookedAddresses:
                 gate.resume(left)
             waiting, self._waiting = self._waiting, {}
             gate.announce(waiting)
-
-    def _failed(self, kernel: Kernel, failure: Failure) -> None:
-        if kernel is self._kernel:
-            self._refused = True
-            self._close()
-            self._report(failure.getErrorMessage())
 
     def _report(self, reason: str) -> None:
         _log.warn(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from importlib import import_module
 from typing import TYPE_CHECKING, Protocol
 
 from twisted.internet.defer import Deferred, succeed
@@ -31,6 +32,12 @@ if TYPE_CHECKING:
     from flip.addresses.host import HostAddresses
     from flip.addresses.provider import Results
     from flip.addresses.service import AddressService
+
+
+def import_provider() -> None:
+    """Import what `OnDemandAddresses` will need, while a failure is still harmless."""
+    import_module("flip.addresses.host")
+    import_module("flip.addresses.service")
 
 
 class OnDemandAddresses:

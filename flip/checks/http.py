@@ -32,6 +32,7 @@ from flip.checks.tcp import described, endpoint, quiet, within
 from flip.config import Check
 from flip.config.redaction import redact_urls
 from flip.errors import CheckFailed
+from flip.unexpected import UnexpectedErrors
 
 if TYPE_CHECKING:
     from flip.checks.tls import TlsClient
@@ -52,6 +53,7 @@ class HttpProbe:
         self._check = check
         self._redacted_url = redact_urls(check.target)
         self._ca_file = None if check.ca_file is None else base / check.ca_file
+        self._errors = UnexpectedErrors("loading TLS", CheckFailed)
         self._headers = Headers({"User-Agent": [f"flip/{flip.__version__}"]})
         if check.host is not None:
             self._headers.addRawHeader("Host", check.host)
@@ -65,10 +67,11 @@ class HttpProbe:
         check = self._check
         if not check.uses_tls:
             return None
-        from flip.checks.tls import TlsClient
-
         named = urlsplit(f"//{check.host}" if check.host else check.target).hostname
-        return TlsClient(check.server_name or named or "", self._ca_file, verify=check.verify)
+        with self._errors.converted():
+            from flip.checks.tls import TlsClient
+
+            return TlsClient(check.server_name or named or "", self._ca_file, verify=check.verify)
 
     def _request(self, tls: TlsClient | None) -> Deferred[None]:
         endpoints = _Endpoints(self._reactor, LIFETIME * self._check.timeout, tls)

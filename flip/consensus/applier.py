@@ -40,7 +40,10 @@ class Configurable(Protocol):
         """Return the reasons why this host cannot run a revision."""
 
     async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
-        """Return what this host could not serve under a revision, and the effect on it."""
+        """Return what this host could not serve under a revision, and the effect on it.
+
+        :raises ConfigError: it cannot be used here.
+        """
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters of exclusive systems must not change yet."""

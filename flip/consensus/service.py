@@ -46,7 +46,7 @@ from flip.consensus.successors import (
     without,
     without_fences,
 )
-from flip.errors import CannotAgree, NoFirstRevision
+from flip.errors import CannotAgree, ConfigError, NoFirstRevision
 from flip.exclusive.lease import kept, majority
 from flip.log import Logger
 from flip.membership.repeat import repeating
@@ -441,8 +441,12 @@ class ConsensusService:
     ) -> ConsensusResponse:
         """Add facts about this node to its response to TELL or EXAMINE."""
         if question.matter is RequestType.EXAMINE and not answer.complaints:
-            unservable, forecast = await self._host.foresee(decode(question.document))
-            answer = replace(answer, unservable=unservable, forecast=forecast)
+            try:
+                unservable, forecast = await self._host.foresee(decode(question.document))
+            except ConfigError as error:
+                answer = replace(answer, complaints=tuple(map(str, error.problems)))
+            else:
+                answer = replace(answer, unservable=unservable, forecast=forecast)
         return self._host.annotate(replace(answer, founded=bool(self.founders.disks)))
 
     def _heard(self, change: Change) -> None:

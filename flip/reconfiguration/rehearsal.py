@@ -1,7 +1,8 @@
 """Takes the steps at which a start can fail, while the previous run still holds its sockets.
 
-These are the state directory, the cluster's port and the control socket. Everything else either
-fails while the daemon is built, or raises an alarm and lets the node run, as the HTTP API does.
+These are the late imports, the state directory, the cluster's port and the control socket.
+Everything else either fails while the daemon is built, or raises an alarm and lets the node run, as
+the HTTP API does.
 """
 
 from __future__ import annotations
@@ -11,11 +12,14 @@ import os
 import socket
 import struct
 import sys
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
 from twisted.internet.protocol import DatagramProtocol, Factory
 
+from flip.addresses.managed import with_addresses
+from flip.addresses.on_demand import import_provider
 from flip.config import Config
 from flip.config.identity import is_local
 from flip.control.server import ControlService
@@ -34,6 +38,7 @@ def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
 
     :raises FlipError: the start would fail, or would lose the state of the running node.
     """
+    _import_modules(config)
     _find_programs(config, running)
     _lock(config.state_dir, running)
     if running is not None:
@@ -47,6 +52,19 @@ def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
     control.unlink()
     if running is not None:
         _open_twistd_files(running)
+
+
+def _import_modules(config: Config) -> None:
+    """Import the modules that a node needs only when it starts."""
+    checks = (one for name in config.me.systems for one in config.systems[name].checks)
+    try:
+        if with_addresses(config, config.me.systems):
+            import_provider()
+            import_module("flip.kernel.linux")
+        if any(one.kind == "link" for one in checks):
+            import_module("flip.kernel.addressing.watch")
+    except Exception as error:
+        raise CannotRestart(f"Repair the installation: an import fails with {error!r}.") from error
 
 
 def _find_programs(config: Config, running: Predecessor | None) -> None:

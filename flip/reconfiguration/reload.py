@@ -52,6 +52,7 @@ from flip.reconfiguration.inspection import (
     unusable_units,
 )
 from flip.timers import Timers
+from flip.unexpected import UnexpectedErrors
 from flip.wire.eligibility import ExclusionCause
 from flip.wire.forecast import Forecast
 from flip.wire.messages import ConsensusResponse, Unservable
@@ -66,10 +67,11 @@ class Reload:
     """Owns the active configuration. Implements `flip.consensus.applier.Configurable`.
 
     Only `read` looks at the file, so a revision never activates node-local settings on its own.
+    An unexpected error makes a configuration unusable: it is raised as a `ConfigError`.
 
     :ivar in_thread: runs a function in a thread.
     :param switch: activates a configuration, or raises and changes nothing.
-    :param prober: makes the health checks of a configuration.
+    :param prober: makes the health checks of a configuration that is under review.
     :ivar pending: see `ConsensusResponse.pending`.
     """
 
@@ -95,6 +97,19 @@ class Reload:
         self._observers: list[Callable[[], object]] = []
         self._program_observers: list[Callable[[], object]] = []
         self._lock = DeferredLock()
+        self._errors = UnexpectedErrors(
+            "loading the configuration",
+            lambda message: ConfigError(self.host.path, (Problem("", message),)),
+        )
+
+    def _attempt(self, work: Callable[..., Awaitable[Any]], *args: object) -> Deferred[Any]:
+        """Run a step that fails only with a `FlipError`."""
+
+        async def attempt() -> Any:
+            with self._errors.converted():
+                return await work(*args)
+
+        return Deferred.fromCoroutine(attempt())
 
     def start(self) -> None:
         """Tell the reconciler under which configuration its outdated resources were acquired."""
@@ -113,7 +128,7 @@ class Reload:
             loaded = await self.in_thread(with_programs, self.host, self.loaded)
             return None if cancelled() else await self._activate(loaded)
 
-        return self._lock.run(search)
+        return self._lock.run(self._attempt, search)
 
     def on_programs(self, observer: Callable[[], object]) -> None:
         """Call `observer` whenever the configuration or its missing programs have changed."""
@@ -161,13 +176,14 @@ class Reload:
         file = self._file if old.get("ip") == new.get("ip") else local(self._file)
         # The first revision changes nothing, and the next one may replace a program that is gone.
         load = self._build if founding else self._build_strictly
+        found: list[str] = []
         try:
-            after = (await self.in_thread(load, file, revision)).config
+            with self._errors.converted():
+                after = (await self.in_thread(load, file, revision)).config
+                for inspect in (connectivity, unusable_routes, unusable_units):
+                    found += await self.in_thread(inspect, self.host, self.loaded.config, after)
         except ConfigError as error:
             return tuple(map(str, error.problems))
-        found: list[str] = []
-        for inspect in (connectivity, unusable_routes, unusable_units):
-            found += await self.in_thread(inspect, self.host, self.loaded.config, after)
         return tuple(found)
 
     async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
@@ -175,8 +191,9 @@ class Reload:
         if revision.number == 1 or not revision.includes(self._id):
             return (), None
         loaded = await self.load(revision)
-        prober = None if self._prober is None else self._prober(loaded)
-        return await foresee(self._node.parts, self.host, self.in_thread, loaded, prober)
+        with self._errors.converted():
+            prober = None if self._prober is None else self._prober(loaded)
+            return await foresee(self._node.parts, self.host, self.in_thread, loaded, prober)
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters of exclusive systems must not change yet."""
@@ -184,7 +201,7 @@ class Reload:
 
     async def follow(self, revision: Revision) -> None:
         """Apply a revision, then notify the observers; see `Configurable.follow`."""
-        await self._lock.run(self._follow, revision)
+        await self._lock.run(self._attempt, self._follow, revision)
         call_each(self._observers)
 
     def retire(self, *, retired: bool) -> None:
@@ -213,19 +230,19 @@ class Reload:
             file: Values = document.value
             return file
 
-        return self.in_thread(validated)
+        return self._attempt(self.in_thread, validated)
 
     def parse(self, file: Values) -> Deferred[Config]:
         """Return the configuration of a file alone, without looking for its programs."""
-        return self.in_thread(configure, self.host, file, self._id)
+        return self._attempt(self.in_thread, configure, self.host, file, self._id)
 
     def view(self, revision: Revision) -> Deferred[Config]:
         """Return a revision's configuration, even if it omits this node or its programs."""
-        return self.in_thread(committed, self.host, self._id, self._file, revision)
+        return self._attempt(self.in_thread, committed, self.host, self._id, self._file, revision)
 
     def load(self, revision: Revision | None) -> Deferred[ActiveConfig]:
         """Resolve a revision for this host; with None, the file alone."""
-        return self.in_thread(self._build, self._file, revision)
+        return self._attempt(self.in_thread, self._build, self._file, revision)
 
     @contextmanager
     def staging(self, file: Values) -> Iterator[None]:
@@ -251,7 +268,7 @@ class Reload:
         :raises ConfigError: it cannot be used, or not without a restart.
         :raises CannotListen: an address that it names cannot be bound.
         """
-        return self._lock.run(self._take, file, restarting, precedence)
+        return self._lock.run(self._attempt, self._take, file, restarting, precedence)
 
     @property
     def _id(self) -> str:

@@ -24,6 +24,7 @@ from flip.errors import CannotListen, TlsFileUnusable
 from flip.log import Logger
 from flip.monitoring.parts import RunningNode
 from flip.timers import Timers
+from flip.unexpected import UnexpectedErrors
 
 RETRY = 10.0  # seconds between attempts to listen, and between checks of the TLS files
 
@@ -50,6 +51,7 @@ class WebService(Service):
         self._node = running
         self._listener: RateLimitedFactory | None = None
         self._timers = Timers(reactor)
+        self._errors = UnexpectedErrors("loading the HTTP server", CannotListen)
 
     def startService(self) -> None:
         """Start listening; on failure, raise an alarm and let the node continue without HTTP."""
@@ -67,7 +69,7 @@ class WebService(Service):
             except TlsFileUnusable as error:
                 unusable = f"the HTTPS API is unavailable: {error.details}"
             except CannotListen as error:
-                unavailable = f"the HTTP API is unavailable: {error}"
+                unavailable = f"the HTTP API is unavailable: {error.details}"
             else:
                 self._listener.site.begin()
         if http is not None and http.tls is not None and self._listener is not None:
@@ -93,6 +95,10 @@ class WebService(Service):
 
     def _site(self, http: Http) -> tuple[Any, Any]:
         """Return the site and the factory for its connections; they differ only with TLS."""
+        with self._errors.converted():
+            return self._load_site(http)
+
+    def _load_site(self, http: Http) -> tuple[Any, Any]:
         from flip.web.site import Site
 
         site = Site(self._reactor, http, self._node)

@@ -7,7 +7,7 @@ import socket
 import sys
 from random import Random
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 from hamcrest import assert_that, empty, equal_to
 from twisted.internet.testing import MemoryReactorClock, StringTransport
@@ -102,6 +102,18 @@ class HookedTests(SynchronousTestCase):
         for line in (b"", b"\xff \xff/1", b"eth0 x/32", b"eth0 192.0.2.11/32", b"eth0 1/-1"):
             self.request(line)
         assert_that(self.kernel.announced, empty())
+
+    def test_failed_import_closes_the_gate_and_is_logged_once(self):
+        """Otherwise `ip_up` would hand its announcements to a daemon that never sends them."""
+        with patch.dict(sys.modules, {"flip.addresses.gate": None}):
+            self.start()
+            self.wait()
+            assert_that(self.kernel.stopped)
+        del self.kernel  # connecting to it fails too
+        for quorum in (True, False) * 2:
+            self.set_quorum(quorum)
+            self.wait()
+        assert_that(len(self.flushLoggedErrors()), equal_to(2))
 
     def test_daemon_that_cannot_probe_does_not_listen_again_at_once(self):
         self.start(lacks="CAP_NET_RAW")

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import math
 import socket
+import sys
 from typing import Any
+from unittest import mock
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length, none
 from twisted.internet import reactor
@@ -250,6 +252,14 @@ class HttpTests(ProbeCase):
     def test_url_with_a_query_and_no_path_requests_the_root(self):
         HttpProbe(self.reactor, check("http", "http://127.0.0.1:8080?a=/b#c", 200)).look()
         assert_that(self.connect().value().decode(), contains_string("GET /?a=/b HTTP/1.1"))
+
+    def test_broken_tls_library_fails_the_check_and_is_logged_once(self) -> None:
+        probe = HttpProbe(self.reactor, check("http", "https://127.0.0.1/"))
+        with mock.patch.dict(sys.modules, {"flip.checks.tls": None}):
+            for _ in range(2):
+                failure = self.failureResultOf(probe.look(), CheckFailed)
+                assert_that(str(failure.value), contains_string("'flip restart'"))
+        assert_that(self.flushLoggedErrors(), has_length(1))
 
     def test_factory_wrapped_by_tls_is_also_silenced(self) -> None:
         inner = Factory()

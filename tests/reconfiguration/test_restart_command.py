@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import msgspec
 from hamcrest import assert_that, contains_string, equal_to, has_length, less_than
@@ -180,6 +180,12 @@ class RehearsalTests(FileTestCase):
     def refused(self, why, **settings):
         error = self.assertRaises(CannotRestart, self.rehearse, **settings)
         assert_that(str(error), contains_string(why))
+
+    def test_failure_of_an_import_that_the_start_needs_is_refused(self):
+        ip = {"type": "shard", "provider": "address", "data": ["10.0.0.9"], "check": {"link": "lo"}}
+        for module in ("addresses.service", "kernel.linux", "kernel.addressing.watch"):
+            with patch.dict(sys.modules, {f"flip.{module}": None}):
+                self.refused("Repair the installation", cluster={"system": {"ip": ip}})
 
     def test_new_bind_address_that_peers_cannot_reach_is_refused(self):
         self.patch(rehearsal, "is_local", lambda address: True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -89,6 +90,16 @@ class WebServiceTests(SynchronousTestCase):
         self.reactor.advance(RETRY)
         assert_that(self.alarms, empty())
         assert_that(self.code(HERE), equal_to(200))
+
+    def test_broken_library_raises_an_alarm_and_is_logged_once(self) -> None:
+        secure = Http("127.0.0.1", 2280, tls=Tls(Path("certificate"), Path("key"), None))
+        for module in ("flip.web.site", "flip.web.tls"):
+            with mock.patch.dict(sys.modules, {module: object()}):
+                service = self.service(secure)
+                self.reactor.pump([RETRY] * 3)
+            assert_that(self.alarms["http-unavailable"], contains_string("'flip restart'"))
+            assert_that(len(self.flushLoggedErrors(ImportError)), equal_to(1))
+            service.stopService()
 
     def test_reconfiguration_opens_the_new_port_before_closing_the_old(self) -> None:
         service = self.service(None)
