@@ -13,6 +13,7 @@ from flip.consensus.acceptor_store import NO_BALLOT, AcceptorStore
 from flip.consensus.applier import RevisionApplier
 from flip.consensus.proposer import ignore_no_response
 from flip.consensus.revision import Revision
+from flip.consensus.transfers import FailedTransfers
 from flip.errors import OwnKeyRevoked, SyncFailed
 from flip.membership.service import Membership
 from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType
@@ -26,6 +27,7 @@ class RevisionCatchUp:
 
     :param learn: adopts the revision in a response if it is a later one.
     :param met: called with the ID of each node that responds.
+    :param transfers: records the outcome of each exchange.
     """
 
     def __init__(
@@ -37,6 +39,7 @@ class RevisionCatchUp:
         applier: RevisionApplier,
         learn: Callable[[ConsensusResponse], None],
         met: Callable[[str], None],
+        transfers: FailedTransfers | None = None,
     ) -> None:
         self._rng = rng
         self._acceptor_store = acceptor_store
@@ -45,6 +48,7 @@ class RevisionCatchUp:
         self._applier = applier
         self._learn = learn
         self._met = met
+        self._transfers = transfers
         self._ticks = 0
         self._alone = 0  # consecutive ticks without a revision and without a peer
         self._rejections = 0
@@ -90,6 +94,8 @@ class RevisionCatchUp:
                 0, 0, RequestType.TELL, state.number, NO_BALLOT, state.document, disk=state.disk
             )
             asked = self._membership.sync.ask(peer, question)
+            if self._transfers is not None:
+                self._transfers.watch(peer, asked)
             asked.addCallback(self._answered, peer).addErrback(self._failed, peer)
 
     def _answered(self, answer: ConsensusResponse, peer: str) -> None:

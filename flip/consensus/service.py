@@ -46,6 +46,7 @@ from flip.consensus.successors import (
     without,
     without_fences,
 )
+from flip.consensus.transfers import FailedTransfers
 from flip.errors import CannotAgree, NoFirstRevision
 from flip.exclusive.lease import kept, majority
 from flip.log import Logger
@@ -209,8 +210,16 @@ class ConsensusService:
         self._applier = applier = RevisionApplier(
             acceptor_store, membership, host, acceptor_set, paxos.ask_each
         )
+        self.transfers = FailedTransfers(clock.seconds, membership, acceptor_set)
         self._catch_up = RevisionCatchUp(
-            rng, acceptor_store, membership, acceptor_set, applier, paxos.learn, self._met
+            rng,
+            acceptor_store,
+            membership,
+            acceptor_set,
+            applier,
+            paxos.learn,
+            self._met,
+            self.transfers,
         )
         self._fences = FenceWatch(acceptor_set, clock.seconds, paxos.poll)
         self.founders = Founders(acceptor_store, membership.roster, paxos.poll, self._own_answer)
@@ -457,9 +466,9 @@ class ConsensusService:
         def ended(_: object) -> None:
             self._fetching = False
 
-        Deferred.fromCoroutine(self._paxos.fetch(member)).addErrback(ignore_no_response).addBoth(
-            ended
-        )
+        fetching = Deferred.fromCoroutine(self._paxos.fetch(member))
+        self.transfers.watch(member, fetching)
+        fetching.addErrback(ignore_no_response).addBoth(ended)
 
     def learnt(self, number: int, document: bytes) -> None:
         """Start applying a newly committed revision, and report a divergence from it."""
@@ -474,6 +483,7 @@ class ConsensusService:
 
     def _tick(self) -> None:
         self._applier.catch_up()
+        self.transfers.prune()
         self._catch_up.tick(self.revision)
         self.founders.tick()
         if self.founders.has_outdated and self._membership.ready and not self._stepping:

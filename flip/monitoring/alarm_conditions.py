@@ -33,8 +33,8 @@ def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
 
 
 def _configuration(node: NodeParts) -> Iterator[Alarm]:
-    if node.reconciler.config_mismatch.alarm:
-        yield Alarm(AlarmCode.CONFIG_MISMATCH, node.reconciler.config_mismatch.alarm)
+    if (mismatch := node.reconciler.config_mismatch).alarm:
+        yield Alarm(AlarmCode.CONFIG_MISMATCH, mismatch.alarm, action=mismatch.remedy)
     if node.consensus is not None:
         for id, message in outdated(node.membership.roster, node.consensus.shared):
             yield Alarm(AlarmCode.NODE_OUTDATED, message, id)

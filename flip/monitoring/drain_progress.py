@@ -6,12 +6,14 @@ import math
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
+from flip.config.declarations import ONE_OWNER
 from flip.log import few
 from flip.monitoring.handovers import allowance
 from flip.monitoring.impairments import PROGRAM_ALARMS
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.problems import NAMED
 from flip.monitoring.status import availability, pause_caveat, server_view
+from flip.reconciler.alarms import ROLLOUT
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ExclusionCause
 
@@ -50,7 +52,8 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     vacant = [datum for _, datum in points]
     steps = len(own) + len(vacant)
     longest = max((allowance(node.config.systems[name]) for name in names), default=0.0)
-    if blocked := {name: why for name in names if (why := next(_obstacles(node, name), None))}:
+    obstacles = {name: next(_obstacles(node, name, waited), None) for name in names}
+    if blocked := {name: why for name, why in obstacles.items() if why}:
         text = "; ".join(blocked.values())
         if others := sorted({name for name, _ in points} - blocked.keys()):
             text += f"; the handover of {few(others, NAMED)} has not finished"
@@ -88,7 +91,7 @@ def _vacant(node: NodeParts, names: Sequence[str], since: float) -> list[tuple[s
     return [(name, one) for name in names for one in systems[name].data if (name, one) not in held]
 
 
-def _obstacles(node: NodeParts, name: str) -> Iterator[str]:
+def _obstacles(node: NodeParts, name: str, waited: float) -> Iterator[str]:
     """Yield what keeps a system's drain from completing without an operator."""
     reconciler = node.reconciler
     system = reconciler.systems[name]
@@ -102,6 +105,43 @@ def _obstacles(node: NodeParts, name: str) -> Iterator[str]:
     for datum, holding in system.holdings.items():
         if holding.error is not None and holding.phase is Phase.RELEASING:
             yield f"{name}: the release of {datum} is failing: {holding.error}"
+    view = reconciler.cluster_view
+    # A revision that leaves the digest unchanged raises no mismatch, but outranks all the same.
+    overdue = view.mismatch_persists if view.differing() else waited > ROLLOUT
+    if overdue and not system.placement.waiting:
+        yield from _outdated(node, name)
+
+
+def _outdated(node: NodeParts, name: str) -> Iterator[str]:
+    """Yield the reason if a release waits for a node to run the prevailing configuration (R7)."""
+    view, system = node.reconciler.cluster_view, node.reconciler.systems[name]
+    kept = [
+        datum for datum, one in system.holdings.items() if one.phase in (Phase.HELD, Phase.UNSURE)
+    ]
+    single_owner = system.system.type in ONE_OWNER
+    if not view.planning():
+        if data := [one for one in kept if not (single_owner and view.rivals(name, one).outranked)]:
+            yield (
+                f"{name}: this node keeps {few(data, NAMED)} because it runs an outdated"
+                " configuration (run 'flip health' for the cause)"
+            )
+        return
+    peers = view.candidates(name).servers - {node.config.id}
+    behind = {id for id in peers if (view.rank_of(id) or view.own_rank) < view.own_rank}
+    if single_owner:
+        data = [
+            one
+            for one in kept
+            if system.owners.get(one) in behind and not view.ready(system.owners[one], name, one)
+        ]
+        behind = {system.owners[one] for one in data}
+    else:
+        data = [one for one in kept if behind == peers and not view.replaced(name, one)]
+    if data:
+        yield (
+            f"{name}: this node keeps {few(data, NAMED)} because of an outdated configuration on"
+            f" {few(sorted(behind), NAMED)}, which should take over (run 'flip health' there)"
+        )
 
 
 def _awaited(

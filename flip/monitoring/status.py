@@ -230,7 +230,8 @@ def _member(node: NodeParts, member: Member, now: float) -> MemberStatus:
         "address": f"{host}:{server.port}",
         "sync": {
             "last": _ago(sync.last.get(member.id), now),
-            "error": sync.errors.get(member.id),
+            "error": (node.consensus and node.consensus.transfers.error(member.id))
+            or sync.errors.get(member.id),
         },
         "config": _compare(record, node.config.digest),
         "revision": max(record.revision - 1, 0) if record else None,

@@ -9,7 +9,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config
 from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
+from flip.log import Logger, few
 from flip.process.memories import Memory
 from flip.reconciler.candidates import Candidates, PlacementMode
 from flip.reconciler.cluster_view import ClusterView
@@ -124,10 +124,35 @@ class ConfigMismatchAlarm:
         else:
             _log.info("all nodes run the same configuration again")
 
+    @property
+    def remedy(self) -> str | None:
+        """The action if a revision prevails, so that files have no effect; otherwise None."""
+        revision, outdated = self._prevailing()
+        if not revision:
+            return None
+        return (
+            f"Run 'flip health' on {few(outdated) or 'each node'} to see why the revision is not"
+            " fetched (sync-failed) or not activated (revision-unusable)"
+        )
+
+    def _prevailing(self) -> tuple[int, list[str]]:
+        """Return the prevailing revision, or 0 for a file, and the nodes known not to run it."""
+        view = self._cluster_view
+        ranks = {id: rank for id in view.differing() if (rank := view.rank_of(id))}
+        ranks[self._me] = view.own_rank
+        top = max(ranks, key=ranks.__getitem__)
+        return view.revision_of(top), sorted(id for id in ranks if ranks[id] < ranks[top])
+
     def _describe(self) -> str:
         differing = sorted(self._cluster_view.differing())
         if not differing:
             return ""
+        revision, outdated = self._prevailing()
+        if revision:
+            return (
+                f"configuration mismatch: revision {revision} is not active on {few(outdated)};"
+                " only nodes that run it acquire resources"
+            )
         run = "runs" if len(differing) == 1 else "run"
         whose = "this node's" if self._cluster_view.planning() else "the other"
         return (

@@ -499,6 +499,13 @@ class ClusterView:
         """Return the rank of a node's configuration, or None if it is unknown."""
         return _rank(self._roster[id].record)
 
+    def revision_of(self, id: str) -> int:
+        """Return the number of a node's active revision; 0 if it runs a file, or is unknown."""
+        if id == self._roster.me:
+            return self._config.revision
+        record = self._roster[id].record
+        return max(record.revision - 1, 0) if record else 0
+
     def differing(self) -> list[str]:
         """Return the present nodes that run a different configuration."""
         if self._differing is None:

@@ -386,6 +386,8 @@ class Reconciler:
             or (change.claims is None) != (change.claims_before is None)
         ):
             self._mark_all()
+        elif self.config_mismatch.alarm and change.member != self._config.id:
+            self._scheduler.ask()  # it names a revision, which a peer publishes after its rank
 
     def _forward_releases(self, change: Change, touched: Iterable[Point]) -> None:
         """Notify the next owners of a peer's releases if its configuration may lack them (R7)."""

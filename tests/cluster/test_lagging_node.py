@@ -1,0 +1,134 @@
+"""What operators are told about a node that is behind on revisions."""
+
+from __future__ import annotations
+
+from twisted.internet.task import deferLater
+
+from flip.alarms import AlarmCode
+from flip.errors import SyncFailed
+from flip.membership.sync import TIME_LIMIT, Sync
+from flip.simulation.world import World
+from tests.cluster.case import larger
+from tests.cluster.test_move import NOT_SERVED, START, CommandLineCase
+from tests.reconfiguration.case import with_data
+
+KEPT = ("d0", "d1", "d2", "d3", "d4")  # without n2's d5
+
+
+class LaggingNodeTests(CommandLineCase):
+    def black_hole(self):
+        """Lose every TCP message from or to n2 that carries a revision; return the patch."""
+        round_trip = Sync._round_trip
+
+        async def lossy(sync, peer, message):
+            async def carry(one):
+                if "n2" in (peer, sync._roster.me) and getattr(one, "document", b""):
+                    await deferLater(sync._clock, TIME_LIMIT)
+                    raise SyncFailed("(timeout)")
+                return one
+
+            return await carry(await round_trip(sync, peer, await carry(message)))
+
+        return self.patch(Sync, "_round_trip", lossy)
+
+    def found(self, **settings):
+        self.start(**settings)
+        self.file = larger(3, 6)
+        self.file["cluster"]["system"]["ip"] |= settings
+        self.commit(self.file | {"ping_timeout": 1600})
+
+    def commit(self, file, seconds=30):
+        self.request("n0", "apply", file=file, force=True, timeout=120)
+        self.world.run(seconds)
+
+    def problems(self, id):
+        found = self.request(id, "status")["troubles"]
+        return {one["code"]: f"{one['text']}. {one['cure']}" for one in found}
+
+    def expect_blocked(self, id, reason):
+        self.assertEqual(self.on(id, "drain --wait"), NOT_SERVED)
+        self.assertIn(reason, self.err.getvalue().splitlines()[-2])
+        self.assertNotIn("no progress", self.err.getvalue())
+
+    def test_failing_transfer_is_reported_until_it_succeeds(self):
+        for file in (with_data(larger(3, 6), *KEPT), larger(3, 6)):
+            self.found()
+            hole = self.black_hole()
+            self.commit(file)
+            for id, peer in (("n0", "n2"), ("n1", "n2"), ("n2", "n0"), ("n2", "n1")):
+                self.world[id].node.parts.membership.sync.begin(peer)
+                self.world.run(0.1)
+                self.assertRegex(self.problems(id)["sync-failed"], "revision.*firewall.*MTU")
+            hole.restore()
+            self.world.run(5)
+            for _ in range(15):  # earlier attempts are still timing out
+                self.world.run(1)
+                self.assertEqual([self.problems(id) for id in START], [{}, {}, {}])
+
+    def test_node_that_misses_the_first_revision_reports_it(self):
+        self.start()
+        self.world.run(10)
+        self.black_hole()
+        self.commit(with_data(larger(3, 6), *KEPT))
+        for id in START:
+            self.assertIn("sync-failed", self.problems(id))
+            self.assertIn("'flip health' on n2", self.problems(id)["config-mismatch"])
+
+    def test_unusable_revision_is_blamed_on_neither_the_network_nor_files(self):
+        self.found()
+        self.outdate("n2")
+        hole = self.black_hole()
+        self.commit(with_data(self.file, *KEPT))
+        hole.restore()
+        self.world.run(15)
+        for id in START:
+            self.assertNotIn("sync-failed", self.problems(id))
+            text = self.problems(id)["config-mismatch"]
+            self.assertRegex(text, "revision 3 is not active on n2.*'flip health' on n2")
+            self.assertNotIn(AlarmCode.CONFIG_MISMATCH.remedy, text)
+
+    def test_crash_of_a_lagging_node_is_not_blamed_on_tcp(self):
+        self.found()
+        self.outdate("n2")
+        self.commit(self.file)
+        self.world["n2"].kill()
+        for _ in range(100):
+            self.world.run(0.2)
+            self.assertNotIn("sync-failed", self.problems("n0") | self.problems("n1"))
+
+    def test_drain_names_an_outdated_next_owner(self):
+        self.found()
+        self.outdate("n2")
+        self.commit(with_data(self.file, *KEPT))
+        self.expect_blocked("n0", "keeps d3 because of an outdated configuration on n2")
+
+    def test_drain_names_a_next_owner_that_is_behind_with_the_same_digest(self):
+        """The release waits here too, which the invariant Served does not allow for."""
+        world = World(larger(3, 6), 1)
+        self.addCleanup(world.close)
+        self.patch(self, "cluster", lambda *args: world)
+        self.found()
+        self.outdate("n2")
+        self.commit(self.file)
+        self.expect_blocked("n0", "keeps d3 because of an outdated configuration on n2")
+
+    def test_drain_names_outdated_nodes_that_lack_a_replica(self):
+        self.found(type="replicate")
+        self.outdate("n2")
+        self.fault("drain n1")
+        self.commit(with_data(self.file, *KEPT, "d5", "d6"))
+        self.expect_blocked("n0", "keeps d6 because of an outdated configuration on n2")
+
+    def test_drain_of_an_outdated_node_names_what_no_peer_takes(self):
+        for type, kept in (("shard", "keeps d5"), ("replicate", "d4 and 1 more")):
+            self.found(type=type)
+            self.outdate("n2")
+            self.commit(with_data(self.file, *KEPT))
+            self.expect_blocked("n2", f"{kept} because it runs an outdated configuration")
+
+    def test_drain_of_an_outdated_node_succeeds_if_peers_take_everything(self):
+        self.found(delay=8000, hook_concurrency=1)
+        self.outdate("n2")
+        self.commit(with_data(self.file, *KEPT, "d5", "d6"))
+        self.fault("slow-hook n2/down", 0)
+        self.assertEqual(self.on("n2", "drain --wait"), 0, self.err.getvalue())
