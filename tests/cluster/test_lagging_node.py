@@ -132,3 +132,22 @@ class LaggingNodeTests(CommandLineCase):
         self.commit(with_data(self.file, *KEPT, "d5", "d6"))
         self.fault("slow-hook n2/down", 0)
         self.assertEqual(self.on("n2", "drain --wait"), 0, self.err.getvalue())
+
+    def test_claimed_data_point_is_no_obstacle_while_its_release_has_to_wait(self):
+        self.found()
+        self.outdate("n2")
+        self.commit(with_data(self.file, *KEPT))
+        self.on("n2", "drain")
+        reconciler = self.world["n2"].node.parts.reconciler
+        system = reconciler.systems["ip"]
+        system.postpone("d2", system.holdings["d2"], 8)
+        self.expect_blocked("n2", "keeps d5 because")
+
+    def test_drain_outlasts_a_slow_rollout(self):
+        self.found()
+        host = self.consensus(self.world, "n2")._applier._host
+        follow = host.follow
+        self.outdate("n2")
+        self.commit(with_data(self.file, *KEPT), 0)
+        self.world["n2"].node.parts.clock.callLater(7, setattr, host, "follow", follow)
+        self.assertEqual(self.on("n0", "drain --wait"), 0, self.err.getvalue())
