@@ -13,7 +13,6 @@ from flip.monitoring.impairments import PROGRAM_ALARMS
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.problems import NAMED
 from flip.monitoring.status import availability, pause_caveat, server_view
-from flip.reconciler.alarms import ROLLOUT
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ExclusionCause
 
@@ -52,7 +51,7 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     vacant = [datum for _, datum in points]
     steps = len(own) + len(vacant)
     longest = max((allowance(node.config.systems[name]) for name in names), default=0.0)
-    obstacles = {name: next(_obstacles(node, name, waited), None) for name in names}
+    obstacles = {name: next(_obstacles(node, name), None) for name in names}
     if blocked := {name: why for name, why in obstacles.items() if why}:
         text = "; ".join(blocked.values())
         if others := sorted({name for name, _ in points} - blocked.keys()):
@@ -91,7 +90,7 @@ def _vacant(node: NodeParts, names: Sequence[str], since: float) -> list[tuple[s
     return [(name, one) for name in names for one in systems[name].data if (name, one) not in held]
 
 
-def _obstacles(node: NodeParts, name: str, waited: float) -> Iterator[str]:
+def _obstacles(node: NodeParts, name: str) -> Iterator[str]:
     """Yield what keeps a system's drain from completing without an operator."""
     reconciler = node.reconciler
     system = reconciler.systems[name]
@@ -105,10 +104,7 @@ def _obstacles(node: NodeParts, name: str, waited: float) -> Iterator[str]:
     for datum, holding in system.holdings.items():
         if holding.error is not None and holding.phase is Phase.RELEASING:
             yield f"{name}: the release of {datum} is failing: {holding.error}"
-    view = reconciler.cluster_view
-    # A revision that leaves the digest unchanged raises no mismatch, but outranks all the same.
-    overdue = view.mismatch_persists if view.differing() else waited > ROLLOUT
-    if overdue and not system.placement.waiting:
+    if reconciler.cluster_view.mismatch_persists and not system.placement.waiting:
         yield from _outdated(node, name)
 
 

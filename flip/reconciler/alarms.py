@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -49,15 +49,22 @@ class NoHealthyNodeMemory(Memory, frozen=True):
 class ConfigMismatchAlarm:
     """An alarm that is raised while a present peer runs a different configuration.
 
+    :param raised: called when the alarm is raised, which changes `ClusterView.behind`.
     :ivar alarm: the alarm message; empty while all nodes run the same configuration.
     :ivar since: when the configurations last converged, or when this node activated its own if that
         was later; infinite during a mismatch.
     """
 
     def __init__(
-        self, config: Config, clock: IReactorTime, cluster_view: ClusterView, journal: Journal
+        self,
+        config: Config,
+        clock: IReactorTime,
+        cluster_view: ClusterView,
+        journal: Journal,
+        raised: Callable[[], None] = lambda: None,
     ) -> None:
         self.alarm = ""
+        self._raised = raised
         self.since = clock.seconds()
         self._digest = config.digest
         self._committed = config.revision > 0
@@ -121,6 +128,7 @@ class ConfigMismatchAlarm:
         if alarm:
             _log.error("{alarm}", alarm=alarm)
             self._journal.note_event("configuration", alarm)
+            self._raised()
         else:
             _log.info("all nodes run the same configuration again")
 

@@ -485,7 +485,7 @@ class ClusterView:
         if phase in (Phase.UNSURE, Phase.RELEASING) and self._config.systems[system].exclusive:
             return False  # it requests no lease until its `down` has succeeded (E5)
         holds = phase is Phase.HELD
-        if rank(record) < self.own_rank:
+        if rank(record) < self.own_rank and self.differing():
             return holds  # it acquires nothing until it runs this configuration (R7)
         state = eligibility_state(record, system)
         if state is EligibilityState.UNKNOWN:

@@ -139,7 +139,9 @@ class Reconciler:
         self._succession = Succession(config, self.systems, self.cluster_view)
         self.former_holders = former = FormerHolders(config, clock, membership, journal)
         self.cluster_view.add_obstacle(former.obstacle, former.concerns, always=True)
-        self.config_mismatch = ConfigMismatchAlarm(config, clock, self.cluster_view, journal)
+        self.config_mismatch = ConfigMismatchAlarm(
+            config, clock, self.cluster_view, journal, self._scheduler.ask
+        )
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
         answered, monitored = tracker.last_direct_ack, membership.detector.monitors
         self._reannouncer = Reannouncer(

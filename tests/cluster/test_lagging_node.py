@@ -1,4 +1,4 @@
-"""What operators are told about a node that is behind on revisions."""
+"""A node that is behind on revisions: what its peers do, and what operators are told."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from twisted.internet.task import deferLater
 from flip.alarms import AlarmCode
 from flip.errors import SyncFailed
 from flip.membership.sync import TIME_LIMIT, Sync
-from flip.simulation.world import World
-from tests.cluster.case import larger
+from flip.reconciler.alarms import ROLLOUT
+from tests.cluster.case import holdings, larger
 from tests.cluster.test_move import NOT_SERVED, START, CommandLineCase
 from tests.reconfiguration.case import with_data
 
@@ -96,21 +96,27 @@ class LaggingNodeTests(CommandLineCase):
             self.world.run(0.2)
             self.assertNotIn("sync-failed", self.problems("n0") | self.problems("n1"))
 
+    def test_peers_stand_in_for_it_when_the_time_for_a_rollout_ends(self):
+        """Nothing else happens that would make them compute the placement again."""
+        self.found(delay=10000)  # which makes the invariant Served wait as long as a rollout
+        self.outdate("n2")
+        data = {f"d{number}" for number in range(9)}
+        self.commit(with_data(self.file, *sorted(data)), ROLLOUT + 1)
+        self.assertEqual(set().union(*holdings(self.world).values()), data)
+
     def test_drain_names_an_outdated_next_owner(self):
         self.found()
         self.outdate("n2")
         self.commit(with_data(self.file, *KEPT))
         self.expect_blocked("n0", "keeps d3 because of an outdated configuration on n2")
 
-    def test_drain_names_a_next_owner_that_is_behind_with_the_same_digest(self):
-        """The release waits here too, which the invariant Served does not allow for."""
-        world = World(larger(3, 6), 1)
-        self.addCleanup(world.close)
-        self.patch(self, "cluster", lambda *args: world)
-        self.found()
-        self.outdate("n2")
-        self.commit(self.file)
-        self.expect_blocked("n0", "keeps d3 because of an outdated configuration on n2")
+    def test_next_owner_that_is_behind_with_the_same_placement_takes_over(self):
+        for settings in ({}, {"exclusive": True, "lease": 20000}):
+            self.found(**settings)
+            self.outdate("n2")
+            self.commit(self.file)
+            self.assertEqual(self.on("n0", "drain --wait"), 0, self.err.getvalue())
+            self.assertEqual(holdings(self.world)["n2"], {"d2", "d3", "d5"})
 
     def test_drain_names_outdated_nodes_that_lack_a_replica(self):
         self.found(type="replicate")
