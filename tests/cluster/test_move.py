@@ -216,6 +216,7 @@ class MoveTests(CommandLineCase):
         self.start()
         self.on("n2", "move d0 n1 --dry-run")
         self.assertIn("ip: d0 (1): from n0 to n1", self.out.getvalue())
+        self.assertIn("Nothing was changed.", self.out.getvalue())
 
     def test_only_a_paused_target_is_reported_as_unverified(self):
         self.start()

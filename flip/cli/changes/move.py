@@ -82,6 +82,8 @@ def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
         lines.append(f"Committed revision {answer['revision']}{undo}.")
     elif answer["outcome"] == "in force":
         lines.append(f"The configuration already places it on {args.target}; nothing to commit.")
+    else:
+        lines.append("Nothing was changed.")
     for line in lines:
         print(escape_line(line), flush=True)
 
