@@ -173,7 +173,7 @@ class EligibilityTests(ClusterViewTestCase):
     def test_outdated_peer_is_ready_only_for_what_it_holds(self) -> None:
         """R7: a node with an earlier configuration acquires nothing."""
         self.build(config_version=1)
-        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}})
+        self.peers.publish("flip1", {"ip": {"a": Phase.HELD}}, digest=OTHER)
         assert_that(
             [self.cluster_view.ready("flip1", "ip", datum) for datum in "ab"],
             equal_to([True, False]),
