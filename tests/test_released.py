@@ -4,6 +4,7 @@ import importlib
 import inspect
 import subprocess
 import sys
+from enum import EnumType
 from functools import reduce
 from itertools import takewhile
 from pathlib import Path
@@ -89,6 +90,8 @@ def renamed(found, keywords):
 
 def call_problem(before, value):
     """Return how a call that fits the parameters `before` can fail with `value`, or None."""
+    if isinstance(value, EnumType) and before[:2] == ["value", "names="]:
+        return None  # Python defines this signature, and each version differently
     if (now := parameters(value)) is None:
         return "is not callable"
     is_class = inspect.isclass(value)

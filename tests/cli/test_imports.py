@@ -32,7 +32,8 @@ HEAVY = {
     *("flip.membership", "flip.simulation", "flip.wire"),
 }
 PROGRAM = """
-import sys
+import argparse, sys
+argparse.ArgumentParser()  # which imports dataclasses since Python 3.14
 before = set(sys.modules)
 sys.stdout.isatty = lambda: True
 from flip.cli import main

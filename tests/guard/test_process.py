@@ -451,8 +451,14 @@ class SizeTests(GuardTestCase):
             self.skipTest("needs /proc")
         fields = dict(line.split(":", 1) for line in status.splitlines())
         assert_that(fields["Name"].strip(), equal_to("flip-guard"))
-        assert_that(int(fields["RssAnon"].split()[0]), less_than(8_000))
-        assert_that(int(fields["VmRSS"].split()[0]), less_than(16_000))
+        # The interpreter and its library differ by megabytes between versions of Python.
+        script = "import ctypes, json, signal, socket, typing; typing.NamedTuple('A', [('a', int)])"
+        script += "; print(open('/proc/self/status').read(), end='')"
+        status = subprocess.check_output([sys.executable, "-IS", "-c", script], text=True)
+        bare = dict(line.split(":", 1) for line in status.splitlines())
+        for name, limit in {"RssAnon": 3_000, "VmRSS": 4_000}.items():
+            own = int(fields[name].split()[0]) - int(bare[name].split()[0])
+            assert_that(own, less_than(limit), name)
 
     def test_guard_maps_no_third_party_library(self) -> None:
         maps = Path(f"/proc/{self.process.pid}/maps")

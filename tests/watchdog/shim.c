@@ -66,12 +66,18 @@ int open64(const char *path, int flags, ...) {
 }
 
 int stat64(const char *path, struct stat64 *found) {
-    int result = NEXT(stat64)(path, found);
+    int result = fstatat64(AT_FDCWD, path, found, 0);
     if (!result && is_device(path)) {
         found->st_mode = S_IFCHR | (found->st_mode & 07777);
         found->st_rdev = makedev(4095, 0);
     }
     return result;
+}
+
+/* What a Python calls that was built for glibc 2.32 or older. */
+int __xstat64(int version, const char *path, struct stat64 *found) {
+    (void)version;
+    return stat64(path, found);
 }
 
 int ioctl(int fd, unsigned long request, ...) {
