@@ -13,6 +13,7 @@ const MOST_PAGES = 15; // pages of events to load initially
 
 const $ = (id) => document.getElementById(id);
 const number = new Intl.NumberFormat();
+const byName = new Intl.Collator(undefined, { numeric: true }).compare;
 const members = new Map(); // by node ID: its element, and a key for the rendered state
 let status = null;
 let answered = performance.now();
@@ -203,7 +204,7 @@ function points(name, one, find, lifecycle) {
   const title = element("p", `${name}${standing}: ${number.format(all.length)}`, "dim");
   const list = element("ul", undefined, "data");
   const whole = !find && all.length > 20 && all.length === status.data[name]?.points;
-  for (const datum of whole ? [] : found.slice(0, MOST_SHOWN)) {
+  for (const datum of whole ? [] : found.sort(byName).slice(0, MOST_SHOWN)) {
     const phase = one.claims[datum];
     const chip = element("button", phase === "held" ? datum : `${datum} (${phase})`);
     chip.dataset.about = JSON.stringify(["datum", name, datum]);

@@ -45,7 +45,7 @@ function draw() {
   const length = Math.min(Number($("range").value), Math.max(now - first, SHORTEST));
   const begin = Math.max(now - length, first);
   const away = absences(begin);
-  const ids = Object.keys(status.members).sort(new Intl.Collator(undefined, { numeric: true }).compare);
+  const ids = Object.keys(status.members).sort(byName);
   const longest = Math.max(...ids.map((id) => id.length), 8);
   const left = Math.min(longest * 7.5 + 12, width * 0.28);
   const x = (time) => left + Math.min(Math.max((time - now) / length + 1, 0), 1) * (width - left - 4);
@@ -63,8 +63,15 @@ function draw() {
   const focused = picture.contains(document.activeElement) ? document.activeElement.dataset.about : null;
   picture.setAttribute("height", y + 20);
   picture.setAttribute("viewBox", `0 0 ${width} ${y + 20}`);
-  picture.replaceChildren(...plot.shapes);
+  picture.replaceChildren(hatching(), ...plot.shapes);
+  $("legend").hidden = !picture.querySelector(".vague");
   if (focused) [...picture.querySelectorAll("[data-about]")].find((one) => one.dataset.about === focused)?.focus();
+}
+
+function hatching() {
+  const made = shape("pattern", { id: "hatching", width: 6, height: 6, patternUnits: "userSpaceOnUse" });
+  made.append(shape("path", { d: "M0,6 L6,0" }));
+  return made;
 }
 
 function bar(plot, span, y, height, name, least = 0) {
@@ -106,6 +113,7 @@ function drawGaps(plot, y) {
   const spans = gaps().filter((span) => span.to >= plot.start);
   plot.shapes.push(caption(plot, "no owner", y + 11));
   plot.shapes.push(bar(plot, { from: plot.begin, to: plot.now }, y, 14, "calm"));
+  for (const span of unobserved(plot.begin, plot.now)) plot.shapes.push(bar(plot, span, y, 14, "vague"));
   for (const span of spans) {
     plot.shapes.push(active(bar(plot, span, y, 14, "gap", 4), ["event", span.event.id], span.event.text));
   }
@@ -114,9 +122,10 @@ function drawGaps(plot, y) {
 
 function drawLanes(plot, ids, away, events, y) {
   const total = Object.values(status.data).reduce((sum, one) => sum + one.points, 0);
-  const bars = total <= MOST_BARS ? rows(plot) : null;
-  const counts = bars ? null : amounts(plot.begin, plot.now);
-  const most = counts && Math.max(1, ...[...counts.values()].flat().map((step) => step[2]));
+  const owned = ownership(plot.begin, plot.now);
+  const bars = total <= MOST_BARS ? rows(owned) : null;
+  const counts = new Map(ids.map((id) => [id, amounts(owned.get(id))]));
+  const most = [...counts.values()].flat().reduce((high, step) => Math.max(high, step.count), 1);
   const moves = events.filter(isTakeover);
   const height = ids.length <= 6 ? 15 : 11;
   for (const id of ids) {
@@ -124,6 +133,7 @@ function drawLanes(plot, ids, away, events, y) {
     const inside = bars ? Math.max(lanes.length, 1) * height : 18;
     const label = active(caption(plot, id, y + inside / 2 + 4), ["server", id], `${id}: details`);
     plot.shapes.push(label, bar(plot, { from: plot.begin, to: plot.now }, y, inside + 2, "calm"));
+    for (const step of counts.get(id)) if (!step.exact) plot.shapes.push(bar(plot, step, y, inside + 2, "vague"));
     for (const span of away.get(id)) {
       if (span.to < plot.start) continue;
       const made = bar(plot, span, y, inside + 2, span.state === "no quorum" ? "cut" : "away", 3);
@@ -135,14 +145,14 @@ function drawLanes(plot, ids, away, events, y) {
       }
     }
     lanes.forEach((lane, row) => lane.forEach((one) => drawPoint(plot, one, y + 1 + row * height, height - 1)));
-    for (const [from, to, count] of counts?.get(id) ?? []) {
-      if (!count || to < plot.start) continue;
+    for (const { from, to, count, exact } of bars ? [] : counts.get(id)) {
+      if (!count) continue;
       const size = Math.max((count / most) * inside, 3);
-      const made = bar(plot, { from, to }, y + 1 + inside - size, size, "many", 1);
+      const made = bar(plot, { from, to }, y + 1 + inside - size, size, exact ? "many" : "many least", 1);
       plot.shapes.push(made);
       if (made.getAttribute("width") > 40) {
         const x = Number(made.getAttribute("x")) + made.getAttribute("width") / 2;
-        plot.shapes.push(shape("text", { x, y: y + inside - 3, class: "count" }, number.format(count)));
+        plot.shapes.push(shape("text", { x, y: y + inside - 3, class: "count" }, `${exact ? "" : "≥"}${number.format(count)}`));
       }
     }
     for (const event of moves.filter((one) => one.to === id)) {
@@ -165,22 +175,22 @@ function drawPoint(plot, one, y, height) {
 }
 
 // Return each node's bars, arranged in rows without overlaps.
-function rows(plot) {
+function rows(owned) {
   const found = new Map();
-  const all = [...holdings(plot.begin)].sort(([one], [other]) => (one < other ? -1 : 1));
-  all.forEach(([key, spans], colour) => {
-    const [system, datum] = JSON.parse(key);
-    for (const span of spans) {
-      if (span.to < plot.start || span.to <= span.from) continue;
-      if (!found.has(span.id)) found.set(span.id, []);
-      const lanes = found.get(span.id);
+  const keyOf = (span) => JSON.stringify([span.system, span.datum]);
+  const keys = [...new Set([...owned.values()].flatMap((one) => one.held.map(keyOf)))].sort(byName);
+  const colours = new Map(keys.map((key, colour) => [key, colour]));
+  for (const [id, { held }] of owned) {
+    const lanes = [];
+    const spans = held.map((span) => ({ ...span, colour: colours.get(keyOf(span)) }));
+    for (const span of spans.sort((one, other) => one.colour - other.colour)) {
       const isFree = (lane) => lane.every((other) => other.to <= span.from || span.to <= other.from);
-      const lane = lanes.find((one) => one[0].datum === datum && isFree(one)) ?? lanes.find(isFree);
-      const made = { ...span, system, datum, colour };
-      if (lane) lane.push(made);
-      else lanes.push([made]);
+      const lane = lanes.find((one) => one[0].datum === span.datum && isFree(one)) ?? lanes.find(isFree);
+      if (lane) lane.push(span);
+      else lanes.push([span]);
     }
-  });
+    found.set(id, lanes);
+  }
   return found;
 }
 
