@@ -196,12 +196,31 @@ class HistoryTests(ClusterTestCase):
 
     def test_loss_that_no_event_reports_yet_makes_counts_inexact(self):
         run = self.begin()
-        for machine in run.world.machines.values():
-            machine.running_node.parts.reconciler.failback.drain()
-        run.world.run(1)
+        run.world["n2"].hook_time = Uniform(4, 4)
+        run.world["n1"].running_node.parts.reconciler.failback.drain()
+        run.world.run(3)
         run.look()
         view = run.views[-1]
-        view["events"] = [one for one in view["events"] if one["kind"] != "taken"]
+        view["events"] = [one for one in view["events"] if one.get("reason") != "vacant"]
+        self.assertFalse(self.check(run)["start"]["n1"]["exact"])
+
+    def test_second_owner_is_not_shown_as_the_owner_all_along(self):
+        run = self.begin(size=6)
+        ended, datum = run.views[0], min(run.world["n1"].held())
+        release = {"kind": "released", "system": "ip", "data": [datum], "from": "n2", "to": "n1"}
+        for events in ended["events"], ended["status"]["events"]:
+            events.append(release | {"time": ended["now"]})
+        run.look()
+        lasting = run.views[1]["status"]
+        lasting["members"]["n2"]["systems"]["ip"]["claims"][datum] = "held"
+        lasting["data"]["ip"]["twice"] = [datum]
+        self.check(run)
+
+    def test_history_may_begin_at_any_event(self):
+        run = self.begin(size=6)
+        run.play([(Run.cut, "n1"), (Run.cut, VIEWER), (Run.stop, "n2")])
+        for skipped in range(len(run.views[-1]["events"])):
+            run.look(skipped)
         self.check(run)
 
     def test_node_that_missed_moves_is_exact_again_afterwards(self):

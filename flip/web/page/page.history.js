@@ -8,6 +8,7 @@ const HERE = new Set(["alive", "seen", "restarted"]);
 const PRESENCE = new Set([...Object.keys(AWAY), ...HERE, "probably-down"]);
 const CUT = new Set(["out-of-touch", "isolated"]);
 const MOVES = new Set(["taken", "released", "unserved"]);
+const HOLDING = new Set(["held", "releasing"]); // phases of a claim
 const known = []; // events, oldest first
 let truncated = false; // older events exist, but are not in `known`
 
@@ -134,7 +135,7 @@ function evidence(run, blind) {
       const named = found.get(id).get(system) ?? new Map();
       for (const datum of new Set([...Object.keys(claims), ...named.keys()])) {
         if (member.state === "down" && named.has(datum)) continue; // its claims are out of date
-        const holds = claims[datum] === "held" || claims[datum] === "releasing";
+        const holds = HOLDING.has(claims[datum]);
         note(id, system, [datum], final(holds && twice.has(datum) && !named.has(datum) ? null : holds));
       }
     }
@@ -158,12 +159,16 @@ function trace(run, facts, add) {
   add(time, run.to, holds);
 }
 
-// Return whether a data point has lost its owner, and no event says yet which node that was.
+// Return whether neither an event nor a claim accounts for some data point, as during its first move.
 function hasUnreportedLoss(run) {
-  return Object.entries(status.data).some(([system, { unserved }]) => {
-    if (!unserved.length) return false;
+  return Object.entries(status.data).some(([system, { points }]) => {
     const named = new Set(run.events.flatMap((event) => (event.system === system && event.data) || []));
-    return unserved.some((datum) => !named.has(datum));
+    for (const member of Object.values(status.members)) {
+      for (const [datum, phase] of Object.entries(member.systems[system]?.claims ?? {})) {
+        if (HOLDING.has(phase)) named.add(datum);
+      }
+    }
+    return named.size < points;
   });
 }
 
