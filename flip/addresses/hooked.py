@@ -23,7 +23,7 @@ from flip.config import Config, System
 from flip.errors import AddressError, FlipError
 from flip.kernel.interface import Address, Kernel
 from flip.log import Logger
-from flip.programs.hooks import is_own
+from flip.programs.hooks import OWN
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
 from flip.timers import Timers
@@ -116,7 +116,11 @@ class HookedAddresses:
     def _systems(self) -> Mapping[str, System]:
         """Return the systems whose `alive` is `ip_up`."""
         systems = self._reconciler.systems if self._reconciler is not None else {}
-        return {name: one.system for name, one in systems.items() if is_own(one.hooks["alive"])}
+        return {
+            name: one.system
+            for name, one in systems.items()
+            if one.hooks["alive"].argv[-1:] == (str(OWN / "ip_up"),)
+        }
 
     def _evaluate(self) -> None:
         if self._reconciler is None or self._reconciler.readiness.has_quorum:

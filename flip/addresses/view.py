@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
 from ipaddress import ip_address
+from socket import AF_INET, inet_pton
 
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
@@ -91,7 +92,9 @@ def data_of(system: System) -> Iterator[tuple[str, ConfiguredVip]]:
         special = system.special.get(datum)
         for member in (datum,) if special is None else special.members:
             ip = member.partition("/")[0]
-            with suppress(ValueError):  # a hook's data point need not be an address
+            with suppress(ValueError, OSError):  # only the provider's data must be addresses
+                if system.provider is None and ":" not in ip:
+                    inet_pton(AF_INET, ip)
                 yield str(ip_address(ip)) if ":" in ip else ip, (system, datum, member)
 
 

@@ -29,13 +29,13 @@ class HookedTests(SynchronousTestCase):
 
     skip = NOT_LINUX
 
-    def start(self, program=OWN / "ip_up", lacks=None):
+    def start(self, program=OWN / "ip_up", lacks=None, data=(VIP,)):
         self.reactor = MemoryReactorClock()
         self.kernel = FakeKernel(self.reactor)
         self.kernel.add(on(VIP))
         self.kernel.start_error = lacks
         self.kernel.cached, self.kernel.neighbours = {MAC: [GATEWAY]}, {GATEWAY: MAC}
-        observers, ip = [], system(data=[VIP])
+        observers, ip = [], system(data=[*data])
         self.observers = observers
         self.readiness = SimpleNamespace(has_quorum=True, on_quorum=observers.append)
         systems = {"ip": SimpleNamespace(system=ip, hooks={"alive": Hook("up", (str(program),))})}
@@ -71,6 +71,15 @@ class HookedTests(SynchronousTestCase):
         assert_that(self.kernel.announced, empty())
         self.set_quorum(True)
         assert_that(self.kernel.stopped)
+
+    def test_data_points_that_are_not_addresses_are_not_watched(self):
+        with patch.object(FakeKernel, "overhear") as overhear:
+            self.start(data=["a/1", "b", "c:d", "10.1", "fd00:0::1/64", f"{VIP}/24"])
+        assert_that(overhear.call_args.args[0], equal_to({VIP, "fd00::1"}))
+
+    def test_system_with_units_does_not_start_the_gate(self):
+        self.start(OWN / "_units")
+        assert_that(self.kernel.started, equal_to(False))
 
     def restart(self, has_quorum):
         self.start()
