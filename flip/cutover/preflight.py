@@ -148,10 +148,11 @@ class CutoverScope:
         stopped = [id for id in others if id in self._without or not self._runs_flip(id)]
         voters = len(others) - len(stopped) + cluster.witness_counts
         if len(self.hosts) + voters < cluster.quorum:
+            exclusive = any(one.exclusive for one in cluster.systems.values())
             raise CutoverFailed(
                 f"flip would have {len(self.hosts) + voters} of the {cluster.quorum} votes that it"
-                f" needs for quorum. Start flip on {few(stopped)} first if that is an arbiter, or"
-                " configure a witness."
+                f" needs for quorum. Start flip on {few(stopped)} first if that is an arbiter"
+                f"{'' if exclusive else ', or configure a witness'}."
             )
         placement = plan(cluster, stopped)
         moving = [

@@ -298,6 +298,15 @@ def _moving(
     }
 
 
+def _quorum_remedy(config: Config) -> str:
+    """Return how to gain a spare vote; exclusive systems need a majority without a witness."""
+    if not any(one.exclusive for one in config.systems.values()):
+        return ADD_VOTE
+    if config.quorum > majority(len(config.servers)):
+        return "Lower 'quorum' to a majority"
+    return "Add an arbiter"
+
+
 class _Cluster:
     """The cluster as it is, or as it would be without the host `lost`.
 
@@ -410,7 +419,9 @@ class _Cluster:
         if not (owners <= self._quorate and self._detects_loss()):
             text = f"if {self._lost} fails, there is no quorum to fail over"
             alarm = Alarm(AlarmCode.QUORUM_AT_RISK, _because(text, self._quorum_causes()))
-            return alarm if any(self._quorum_causes()) else alarm._replace(action=ADD_VOTE)
+            if any(self._quorum_causes()):
+                return alarm
+            return alarm._replace(action=_quorum_remedy(self._config))
         needed = majority(len(system.voters))
         if system.exclusive and (left := self._fewest_voters(system, owners)) < needed:
             text = (

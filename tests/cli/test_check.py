@@ -10,6 +10,8 @@ from typing import Any
 
 from hamcrest import assert_that, contains_string, equal_to, starts_with
 
+from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
+from flip.consensus.revision import encode, first, shared
 from flip.kernel import obstacles
 from flip.membership import ping as ping_socket
 from flip.process import realtime
@@ -31,6 +33,42 @@ class CheckTests(CommandCase):
         assert_that(self.check("--json", *options), equal_to(code))
         assert_that(self.err.getvalue(), equal_to(""))
         return json.loads(self.out.getvalue())
+
+    def store_exclusive_revision(self) -> Path:
+        """Store a revision with an exclusive system that the file lacks, and add a witness."""
+        state = Path(self.mktemp()).resolve()
+        state.mkdir()
+        self.description["state_dir"] = str(state)
+        file = json.loads(json.dumps(shared(self.description)))
+        file["cluster"]["system"]["ip"]["exclusive"] = True
+        revision = first(file, dict.fromkeys(file["servers"], "disk"))
+        (state / AGREEMENT).write_bytes(serialized(AcceptorState("disk", 1, encode(revision))))
+        self.description["witness"] = {"ping": ["10.0.0.254"]}
+        return state / AGREEMENT
+
+    def test_file_that_cannot_start_with_the_stored_revision_is_invalid(self) -> None:
+        stored = self.store_exclusive_revision()
+        before = stored.read_bytes()
+        (problem,) = self.json(2)["problems"]
+        assert_that(problem, has_entries(place="witness", message=contains_string("revision 1")))
+        del self.description["cluster"]  # as in a join file
+        for server in self.description["servers"].values():
+            server.pop("systems", None)
+        assert_that(self.check(), equal_to(2))
+        del self.description["witness"]
+        assert_that(self.check(), equal_to(0))
+        assert_that([one.read_bytes() for one in stored.parent.iterdir()], equal_to([before]))
+
+    def test_revision_of_a_different_node_is_ignored(self) -> None:
+        self.store_exclusive_revision()
+        self.description["servers"]["flip"]["ip"] = "127.0.0.9"
+        assert_that(self.check(), equal_to(0))
+
+    def test_unreadable_state_is_ignored(self) -> None:
+        stored = self.store_exclusive_revision()
+        stored.unlink()
+        stored.mkdir()
+        assert_that(self.check(), equal_to(0))
 
     def test_fenced_system_without_a_watchdog_device_is_a_warning(self) -> None:
         self.description["cluster"]["system"]["ip"] |= {"exclusive": True, "fence": "watchdog"}

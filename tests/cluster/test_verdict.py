@@ -134,6 +134,14 @@ class LossTests(VerdictCase):
         world.run(5)
         assert_that(troubles(world, "n0")[0]["cure"], contains_string(ADD_VOTE))
 
+    def test_advice_omits_what_an_exclusive_system_forbids(self):
+        for count, advice in ((2, "Add an arbiter"), (3, "Lower 'quorum' to a majority")):
+            world = self.cluster(trio(count, exclusive=True) | {"quorum": count})
+            world.start()
+            world.run(60)
+            cures = {one["code"]: one["cure"] for one in troubles(world, "n0")}
+            assert_that(cures["quorum-at-risk"].rstrip("."), equal_to(advice))
+
     def test_peer_without_its_witness_puts_quorum_at_risk(self):
         world = self.healthy(PAIR)
         self.inject(world, "no-witness n1")

@@ -112,6 +112,12 @@ class QuorumTests(ConfigurationCase):
         self.description["witness"] = {"ping": ["10.0.0.254"]}
         assert_that(self.warnings(), empty())
 
+    def test_pair_with_an_exclusive_system_is_not_advised_to_add_a_witness(self) -> None:
+        del self.servers["flip2"]
+        self.description["cluster"]["system"]["ip"]["exclusive"] = True
+        remedy = self.warnings()[0].rpartition("; ")[2]
+        assert_that(remedy, equal_to("add an arbiter (a third server without systems)"))
+
     def test_witness_with_more_than_two_servers_warns(self) -> None:
         """The witness either has no effect or allows split brain."""
         self.description["witness"] = {"ping": ["10.0.0.254"]}

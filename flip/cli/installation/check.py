@@ -55,6 +55,7 @@ def run(args: argparse.Namespace) -> int:
         tls_warnings(config)
         _validate_tables(config)
         _validate_units(config)
+        _validate_start(args.config, config)
     except ConfigError as error:
         if args.json:
             _print_json(args.config, config, {}, error.problems)
@@ -132,6 +133,34 @@ def _validate_units(config: Config) -> None:
     found = unit_faults(config, Systemd(), permissions=False)
     if problems := tuple(issue.problem for issue, fault in found if fault.absent):
         raise ConfigError(str(config.path), problems)
+
+
+def _validate_start(path: str, config: Config) -> None:
+    """Combine the file with the node's stored revision, if this host has it, as a start does.
+
+    :raises ConfigError: the node could not start.
+    """
+    if not (os.path.lexists(config.state_dir) and config.path.is_file()):  # a pipe is read once
+        return
+    from flip.config.build import layout
+    from flip.consensus.active_config import starting, stored
+    from flip.consensus.host import LocalHost
+    from flip.consensus.revision import decode
+
+    try:
+        state = stored(path, config.state_dir, str)
+    except ConfigError:
+        return  # says nothing about the file
+    me = layout(decode(state.document).file).servers.get(config.id) if state.number else None
+    if me is None or (me.ip, me.port) != (config.me.ip, config.me.port):
+        return
+    host = LocalHost(path)
+    try:
+        starting(host, host.read(), config.id, state)
+    except ConfigError as error:
+        context = f"with revision {state.number}, which {config.id} would start from"
+        problems = (Problem(one.place, f"{context}: {one.message}") for one in error.problems)
+        raise ConfigError(error.path, tuple(problems)) from None
 
 
 def unit_warnings(config: Config) -> Iterator[ValidationIssue]:

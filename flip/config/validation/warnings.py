@@ -86,9 +86,11 @@ def quorum(config: Config, host: Host) -> Iterator[ValidationIssue]:
     if count == 1:
         yield ValidationIssue(("servers",), "there is only one server, so no failover is possible")
     elif needed == count and not config.witness_counts:
-        remedy = "add an arbiter (a third server without systems) or a witness that both can ping"
+        remedy = "add an arbiter (a third server without systems)"
         if count > 2:
             remedy = f"lower the quorum to {count // 2 + 1}, a majority"
+        elif not any(one.exclusive for one in config.systems.values()):
+            remedy += " or a witness that both can ping"
         message = f"{needed} of {count} cannot be reached when one node is down"
         yield ValidationIssue(("quorum",), f"{message}, so no failover is possible; {remedy}")
     elif 2 * needed <= count:
