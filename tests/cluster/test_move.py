@@ -6,7 +6,7 @@ import json
 from types import SimpleNamespace
 
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, less_than
-from twisted.internet.defer import maybeDeferred
+from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.python.failure import Failure
 
 from flip.cli import progress
@@ -217,6 +217,14 @@ class MoveTests(CommandLineCase):
         self.on("n2", "move d0 n1 --dry-run")
         self.assertIn("ip: d0 (1): from n0 to n1", self.out.getvalue())
         self.assertIn("Nothing was changed.", self.out.getvalue())
+
+    def test_data_points_of_a_silent_node_are_not_listed_as_moving(self):
+        self.start()
+        self.on("n0", "move d3 n1")
+        self.patch(self.consensus(self.world, "n2")._host, "foresee", lambda _: Deferred())
+        self.on("n0", "move d0 n1 --dry-run")
+        self.assertIn("ip: d0 (1): from n0 to n1", self.out.getvalue())
+        self.assertNotIn("from n2", self.out.getvalue())
 
     def test_only_a_paused_target_is_reported_as_unverified(self):
         self.start()

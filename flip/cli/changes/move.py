@@ -70,7 +70,10 @@ def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
     from flip.log import few
     from flip.reconfiguration.summary import move_lines
 
-    lines = [*answer["changes"], *move_lines(answer["moves"])]
+    # The review also has the moves that would follow if a silent node were lost.
+    moved = {(answer["system"], datum) for datum in answer["data"]}
+    moves = [one for one in answer["moves"] if (one["system"], one["datum"]) in moved]
+    lines = [*answer["changes"], *move_lines(moves)]
     lines += (f"warning: {one}" for one in answer["doubts"])
     if pinned := [*answer["pinned"]]:
         lines.append(
