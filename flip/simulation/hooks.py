@@ -95,6 +95,7 @@ class SimulatedHooks:
             world.note(f"{machine.id}: {call.event} {few(given['members'])}: success {good}")
             if good and calls is machine.state_calls:
                 calls.update(dict.fromkeys(resources, call.event))
+                machine.state_hook_time += duration
                 if call.event == "acquire":
                     world.last_acquirer |= dict.fromkeys(resources, machine.id)
 

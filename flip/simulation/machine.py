@@ -114,6 +114,7 @@ class Machine:
         self.current_hooks: dict[Point, HookCall] = {}
         self.blind = False
         self.state_calls: dict[tuple[str, str], str] = {}
+        self.state_hook_time = 0.0  # the total seconds of its successful state hooks
         self.runs: list[tuple[float, str, str]] = []
         self.wall_offset = 0.0
         self.leaving = self.retired = False

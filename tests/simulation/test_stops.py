@@ -4,9 +4,11 @@ from hamcrest import assert_that, equal_to, greater_than
 from twisted.internet.task import deferLater
 
 from flip.reconciler.shutdown import Shutdown
+from flip.simulation.distributions import Uniform
+from flip.simulation.schedules.clusters import STATE_HOOKS
 from flip.simulation.schedules.stops import LEAVING, StopLimit
 from flip.simulation.world import Violation
-from tests.cluster.case import ONE, TWO, ClusterTestCase
+from tests.cluster.case import ONE, TWO, ClusterTestCase, larger
 
 
 class StopLimitTests(ClusterTestCase):
@@ -51,6 +53,28 @@ class StopLimitTests(ClusterTestCase):
         self.world["flip1"].slow.add(("down", TWO))
         self.world["flip1"].leave()
         self.expect_long_stop()
+
+    def test_many_state_hooks_extend_the_limit_of_their_own_node(self):
+        for late in (False, True):
+            description = larger(3, 120)
+            description["cluster"]["system"]["ip"] |= STATE_HOOKS
+            self.world = self.cluster(description)
+            self.world.start()
+            self.world.run(30)
+            # Calls that have failed are repeated singly.
+            self.world["n0"].failing.update(("release", one) for one in self.world["n0"].held())
+            self.world["n0"].running_node.parts.reconciler.failback.drain(["ip"])
+            self.world.run(3)
+            self.world["n0"].failing.clear()
+            self.limit = StopLimit(self.world)
+            self.world["n0"].hook_time = Uniform(0.4, 0.4)
+            self.world["n0"].leave()
+            if late:
+                self.world["n1"].hook_time = Uniform(0.001, 0.001)
+                self.delay_stop("n1")
+                self.assertRaises(Violation, self.limit.wait)
+            else:
+                self.expect_long_stop()
 
     def test_failed_hook_extends_the_limit(self):
         self.world["flip1"].failing.add(("down", TWO))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 
 from flip.programs.call import LONGEST_PAUSE, HookCall
@@ -13,6 +14,7 @@ from flip.simulation.world import World
 LEAVING = 10.5  # seconds that a graceful shutdown may take apart from slow or failed hooks
 RESTARTING = PREPARE_LIMIT + ACK_LIMIT + BACKOFF  # seconds before a restarting node stops
 SLOW = 0.5  # seconds after which a hook counts as a reason for a longer stop
+STATE_HOOKS = 120.0  # seconds by which a node's state hooks may prolong its stop at most
 
 
 class StopLimit(WorldObserver):
@@ -54,14 +56,25 @@ class StopLimit(WorldObserver):
         world.run_until(lambda: not self._stopping(), hooks + LONGEST_PAUSE)
 
     def _wait(self, concerned: Callable[[Machine], bool], end: float) -> None:
-        """Run until these machines have stopped, or until `end` if hooks hold them up."""
+        """Run until these machines have stopped, or until `end` if hooks hold them up.
+
+        A stop waits for state hooks, which run one at a time (R5), so their time does not count.
+        """
         world = self._world
+        before = {id: one.state_hook_time for id, one in world.machines.items()}
 
-        def done() -> bool:
+        def awaited() -> list[Machine]:
             stopping = filter(concerned, self._stopping())
-            return all(world.now >= end and self._excused(one) for one in stopping)
+            return [one for one in stopping if world.now < end or not self._excused(one)]
 
-        world.run_until(done, end - world.now)
+        def deadline(machine: Machine) -> float:
+            return end + min(machine.state_hook_time - before.get(machine.id, 0.0), STATE_HOOKS)
+
+        def earliest() -> float:
+            return min(map(deadline, awaited()), default=math.inf)
+
+        while (limit := earliest()) < math.inf:
+            world.run_until(lambda: earliest() != limit, max(0.0, limit - world.now))
 
     def _stopping(self) -> list[Machine]:
         return list(filter(_stops, self._world.machines.values()))
