@@ -237,12 +237,16 @@ class Sync(Factory):
         if address is None:  # the peer joined in a revision that this node has not applied yet
             raise SyncFailed(f"({peer} is not in this node's active configuration)")
         host, port = address
+        protocol = SyncProtocol(self._clock, self._seal)
         # Not an endpoint, because importing those loads pyOpenSSL.
-        creator = ClientCreator(
-            MarkingConnector(self._reactor), SyncProtocol, self._clock, self._seal
-        )
-        protocol: SyncProtocol = await creator.connectTCP(host, port, timeout=TIME_LIMIT)
-        protocol.send(peer, message)
+        creator = ClientCreator(MarkingConnector(self._reactor), lambda: protocol)
+        try:
+            await creator.connectTCP(host, port, timeout=TIME_LIMIT)
+            protocol.send(peer, message)
+        except Exception:
+            # Even a cancelled attempt may have connected, and nothing awaits its response.
+            protocol.message.addErrback(lambda _: None)
+            raise
         sender, answer = await protocol.message
         protocol.close()
         if sender != peer:

@@ -418,3 +418,16 @@ class ConnectionsTests(SyncTestCase):
         assert_that(self.a.accept()[0], equal_to(None))
         assert_that([self.a.sync.errors, self.warnings()], equal_to([{}, []]))
         assert_that(self.a.reactor.getDelayedCalls(), empty())
+
+
+class CancellationTests(SynchronousTestCase):
+    def test_cancellation_just_after_connecting_leaves_no_unhandled_error(self) -> None:
+        """Twisted delivers the protocol one iteration after it has connected."""
+        peer = Peer("a")
+        peer.sync.begin("b")
+        factory = peer.reactor.tcpClients[-1][2]
+        protocol = factory.buildProtocol(IPv4Address("TCP", "10.0.0.2", 2200))
+        protocol.makeConnection(Wire())
+        peer.sync.switch({"a": ADDRESSES["a"]})
+        protocol.connectionLost()
+        self.successResultOf(protocol.message)
