@@ -261,7 +261,8 @@ class WheelTests(PlaybookCase):
     def test_role_installs_a_wheel_without_an_index(self):
         self.set_up_inventory(1, 1)
         wheels, sources = self.network.shared / "wheels", self.network.directory / "sources"
-        shutil.copytree(ROOT, sources, ignore=shutil.ignore_patterns(".*", "build", "dist"))
+        generated = shutil.ignore_patterns(".*", "build", "dist", "_trial_temp*")
+        shutil.copytree(ROOT, sources, ignore=generated)
         output(sys.executable, "-m", "pip", "wheel", "-q", "-w", wheels, f"{sources}[https]")
         (wheel,) = wheels.glob("flip-*.whl")
         self.variables |= {
