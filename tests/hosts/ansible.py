@@ -275,8 +275,8 @@ class WheelTests(PlaybookCase):
         assert_that([vip for vip in VIPS if not self.network.reaches(vip)], empty())
         assert_that(self.play_without_effect("second run"), equal_to(0))
         host, site = self.hosts[0], "/opt/flip/lib/python3.11/site-packages"
-        cache = f"{site}/twisted/plugins/dropin.cache"
-        host.run(f"chmod 600 {cache} && flip setup && runuser -u flip -- test -r {cache}")
+        cache, setup = f"{site}/twisted/plugins/dropin.cache", "/opt/flip/bin/flip setup"
+        host.run(f"chmod 600 {cache} && {setup} && runuser -u flip -- test -r {cache}")
         host.run(f"chmod 750 {site}/msgspec")
-        assert_that(host.attempt("flip setup").returncode, equal_to(1))
+        assert_that(host.attempt(setup).returncode, equal_to(1))
         self.hosts[0].run("test -f /opt/flip/share/flip/etc/ansible/roles/flip/tasks/main.yml")
