@@ -186,9 +186,8 @@ class Lab:
 
     def kill(self, node: int) -> None:
         """Kill every process of the program on a node, as if simultaneously."""
-        # Stop them first, or keepalived's child may see its parent die and clean up.
-        self.signal(node, signal.SIGSTOP)
-        self.signal(node, signal.SIGKILL)
+        self.signal(node, signal.SIGSTOP)  # so that none starts a process that is not listed
+        _kill(self.processes(node))
         self.program.ended(node)
 
     def signal(self, node: int, number: signal.Signals) -> None:
@@ -202,7 +201,7 @@ class Lab:
             self.died[node] = time.monotonic()
             self._holders.dead.add(node)
         self.network.plug(self.network.nodes[node], False)
-        _signal(pids, signal.SIGKILL)
+        _kill(pids)
         self.program.ended(node)
 
     def boot(self, node: int) -> None:
@@ -278,6 +277,12 @@ def _signal(pids: Iterable[int], number: signal.Signals) -> None:
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
+
+
+def _kill(pids: list[int]) -> None:
+    """Stop all processes first, or keepalived's child may see its parent die, and resign."""
+    _signal(pids, signal.SIGSTOP)
+    _signal(pids, signal.SIGKILL)
 
 
 def _usage(pid: int) -> list[Usage]:
