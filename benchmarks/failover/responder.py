@@ -80,13 +80,16 @@ def main() -> None:
     here: set[str] = set()
     while True:
         ready, _, _ = select.select([server, kernel, ending], [], [])
+        lines = []
         for data in waiting(kernel):
             now = time.monotonic()
             for present, address in changes(data):
                 if present != (address in here):  # ignore renewals
                     here ^= {address}
-                    print(f"{now:.6f}", "+" if present else "-", address)
-        sys.stdout.flush()
+                    lines.append(f"{now:.6f} {'+' if present else '-'} {address}\n")
+        if lines:  # in one write, also with PYTHONUNBUFFERED: this process preempts the daemons
+            sys.stdout.write("".join(lines))
+            sys.stdout.flush()
         echo.answer()
         if ending in ready:
             return
