@@ -97,7 +97,8 @@ class LinuxKernel:
             resetter,
             macvlans=self._macvlans,
         )
-        self._packets = Packets(reactor, pace)
+        # With a shared budget, the announcements of one batch would wait behind the next batch.
+        self._packets = Packets(reactor, TimeSlicer(reactor))
         self._gateways = Gateways(reactor.seconds)
         self._probes = PendingProbes(reactor, self._table.links, probe_limit)
         self._muting = Muting(lambda: self._sockets.netfilter(), self._table.links)

@@ -23,8 +23,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.errors import AddressError
 from flip.kernel import cooked_socket
 from flip.kernel.arp_ndp import announcement, frames, probe
-from flip.kernel.interface import Address, AnnouncementKind
+from flip.kernel.interface import AddAddress, Address, AnnouncementKind
 from flip.kernel.linux import PROBE_LIMIT
+from flip.kernel.readers import SLICE
 from flip.kernel.sockets import ICMPV6_FILTER, SO_ATTACH_FILTER
 from tests.kernel.scripted import MACS, NO_ARP, RUNNING, UP, Harness, Interface
 from tests.matchers import contains_exactly, not_
@@ -215,6 +216,13 @@ class AnnounceTests(NeighboursTestCase):
         self.successResultOf(announced)
         assert_that(self.packets.sent, has_length(3000))
         assert_that(longest < 0.01, f"{longest} s in one turn")
+
+    def test_announcement_does_not_wait_for_the_next_iteration_after_slow_changes(self) -> None:
+        """That iteration decides on the next batch first, while these addresses are unreachable."""
+        self.harness.advance()
+        self.harness.host.working = lambda: self.harness.pass_time(2 * SLICE)
+        self.successResultOf(self.kernel.apply([AddAddress(ADDRESS)]))
+        self.successResultOf(self.kernel.announce([ADDRESS]))
 
 
 def arp(mac: bytes, sender: bytes, operation: int = frames.REPLY) -> bytes:
