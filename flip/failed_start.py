@@ -12,18 +12,48 @@ import random
 import secrets
 import sys
 import time
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, Any
 
 from twisted.logger import globalLogBeginner, textFileLogObserver
 
+from flip.errors import CannotListen
 from flip.process import reexec
 from flip.process.reactor import daemon_reactor
+
+if TYPE_CHECKING:
+    from flip.node import Node
+
+NOT_RELEASED = (
+    "The resources may still be active on this host. Stop them by hand, or repair the installation"
+    " and start flip."
+)
 
 
 def release(reactor: Any, state_dir: Path, id: str) -> None:
     """Run the reactor until every recorded resource is released, or has used up its time."""
+    node = _node(reactor, state_dir, id)
+    node.startService()
+    reactor.addSystemEventTrigger("before", "shutdown", node.stopService)
+    reactor.callLater(0, reactor.stop)
+    reactor.callLater(0, reexec.accept_signals)  # hooks would inherit the blocked ones
+    reactor.run()
+
+
+def rehearse_release(reactor: Any, id: str) -> None:
+    """Start the node of `release` with nothing to release. The process must exit afterwards.
+
+    A defect that keeps every node from starting would defeat the restart and its fallback alike.
+    The lack of a temporary directory or a loopback address is no such defect.
+    """
+    with suppress(OSError, CannotListen), TemporaryDirectory() as directory:
+        _node(reactor, Path(directory), id).startService()
+
+
+def _node(reactor: Any, state_dir: Path, id: str) -> Node:
     from flip.checks.probes import Probes
     from flip.config.loading import OWNERS_ONLY, from_document
     from flip.config.parsing.document import Document
@@ -44,7 +74,7 @@ def release(reactor: Any, state_dir: Path, id: str) -> None:
     config = from_document("/unused", Document(settings, (), OWNERS_ONLY), id)
     config = replace(config, state_dir=state_dir, servers={id: replace(config.me, port=0)})
     runner = HookRunner(reactor, os.environ, running_hooks=RunningHooks(state_dir / "hooks"))
-    node = Node(
+    return Node(
         config,
         reactor,
         random.SystemRandom(),
@@ -57,16 +87,15 @@ def release(reactor: Any, state_dir: Path, id: str) -> None:
         kernel=lambda: LinuxKernel(reactor),
         prober=Probes(config, reactor, runner, {}),
     )
-    node.startService()
-    reactor.addSystemEventTrigger("before", "shutdown", node.stopService)
-    reactor.callLater(0, reactor.stop)
-    reactor.callLater(0, reexec.accept_signals)  # hooks would inherit the blocked ones
-    reactor.run()
 
 
 if __name__ == "__main__":
     state_dir, id, status = sys.argv[1:]
     print("the restart has failed; releasing the resources", file=sys.stderr, flush=True)
     globalLogBeginner.beginLoggingTo([textFileLogObserver(sys.stderr)], redirectStandardIO=False)
-    release(daemon_reactor(), Path(state_dir), id)
+    try:
+        release(daemon_reactor(), Path(state_dir), id)
+    except Exception as error:
+        print(f"the release has failed too: {error!r}. {NOT_RELEASED}", file=sys.__stderr__)
+        sys.exit(int(status) or 1)
     sys.exit(int(status))

@@ -17,6 +17,7 @@ from twisted.plugin import getPlugins
 
 import flip
 from flip.errors import BAD_CONFIGURATION, CannotRestart, FlipError
+from flip.failed_start import rehearse_release
 from flip.process.predecessor import Predecessor
 from flip.tap import Options, makeService
 
@@ -43,6 +44,7 @@ def check(file: str, id: str, running: Predecessor | None) -> None:
     from flip.reconfiguration.rehearsal import rehearse  # after the reactor has been installed
 
     rehearse(node.config, node.reactor, running)
+    rehearse_release(node.reactor, id)
 
 
 def _find_plugin(running: Predecessor) -> None:

@@ -100,7 +100,7 @@ LAYERS: dict[str, set[str]] = {
     | CONSENSUS
     | {"flip.assembly", "flip.control", "flip.monitoring", "flip.reconfiguration", "flip.web"},
     "flip.tap": {"flip.daemon", "flip.reconfiguration"} | CLUSTER | HOST | OWNERSHIP | CONSENSUS,
-    "flip.startup_check": {"flip.process", "flip.reconfiguration", "flip.tap"},
+    "flip.startup_check": {"flip.failed_start", "flip.process", "flip.reconfiguration", "flip.tap"},
     "flip.service_check": CLUSTER
     | HOST
     | OWNERSHIP

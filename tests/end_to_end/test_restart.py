@@ -66,6 +66,17 @@ class RestartTests(DaemonTestCase):
         assert_that(ended.stderr, contains_string("flip.node"))
         assert_that(nodes.status("flip1"), has_entries(boot=self.before["boot"], status="active"))
 
+    def test_restart_is_refused_if_the_new_version_could_not_release_the_resources(self):
+        nodes = self.begin("True", "import flip.node; flip.node.Reconciler.start = None")
+        control = nodes.workspace.control("flip1")
+        error = self.assertRaises(RequestRefused, request, control, "restart", timeout=60)
+        assert_that(str(error), contains_string("TypeError"))
+        assert_that(nodes.status("flip1"), has_entries(boot=self.before["boot"], status="active"))
+
+    def test_restart_needs_no_temporary_directory(self):
+        self.begin("True", "import tempfile; tempfile.tempdir = '/nonexistent'")
+        assert_that(self.restart().returncode, equal_to(0))
+
     def test_invalid_file_refuses_the_restart(self):
         nodes = self.begin()
         self.path.write_text(json.dumps(json.loads(self.path.read_text()) | {"log_level": "loud"}))
@@ -132,6 +143,17 @@ class RestartTests(DaemonTestCase):
 
     def test_resources_are_released_if_the_socket_is_taken_after_the_check(self):
         self.check_failed_start("open(os.path.dirname(__file__) + '/../flip1/control', 'w')", 1)
+
+    def test_log_says_that_resources_remain_if_their_release_cannot_start(self):
+        break_file = "open(sys.orig_argv[-3], 'w').close()"
+        break_code = "sys.modules.update({'flip.node': None})"
+        action = f"{break_code} if 'flip.failed_start' in sys.orig_argv else {break_file}"
+        nodes = self.begin(
+            "'FLIP_RESTART' in os.environ or 'flip.failed_start' in sys.orig_argv", action
+        )
+        request(nodes.workspace.control("flip1"), "restart", timeout=60)
+        assert_that(nodes.nodes["flip1"].wait(30), is_not(0))
+        assert_that(nodes.logged("flip1"), contains_string("may still be active"))
 
     def test_sigterm_between_the_two_runs_shuts_down_gracefully(self):
         nodes = self.begin("'FLIP_RESTART' in os.environ", "os.kill(os.getpid(), 15)")
