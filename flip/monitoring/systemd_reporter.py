@@ -146,6 +146,8 @@ class StartupProgress:
         """
         parts = self._parts
         membership, reconciler = parts.membership, parts.reconciler
+        if reconciler.readiness.leaving:
+            return None  # it was removed or locked out, and will acquire nothing
         if not membership.has_quorum:
             return "a quorum"
         if not reconciler.readiness.open:
@@ -186,7 +188,9 @@ class StartupProgress:
 def status_line(parts: NodeParts) -> str:
     """Summarize a node for ``systemctl status``, at less cost than a status document."""
     membership, reconciler = parts.membership, parts.reconciler
-    if not membership.has_quorum:
+    if reconciler.readiness.leaving:
+        state = "is out of the cluster and acquires no resources"
+    elif not membership.has_quorum:
         state = "has no quorum and acquires no resources"
     elif not reconciler.readiness.open:
         state = "is waiting for the initial sync"

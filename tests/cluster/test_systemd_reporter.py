@@ -103,6 +103,14 @@ class ReporterTests(ClusterTestCase):
         assert_that(self.await_ready(world, link), close_to(QUORUM_WAIT, 0.3))
         assert_that(link.values("STATUS")[-1], contains_string("no quorum"))
 
+    def test_removed_node_does_not_wait_for_resources(self):
+        """Removed nodes that boot again can have a quorum among themselves, but acquire nothing."""
+        world = self.example_cluster()
+        link = self.restart(world, "flip1")
+        world["flip1"].running_node.parts.reconciler.release_all()
+        assert_that(self.await_ready(world, link, 90), less_than(QUORUM_WAIT))
+        assert_that(link.values("STATUS")[-1], contains_string("is out of the cluster"))
+
     def test_stuck_startup_reports_ready_before_systemd_gives_up(self):
         world = self.example_cluster()
         link = self.restart(world, "flip1")
