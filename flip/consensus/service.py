@@ -168,6 +168,7 @@ class ConsensusService:
     :ivar acceptor_set: this node's view of the acceptors.
     :ivar discarded: the report of the last divergence since startup, if any.
     :ivar file_note: a notice that the node's file is behind the committed revision, if it is.
+    :ivar key_note: a notice that the key in the node's file is no longer accepted, if so.
     """
 
     def __init__(
@@ -193,6 +194,7 @@ class ConsensusService:
         self.acceptor_set = acceptor_set = AcceptorSet(me, acceptor_store, membership.roster)
         self.discarded: str | None = None
         self.file_note: str | None = None
+        self.key_note: str | None = None
         self._accepted: Ballot | None = None  # accepted but not committed at the last tick
         self._returned: set[str] = set()  # the lost nodes that have made contact again
         self._fetching = self._stepping = False

@@ -169,7 +169,9 @@ def _absence(member: Member) -> str | None:
 def _notes(node: NodeParts) -> list[str]:
     """Return remarks about the configuration that do not affect the node's health."""
     consensus = node.consensus
-    notes = () if consensus is None else (consensus.file_note, consensus.discarded)
+    if consensus is None:
+        return []
+    notes = consensus.file_note, consensus.key_note, consensus.discarded
     return [note for note in notes if note is not None]
 
 

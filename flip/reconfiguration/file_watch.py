@@ -27,6 +27,7 @@ SLOW_PAUSE = 3.0  # while the file merely differs from the committed configurati
 KEY_PAUSE = 30.0  # while only a deployment could bring back a revoked key
 RETRY = 10.0  # seconds before a refused commit is tried again
 LISTED = 3  # differences in an alarm or a note
+LOCKED_OUT = "this node would be locked out if it lost its state"
 
 _log = Logger()
 
@@ -144,7 +145,7 @@ class FileWatch:
                 self._alarm(f"cannot be used: {few(error.problems, LISTED)}")
             for problem in error.problems:
                 if problem.place == key_file.SETTING and self._consensus.number:
-                    self._key_alarm(f"its key file cannot be used ({problem.message})")
+                    self._report_key(alarm=f"its key file cannot be used ({problem.message})")
         revision = self._consensus.revision
         if again or self._locked_out:
             self._timers.ensure(PAUSE if self._requested else SLOW_PAUSE, self._start_check)
@@ -152,20 +153,28 @@ class FileWatch:
             self._timers.ensure(KEY_PAUSE, self._start_check)
 
     def _check_key(self, file: Values) -> None:
-        """Raise an alarm if the peers would reject a node that has nothing but this file."""
-        revision = self._consensus.revision
-        if revision is None or key_file.listed(file["key"])[0] in revision.keys:
-            self._key_alarm(None)
-        else:
-            place = self._reloader.host.path
-            if key_file.SETTING in file:
-                place = str(key_file.location(file[key_file.SETTING], Path(place).parent))
-            self._key_alarm(f"the cluster does not accept the key in {place}")
+        """Report whether the peers would reject a node that has nothing but this file.
 
-    def _key_alarm(self, reason: str | None) -> None:
-        self._locked_out = reason is not None
-        message = reason and f"this node would be locked out if it lost its state: {reason}"
-        self._node.parts.alarms.set(AlarmCode.KEY_OUTDATED, message)
+        A configuration file may be behind the cluster in any setting, so only a key file raises an
+        alarm.
+        """
+        revision, path = self._consensus.revision, self._reloader.host.path
+        if revision is None or key_file.listed(file["key"])[0] in revision.keys:
+            self._report_key()
+        elif key_file.SETTING in file:
+            place = key_file.location(file[key_file.SETTING], Path(path).parent)
+            self._report_key(alarm=f"the cluster does not accept the key in {place}")
+        else:
+            self._report_key(note=f"the cluster does not accept the key in {path}")
+
+    def _report_key(self, *, alarm: str | None = None, note: str | None = None) -> None:
+        self._locked_out = bool(alarm or note)
+        code = AlarmCode.KEY_OUTDATED
+        self._node.parts.alarms.set(code, alarm and f"{LOCKED_OUT}: {alarm}")
+        note = note and f"{LOCKED_OUT}: {note}. {code.remedy}"
+        if note and note != self._consensus.key_note:
+            _log.warn("{note}", note=note)
+        self._consensus.key_note = note
 
     async def _compare_with_revision(self) -> bool:
         """Advance the base if the file's edits are committed; return whether to check again."""

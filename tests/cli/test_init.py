@@ -186,9 +186,7 @@ class InitTests(CommandCase):
         line = invitation.write({"id": "web4", "key": "secret"})
         self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(line.encode())))
         assert_that(self.flip("join"), equal_to(0))
-        assert_that(
-            access(self.file.parent, self.file, self.key), equal_to([directory, file, file])
-        )
+        assert_that(access(self.file.parent, self.file), equal_to([directory, file]))
 
 
 class KernelTests(CommandCase):

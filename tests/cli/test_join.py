@@ -28,7 +28,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import flip.control.client
 from flip.cli.installation import invitation
-from flip.config.loading import read_document
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.revision import encode, first
 from flip.errors import NoFirstRevision
@@ -89,26 +88,18 @@ class JoinTests(CommandCase):
         self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(text.encode())))
         return self.flip("join", "-c", str(self.path), *words)
 
-    def test_key_that_a_key_file_cannot_hold_stays_in_the_configuration(self) -> None:
-        content = CONTENT | {"key": " two\nlines"}
-        assert_that(self.join(invitation.write(content)), equal_to(0))
-        assert_that(json.loads(self.path.read_text()), equal_to(content))
-
-    def test_different_key_file_is_not_overwritten(self) -> None:
+    def test_key_file_of_an_earlier_installation_is_left_alone(self) -> None:
         key = self.path.with_suffix(".key")
         key.write_text("revoked\n")
-        assert_that(self.join(invitation.write(CONTENT)), equal_to(1))
-        assert_that(self.err.getvalue(), contains_string(f"mv {key} {key}.old"))
-        assert_that((key.read_text(), self.path.exists()), equal_to(("revoked\n", False)))
+        assert_that(self.join(invitation.write(CONTENT)), equal_to(0))
+        assert_that(key.read_text(), equal_to("revoked\n"))
 
-    def test_join_writes_private_files_and_is_idempotent(self) -> None:
-        """The output of `flip config` on a host from `flip init` names this key file."""
-        key = self.path.with_suffix(".key")
+    def test_join_writes_a_private_file_and_is_idempotent(self) -> None:
+        """Scripts read the key from this file, and from `flip config` on this node."""
         for _ in range(2):
             assert_that(self.join(invitation.write(CONTENT)), equal_to(0))
-            assert_that(read_document(self.path).value, equal_to(CONTENT | {"key_file": key.name}))
-            modes = [stat.S_IMODE(one.stat().st_mode) for one in (self.path, key)]
-            assert_that(modes, equal_to([0o600] * 2))
+            assert_that(json.loads(self.path.read_text()), equal_to(CONTENT))
+            assert_that(stat.S_IMODE(self.path.stat().st_mode), equal_to(0o600))
         assert_that(self.out.getvalue(), contains_string(f"twistd -n flip -c {self.path}\n"))
 
     def test_stored_revision_with_an_outdated_key_is_discarded(self) -> None:

@@ -104,10 +104,11 @@ class ProcedureCase(ClusterCase):
 
     def assert_private(self):
         """Assert that all hosts have one key, in one file that only root and flip can read."""
-        (key,) = {*self.everywhere(f"cat {KEY}")}
-        assert_that(self.hosts[0].run("flip key --show"), equal_to(key))
+        key = self.hosts[0].run("flip key --show")
         search = f"grep -rlF -- {shlex.quote(key)} /etc /root /tmp | xargs stat -c '%n %U:%G %a'"
-        assert_that({*self.everywhere(search)}, equal_to({f"{KEY} root:flip 640"}))
+        for host in self.hosts:
+            place = KEY if '"key_file"' in host.run(f"cat {FILE}") else FILE
+            assert_that(host.run(search), equal_to(f"{place} root:flip 640"))
         return key
 
 

@@ -20,6 +20,7 @@ from twisted.internet.task import deferLater
 from flip.config import Problem
 from flip.errors import CheckFailed, ConfigError, SyncFailed
 from flip.membership.sync import TIME_LIMIT, Sync
+from flip.monitoring.status import status
 from flip.simulation.faults import read
 from flip.simulation.health import SimulatedProber
 from flip.simulation.host import SimulatedHost
@@ -226,18 +227,29 @@ class KeyTests(ReconfigurationCase):
             self.node().config_commands.apply({"file": self.committed() | {"key": key}, **options})
         )
 
-    def test_file_with_a_revoked_key_raises_an_alarm_whenever_it_is_deployed(self):
+    def notes(self, id):
+        return " ".join(status(self.node(id).parts)["config"]["notes"])
+
+    def test_key_file_with_a_revoked_key_raises_an_alarm_whenever_it_is_deployed(self):
         world = self.running()
         self.rotate()
         world.run(5)
         assert_that(self.alarms("n1"), equal_to({}))  # the previous key is still accepted
         self.drop_key()
         for file, seconds in ((self.file, 1), (self.committed(), 5), (self.file, 35)):
-            world["n1"].file = file
+            world["n1"].file = file | {"key_file": "flip.key"}
             world.run(seconds)
             assert_that([*self.alarms("n1")], equal_to(["key-outdated"] * (file is self.file)))
 
-    def test_file_of_an_invitation_raises_the_alarm_until_it_has_the_key(self):
+    def test_configuration_file_with_a_revoked_key_is_only_behind_the_cluster(self):
+        world = self.running()
+        self.rotate()
+        self.drop_key()
+        world.run(1)
+        assert_that(self.alarms("n1"), equal_to({}))
+        assert_that(self.notes("n1"), contains_string("flip key --save"))
+
+    def test_file_of_an_invitation_is_noted_until_it_has_the_key(self):
         world = self.running()
         invitation = {name: self.file[name] for name in ("key", "servers")}
         invitation["servers"] = {
@@ -247,10 +259,10 @@ class KeyTests(ReconfigurationCase):
         self.rotate()
         self.drop_key()
         world.run(1)
-        assert_that(self.alarms("n1"), has_key("key-outdated"))
+        assert_that(self.notes("n1"), contains_string("flip key --save"))
         world["n1"].file = invitation | {"key": "the second key"}
         world.run(5)
-        assert_that(self.alarms("n1"), equal_to({}))
+        assert_that(self.notes("n1"), equal_to(""))
 
     def test_unreadable_key_file_raises_the_alarm(self):
         def read(host):

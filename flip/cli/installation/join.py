@@ -28,8 +28,8 @@ def add(subparsers: Any) -> None:
         "join",
         help="write a new node's configuration from an invitation",
         description="Read an invitation printed by 'flip invite' from standard input, and write"
-        " the minimal configuration that this node needs to start, and its key file. The node"
-        " fetches the rest from its peers.",
+        " the minimal configuration that this node needs to start. The node fetches the rest from"
+        " its peers.",
         examples=["flip join", "flip invite web4 192.0.2.4 --systems ip | ssh web4 flip join"],
     )
     parser.add_argument(
@@ -57,16 +57,13 @@ def run(args: argparse.Namespace) -> int:
             raise ValueError("this invitation is for a new cluster; use 'flip init --from -'")
     except ValueError as error:
         return invalid("join", error)
-    files = _files(path, needed)
     try:
-        private_files.create(files)
-    except FileExistsError as error:
-        present = [shlex.quote(str(one)) for one in files if os.path.lexists(one)]
+        private_files.create({path: json.dumps(needed, indent=2, ensure_ascii=False) + "\n"})
+    except FileExistsError:
+        typed = shlex.quote(str(path))
         print(
-            f"flip join: {error.filename} already exists with different content. Move the old files"
-            " away, or choose another file with -c:",
-            *(f"  mv {one} {one}.old" for one in present),
-            sep="\n",
+            f"flip join: {path} already exists with different content. Move it away, or choose"
+            f" another file with -c:\n  mv {typed} {typed}.old",
             file=sys.stderr,
         )
         return FAILED
@@ -80,17 +77,6 @@ def run(args: argparse.Namespace) -> int:
     _set_aside_stale_state(path, needed)
     print(f"{path} configures this host as node {needed['id']}. {start_advice(path)}")
     return 0
-
-
-def _files(path: Path, needed: dict[str, Any]) -> dict[Path, str]:
-    """Return the node's files. The key is where ``flip init`` puts it, if a file can hold it."""
-    keys, beside = key_file.listed(needed["key"]), path.parent / f"{path.stem}.key"
-    files = {}
-    if key_file.can_hold(keys) and beside != path:
-        files[beside] = key_file.text(keys)
-        others = {name: value for name, value in needed.items() if name != "key"}
-        needed = {key_file.SETTING: beside.name} | others
-    return {path: json.dumps(needed, indent=2, ensure_ascii=False) + "\n"} | files
 
 
 def _set_aside_stale_state(path: Path, needed: dict[str, Any]) -> None:

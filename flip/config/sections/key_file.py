@@ -66,7 +66,7 @@ def parse(content: bytes) -> list[str]:
     return keys
 
 
-def can_hold(keys: Sequence[str]) -> bool:
+def _can_hold(keys: Sequence[str]) -> bool:
     """Return whether a key file would give back exactly these keys."""
     try:
         return parse("".join(f"{key}\n" for key in keys).encode()) == [*keys]
@@ -79,7 +79,7 @@ def text(keys: Sequence[str]) -> str:
 
     :raises ValueError: it cannot hold one of the keys.
     """
-    if not can_hold(keys):
+    if not _can_hold(keys):
         raise ValueError("a key file cannot hold a key with line breaks or outer spaces; rotate it")
     return "".join(f"{key}\n" for key in keys)
 
