@@ -95,7 +95,7 @@ if __name__ == "__main__":
     globalLogBeginner.beginLoggingTo([textFileLogObserver(sys.stderr)], redirectStandardIO=False)
     try:
         release(daemon_reactor(), Path(state_dir), id)
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001 - the installation is broken in some way
         print(f"the release has failed too: {error!r}. {NOT_RELEASED}", file=sys.__stderr__)
         sys.exit(int(status) or 1)
     sys.exit(int(status))
