@@ -95,6 +95,14 @@ def keeps_replica(
     return stays and (claimed or not peers)
 
 
+def fills_gap(chosen: Candidates, peers: Mapping[str, Phase | None], *, claimed: bool) -> bool:
+    """Return whether a node that stands in for the candidates should hold a replica (R7).
+
+    It acquires one that no node claims, and keeps it until a candidate does.
+    """
+    return chosen.servers.isdisjoint(peers) if claimed else not peers
+
+
 def least_penalized(servers: Collection[str], penalties: Mapping[str, int]) -> frozenset[str]:
     """Return the servers that share the lowest penalty."""
     lowest = min((penalties.get(id, 0) for id in servers), default=0)

@@ -333,6 +333,16 @@ class ClusterView:
             self._candidates[system] = found
         return found
 
+    def stand_ins(self, system: str) -> frozenset[str]:
+        """Return the nodes that would be candidates without the peers that are `behind` (R7)."""
+        if not (behind := self.behind()):
+            return self.candidates(system).servers
+        states = {
+            id: one for id, one in self.eligibility_states(system).items() if id not in behind
+        }
+        all_unfit = self._config.systems[system].all_unfit
+        return candidates(states, all_unfit, self._penalties(system)).servers
+
     def successors(self, system: str, member: str | None) -> frozenset[str]:
         """Return the other candidates or, if there are none, the healthy nodes that rank next."""
         others = self.candidates(system).servers - {member}

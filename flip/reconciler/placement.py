@@ -18,6 +18,7 @@ from flip.reconciler.candidates import (
     Candidates,
     PlacementMode,
     compute_owners,
+    fills_gap,
     keeps_replica,
     replicates,
     stay,
@@ -196,6 +197,12 @@ class SystemPlacement:
                 if one in self._system.points
                 and keeps_replica(state, chosen, view.claims(name, one), claimed=one in mine)
             )
+            if self._me in view.stand_ins(name) - chosen.servers:  # all candidates are outdated
+                own |= {
+                    one
+                    for one in data
+                    if fills_gap(chosen, view.claims(name, one), claimed=one in mine)
+                }
         if own != self.wanted:
             self.wanted = own
 
@@ -208,10 +215,10 @@ class SystemPlacement:
         """Stand in for intended owners that run a lower-ranked configuration (R7).
 
         Such a peer acquires nothing until it runs this configuration. A data point that has a
-        holder stays there until then. The others are distributed among the nodes with the
-        prevailing configuration, which hand them over when the intended owner is ready.
+        holder stays there until then. The others are placed as if the peer were down, and handed
+        over when it is ready.
         """
-        able = self.candidates.servers - self._cluster_view.behind()
+        able = self._cluster_view.stand_ins(self._system.name)
         if able == self._able and not replaced:
             return
         self._able = able

@@ -124,6 +124,12 @@ class Beliefs:
         """Return the states that the present servers of a system advertise."""
         return set(self._parts.reconciler.cluster_view.eligibility_states(system).values())
 
+    def knows_eligible_node(self, system: str) -> bool:
+        """Return whether a server is eligible, and not known to be outdated (R7)."""
+        view = self._parts.reconciler.cluster_view
+        states = view.eligibility_states(system)
+        return any(states[id] is EligibilityState.FIT for id in states.keys() - view.behind())
+
     def defers_to_primary(self, system: str) -> bool:
         """Return whether the node excludes itself, because a different one is or was primary."""
         return self._parts.reconciler.eligibility.has(ExclusionCause.BARRED, system)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 from twisted.internet.task import deferLater
 
 from flip.alarms import AlarmCode
@@ -104,6 +106,41 @@ class LaggingNodeTests(CommandLineCase):
         self.commit(with_data(self.file, *sorted(data)), ROLLOUT + 1)
         self.assertEqual(set().union(*holdings(self.world).values()), data)
 
+    def test_peers_serve_new_data_points_exactly_if_they_would_without_it(self):
+        """It is the only candidate, so they hand everything over once it has caught up."""
+        check = {"name": "a", "run": "a"}
+        handicaps = [
+            ("drain", {}, True),
+            ("fail-check", {"check": [check | {"penalty": 5}]}, True),
+            ("fail-check", {"check": [check], "all_unfit": "stay"}, True),
+            ("fail-check", {"check": [check], "all_unfit": "divide"}, True),
+            ("fail-check", {"check": [check], "all_unfit": "release"}, False),
+        ]
+        old, new = {*KEPT, "d5"}, {"d6", "d7"}
+        for type, (fault, settings, serve) in product(("shard", "replicate"), handicaps):
+            case = type, fault, settings
+            self.found(type=type, delay=10000, **settings)  # see the previous test
+            self.fault(f"{fault} n0,n1", 25)
+            hole = self.black_hole()
+            self.commit(with_data(self.file, *sorted(old | new)), ROLLOUT + 3)
+            held, began = holdings(self.world), self.world.now
+            self.assertEqual(held["n0"] | held["n1"], new if serve else set(), case)
+            self.world.run(5)
+            self.assertEqual(self.hooks_since(began), set(), case)
+            hole.restore()
+            self.world.run(15)
+            self.assertEqual(holdings(self.world), {"n0": set(), "n1": set(), "n2": old | new})
+
+    def test_drained_peer_takes_over_from_a_failed_owner_in_its_place(self):
+        for settings in ({}, {"failback": "manual"}):
+            self.found(**settings)
+            self.fault("drain n1")
+            self.outdate("n2")
+            self.commit(with_data(self.file, *KEPT))
+            lost = holdings(self.world)["n0"]
+            self.world["n0"].reboot()
+            self.world.await_served("n1", lost, 10)
+
     def test_drain_names_an_outdated_next_owner(self):
         self.found()
         self.outdate("n2")
@@ -124,6 +161,7 @@ class LaggingNodeTests(CommandLineCase):
         self.fault("drain n1")
         self.commit(with_data(self.file, *KEPT, "d5", "d6"))
         self.expect_blocked("n0", "keeps d6 because of an outdated configuration on n2")
+        self.assertEqual(holdings(self.world)["n1"], set())
 
     def test_drain_of_an_outdated_node_names_what_no_peer_takes(self):
         for type, kept in (("shard", "keeps d5"), ("replicate", "d4 and 1 more")):

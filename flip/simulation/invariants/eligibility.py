@@ -225,8 +225,8 @@ class NoNeedlessMove(Invariant):
     The node's own view is used. If all present servers of a system advertise that they are
     unhealthy and `all_unfit` is "stay", the node does not start `down` for a data point that only
     it holds. A node that is drained or waiting for failback acquires nothing while another node is
-    eligible. Exempt are the `delay` during which changes are batched into one placement, and
-    `alive` in an exclusive system, which the guard may start some time after the request.
+    eligible and not outdated. Exempt are the `delay` during which changes are batched into one
+    placement, and `alive` in an exclusive system, which the guard may start after some time.
     """
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
@@ -249,7 +249,7 @@ class NoNeedlessMove(Invariant):
                 EligibilityState.RETURNED,
                 EligibilityState.DRAINED,
             )
-            if waits and EligibilityState.FIT in states:
+            if waits and beliefs.knows_eligible_node(name):
                 raise self.violated(
                     f"{machine.id} acquires {call.datum} while drained or waiting for failback"
                 )

@@ -31,7 +31,8 @@ class Served(Invariant):
 
     The configuration that counts is the one that prevails among those nodes (R7). While one of them
     runs a different one, it is not expected to acquire or release anything for the others, and a
-    resource that it serves under a former name counts as served.
+    resource that it serves under a former name counts as served. Even a drained node must then
+    serve in its place.
 
     The time allowed is `GroundTruth.settling`, plus the hooks' queueing delay (`queueing`), plus
     one lease if the system is exclusive or uses `wait_for_lease`, plus one check interval if a
@@ -205,9 +206,11 @@ class Served(Invariant):
             return False
         if not all(self._is_current(one) or self._cooperates(one, system) for one in side):
             return False
+        agreed = all(map(self._is_current, side))
+        worst = EligibilityState.FIT if agreed else EligibilityState.DRAINED
         return any(
             self._is_current(machine)
-            and machine.eligibility_state(system.name) is EligibilityState.FIT
+            and machine.eligibility_state(system.name) <= worst
             and not machine.leaving
             and machine.placement.connected(system.name)
             for machine in servers
