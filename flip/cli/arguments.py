@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from flip import config
-from flip.cli.local_nodes import files_here, find, socket_of
+from flip.cli.local_nodes import files_here, find, refuse_other_node, socket_of
 from flip.config.paths import SYSTEM_FILE, default_file
 from flip.errors import BAD_CONFIGURATION, ConfigError
 
@@ -93,6 +93,10 @@ def _socket_in_file(args: argparse.Namespace) -> Path | None:
     if not isinstance(document.value, dict):
         return None
     located = locate(args.config, document, args.id)
+    if args.id and located is not None:
+        other = locate(args.config, document, f"{args.id}-other")
+        if other is not None and other[1].control == located[1].control:  # the same for every ID
+            refuse_other_node(args.id, located[1].control)
     if not (args.id or os.environ.get("FLIP_ID") or "id" in document.value):
         # The only server of a valid file that runs here overrides the one that matches this host.
         running = [*files_here().keys() & servers_of(document.value).keys()]

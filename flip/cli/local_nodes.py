@@ -24,6 +24,7 @@ def find(id: str | None) -> Path:
     """Return the control socket of the only local node, or of the local node with this ID.
 
     :raises SystemExit: no node or several nodes match. The options to use have been printed.
+    :raises ControlUnavailable: a node that may be the one with this ID does not respond.
     """
     from flip.control.socket_discovery import directories, discover
 
@@ -46,6 +47,9 @@ def find(id: str | None) -> Path:
         print(f"{_no_node_message(silent, user)} Select a node with {OPTIONS}.", file=sys.stderr)
         raise SystemExit(UNNAMED)
     absent = id and not named
+    for control, (name, _) in nodes.items():
+        if absent and not name and client.request(control, "status").get("id") == id:
+            return control  # it was only slow
     problem = f"{id} is not running" if absent else "Several nodes are running"
     print(f"{problem} on this host. Select a node with one of:", file=sys.stderr)
     ids = [name for name, _ in nodes.values()]
@@ -102,6 +106,17 @@ def socket_of(id: str, file: str, expected: Path) -> Path | None:
         if name == id and os.path.realpath(its_file) == os.path.realpath(file):
             return control
     return None
+
+
+def refuse_other_node(id: str, control: Path) -> None:
+    """Exit with a usage error if a node with a different ID answers on a socket."""
+    name, _ = _identify(control)
+    if name and name != id:
+        print(
+            f"The node at {control} is {name}, not {id}. Run this command on the host of {id}.",
+            file=sys.stderr,
+        )
+        raise SystemExit(UNNAMED)
 
 
 def _answering() -> Iterable[Path]:

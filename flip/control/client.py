@@ -39,8 +39,8 @@ def request(path: Path, command: str, *, timeout: float = 5.0, **arguments: Any)
         ) from error
     except TimeoutError as error:
         raise ControlUnavailable(
-            f"No response on {path} within {timeout:g} s: the node is stalled or overloaded. "
-            "Check its log."
+            f"No response on {path} within {timeout:g} s: the node is stalled or overloaded, and "
+            "may still carry out the request. Check its log."
         ) from error
     except OSError as error:
         raise ControlUnavailable(f"{path}: {error}") from error

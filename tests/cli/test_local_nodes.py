@@ -67,7 +67,7 @@ class RunningTests(CommandCase):
             self.contacted.append(path.name)
             return None
         if not self.ids[path.name]:
-            raise ControlUnavailable("No answer.")
+            raise ControlUnavailable("No answer.") from TimeoutError()
         file = self.files.get(path.name, f"/etc/{path.name}.json")
         return {"id": self.ids[path.name], "config": {"path": file}}
 
@@ -109,6 +109,21 @@ class RunningTests(CommandCase):
         self.run_node("a", "web1")
         assert_that(self.flip("retry", "--id", "web9"), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("web9 is not running on this host"))
+        assert_that(self.contacted, equal_to([]))
+
+    def test_id_does_not_select_another_node_behind_the_socket_in_the_file(self) -> None:
+        self.description["control"] = str(self.directory / "a.sock")
+        self.run_node("a", "flip1")
+        for command, id in (("retry", "flip2"), ("retry", "web9"), ("reload", "flip2")):
+            assert_that(self.flip(command, "-c", self.write(), "--id", id), equal_to(2))
+            assert_that(self.err.getvalue(), contains_string(f"flip1, not {id}"))
+        assert_that(self.flip("retry", "-c", self.write(), "--id", "flip1"), equal_to(0))
+        assert_that(self.contacted, equal_to(["a.sock"]))
+
+    def test_hung_node_is_critical_and_gets_no_command_for_an_id(self) -> None:
+        self.run_node("a", "")
+        assert_that(self.flip("health", "--id", "web1"), equal_to(2))
+        assert_that(self.flip("retry", "--id", "web1"), equal_to(1))
         assert_that(self.contacted, equal_to([]))
 
     def test_killed_node_is_selected_only_by_its_id(self) -> None:
