@@ -19,6 +19,7 @@ from flip.checks.prober import Prober
 from flip.config import Config
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, AcceptorStore
 from flip.consensus.active_config import ActiveConfig
+from flip.consensus.former_lists import FormerLists
 from flip.consensus.history import RevisionHistory
 from flip.consensus.host import HostAccess
 from flip.journal.disk import Disk
@@ -98,6 +99,7 @@ class ReconfigurableNode(Node):
         self.config_commands = ConfigCommands(self, reload, former_keys)
         self.file_watch = FileWatch(self, reload, self.config_commands, env.reactor)
         self._missing_programs = MissingPrograms(self, reload, env.reactor)
+        self._former_lists = FormerLists(history, lambda: self.config.revision) if history else None
         super().__init__(
             loaded.config,
             env.reactor,
@@ -131,11 +133,15 @@ class ReconfigurableNode(Node):
         super().startService()
         if self.parts.consensus is not None:
             self._missing_programs.start()
+        if self._former_lists is not None:
+            self._former_lists.start(self.parts.membership.roster)
         self.file_watch.start()
 
     def stopService(self) -> Deferred[None]:
         """Leave the cluster."""
         self.file_watch.stop()
+        if self._former_lists is not None:
+            self._former_lists.stop()
         return super().stopService().addCallback(lambda _: self._missing_programs.stop())
 
     def activate(self, loaded: ActiveConfig) -> None:

@@ -1,4 +1,4 @@
-"""A node's recent revisions, kept for inspection and `flip revert`; consensus needs none."""
+"""A node's recent revisions, for inspection, `flip revert` and `FormerLists`, not for consensus."""
 
 from __future__ import annotations
 
@@ -11,10 +11,12 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredLock
 
+from flip.config.build import layout
 from flip.config.changes.rules import differences
 from flip.consensus.revision import Revision, verified
 from flip.errors import NoSuchRevision
 from flip.log import Logger, few
+from flip.wire.claims import data_digest
 
 REVISIONS = "revisions"  # the directory name in the state directory
 MOST = 20  # revisions kept
@@ -63,6 +65,17 @@ class RevisionHistory:
         return self._in_thread(
             lambda: [key for _, one in self._read() for key in (*one.revoked, *one.keys)]
         )
+
+    def data_lists(self, number: int) -> Deferred[dict[bytes, tuple[str, ...]]]:
+        """Return the data lists of a revision by digest; none if it is missing or damaged."""
+        return self._in_thread(self._data_lists, number)
+
+    def _data_lists(self, number: int) -> dict[bytes, tuple[str, ...]]:
+        try:
+            file = verified(self._path(number).read_bytes()).file
+        except (OSError, ValueError):
+            return {}
+        return {data_digest(one.data): one.data for one in layout(file).systems.values()}
 
     def _write(self, number: int, document: bytes) -> None:
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)

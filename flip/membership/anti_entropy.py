@@ -152,10 +152,20 @@ class AntiEntropy:
             if self._now - since < self._config.current.gossip_interval:
                 return
             source = member.id  # the peer asked earlier did not have this record's claims
+            if member.missing or member.id in self._exchanges.errors:
+                self._ask_third_party(member.id)
         peer = self._first_reachable(source, member.id)
         if peer is not None:
             self._fetches[member.id] = member.record.stamp, self._now
             self._begin(peer)
+
+    def _ask_third_party(self, member: str) -> None:
+        """Ask the other peers in turn, one per interval, in case TCP does not reach `member`."""
+        reachable = self._quorum_tracker.reachable
+        peers = [id for id in self._roster.others if id != member and reachable.get(id)]
+        if peers and self._now - self._asked >= self._pause:
+            self._asked = self._now
+            self._try(min(peers, key=lambda id: self._tried.get(id, float("-inf"))))
 
     def _first_reachable(self, *preferred: str) -> str | None:
         able = [id for id in self._roster.others if self._quorum_tracker.reachable.get(id)]

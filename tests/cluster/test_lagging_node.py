@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 from itertools import product
+from pathlib import Path
 
+from twisted.internet.defer import maybeDeferred
 from twisted.internet.task import deferLater
 
 from flip.alarms import AlarmCode
+from flip.assembly import NodeEnvironment
+from flip.consensus.history import RevisionHistory
 from flip.errors import SyncFailed
 from flip.membership.sync import TIME_LIMIT, Sync
 from flip.reconciler.alarms import ROLLOUT
+from flip.simulation import daemon
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_move import NOT_SERVED, START, CommandLineCase
 from tests.reconfiguration.case import with_data
@@ -18,13 +23,13 @@ KEPT = ("d0", "d1", "d2", "d3", "d4")  # without n2's d5
 
 
 class LaggingNodeTests(CommandLineCase):
-    def black_hole(self):
-        """Lose every TCP message from or to n2 that carries a revision; return the patch."""
+    def black_hole(self, *, total=False):
+        """Lose n2's TCP messages that carry a revision, or all of them; return the patch."""
         round_trip = Sync._round_trip
 
         async def lossy(sync, peer, message):
             async def carry(one):
-                if "n2" in (peer, sync._roster.me) and getattr(one, "document", b""):
+                if "n2" in (peer, sync._roster.me) and (total or getattr(one, "document", b"")):
                     await deferLater(sync._clock, TIME_LIMIT)
                     raise SyncFailed("(timeout)")
                 return one
@@ -32,6 +37,28 @@ class LaggingNodeTests(CommandLineCase):
             return await carry(await round_trip(sync, peer, await carry(message)))
 
         return self.patch(Sync, "_round_trip", lossy)
+
+    def keep_revisions(self):
+        root = Path(self.mktemp())
+
+        def environment(**parts):
+            history = RevisionHistory(root / parts["reactor"].address, maybeDeferred)
+            return NodeEnvironment(**parts, history=history)
+
+        self.patch(daemon, "NodeEnvironment", environment)
+
+    def restart_without_its_tcp(self, *ids):
+        """Restart nodes that cannot ask n2 for the data list to which its claims refer."""
+        hole = self.black_hole(total=True)
+        self.commit(with_data(self.request("n0", "config")["file"], *KEPT))
+        before = holdings(self.world)
+        for _ in range(5):
+            for id in ids:
+                self.world.await_fired(self.world[id].leave(), 30)
+            self.world.start(*ids)
+            self.world.run(30)
+            self.assertEqual(holdings(self.world), before)
+        hole.restore()
 
     def found(self, **settings):
         self.start(**settings)
@@ -140,6 +167,17 @@ class LaggingNodeTests(CommandLineCase):
             lost = holdings(self.world)["n0"]
             self.world["n0"].reboot()
             self.world.await_served("n1", lost, 10)
+
+    def test_restarted_node_gets_the_outdated_data_list_from_any_peer(self):
+        self.found(delay=10000)
+        self.restart_without_its_tcp("n0")
+
+    def test_restarted_nodes_find_the_outdated_data_list_in_their_revisions(self):
+        for begin in (self.found, self.start):  # n2 may also miss the first revision
+            self.keep_revisions()
+            begin(delay=10000)
+            self.world.run(10)
+            self.restart_without_its_tcp("n0", "n1")
 
     def test_drain_names_an_outdated_next_owner(self):
         self.found()
