@@ -85,8 +85,8 @@ def export(commit: str, directory: str) -> None:
 
 
 def runs_alone(trial: Trial) -> bool:
-    """Return whether an outage is so short that another lab's startup could double it."""
-    return trial.fault != "crash" or trial.program.endswith("-fastest")
+    """Return whether an outage is so short that another lab's startup would distort it."""
+    return trial.fault != "crash" or "-fast" in trial.program
 
 
 def row(title: str, cells: list[str], values: list[float]) -> None:
