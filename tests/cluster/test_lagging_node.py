@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import product
 from pathlib import Path
 
+from hamcrest import assert_that, has_entries
 from twisted.internet.defer import maybeDeferred
 from twisted.internet.task import deferLater
 
@@ -199,7 +200,7 @@ class LaggingNodeTests(CommandLineCase):
         self.fault("drain n1")
         self.commit(with_data(self.file, *KEPT, "d5", "d6"))
         self.expect_blocked("n0", "keeps d6 because of an outdated configuration on n2")
-        self.assertEqual(holdings(self.world)["n1"], set())
+        assert_that(holdings(self.world), has_entries(n0={"d6"}, n1=set()))
 
     def test_drain_of_an_outdated_node_names_what_no_peer_takes(self):
         for type, kept in (("shard", "keeps d5"), ("replicate", "d4 and 1 more")):

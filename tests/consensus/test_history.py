@@ -38,6 +38,12 @@ class HistoryTests(SynchronousTestCase):
         entries = self.successResultOf(self.history.answer({}))
         return [one["number"] for one in entries]
 
+    def test_missing_or_damaged_revision_has_no_data_lists(self) -> None:
+        self.keep(1)
+        (self.directory / "1.json").write_text("{")
+        for number in (1, 2):
+            assert_that(self.successResultOf(self.history.data_lists(number)), equal_to({}))
+
     def test_each_revision_lists_its_changes_without_secrets(self) -> None:
         self.keep(1)
         self.file["key"] = ["secret two"]

@@ -66,7 +66,7 @@ class RestartTests(DaemonTestCase):
         assert_that(ended.stderr, contains_string("flip.node"))
         assert_that(nodes.status("flip1"), has_entries(boot=self.before["boot"], status="active"))
 
-    def test_restart_is_refused_if_the_new_version_could_not_release_the_resources(self):
+    def test_restart_needs_a_working_fallback(self):
         nodes = self.begin("True", "import flip.node; flip.node.Reconciler.start = None")
         control = nodes.workspace.control("flip1")
         error = self.assertRaises(RequestRefused, request, control, "restart", timeout=60)

@@ -256,6 +256,17 @@ class AntiEntropyTests(AntiEntropyTestCase):
         assert_that(self.begun, has_length(1))
         assert_that(self.begun[0], is_in("cde"))
 
+    def test_other_peers_are_asked_in_turn_if_tcp_does_not_reach_the_members(self) -> None:
+        self.gain_quorum()
+        self.exchanges.errors.update("bc")
+        for id in "bc":
+            self.roster.merge((Update(id, record(id, claims_hash=b"whatever")),), id)
+        for _ in range(4):
+            for id in "bc":
+                self.anti_entropy.fetch(self.roster[id], id)
+            self.clock.advance(INTERVAL)
+        assert_that(self.begun, equal_to([*"bc", *"cbc", *"dbc", *"ebc"]))
+
     def test_own_claims_are_never_fetched(self) -> None:
         self.gain_quorum()
         self.roster.merge((Update("a", record("a", claims_hash=b"whatever")),), "c")
