@@ -93,11 +93,12 @@ def _socket_in_file(args: argparse.Namespace) -> Path | None:
     if not isinstance(document.value, dict):
         return None
     located = locate(args.config, document, args.id)
-    if args.id and located is not None:
-        other = locate(args.config, document, f"{args.id}-other")
+    named = args.id or os.environ.get("FLIP_ID")
+    if named and located is not None:
+        other = locate(args.config, document, f"{named}-other")
         if other is not None and other[1].control == located[1].control:  # the same for every ID
-            refuse_other_node(args.id, located[1].control)
-    if not (args.id or os.environ.get("FLIP_ID") or "id" in document.value):
+            refuse_other_node(named, located[1].control)
+    if not (named or "id" in document.value):
         # The only server of a valid file that runs here overrides the one that matches this host.
         running = [*files_here().keys() & servers_of(document.value).keys()]
         if len(running) == 1 and ((located and located[0] in running) or _is_valid(args.config)):

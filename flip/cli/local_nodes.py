@@ -109,9 +109,17 @@ def socket_of(id: str, file: str, expected: Path) -> Path | None:
 
 
 def refuse_other_node(id: str, control: Path) -> None:
-    """Exit with a usage error if a node with a different ID answers on a socket."""
-    name, _ = _identify(control)
-    if name and name != id:
+    """Exit with a usage error if a node with a different ID answers on a socket.
+
+    :raises ControlUnavailable: the node hangs, and would carry out a request later.
+    """
+    try:
+        name = client.request(control, "status")["id"]
+    except ControlUnavailable as error:
+        if isinstance(error.__cause__, TimeoutError):
+            raise
+        return  # the node may listen elsewhere
+    if name != id:
         print(
             f"The node at {control} is {name}, not {id}. Run this command on the host of {id}.",
             file=sys.stderr,

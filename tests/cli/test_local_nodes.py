@@ -117,6 +117,8 @@ class RunningTests(CommandCase):
         for command, id in (("retry", "flip2"), ("retry", "web9"), ("reload", "flip2")):
             assert_that(self.flip(command, "-c", self.write(), "--id", id), equal_to(2))
             assert_that(self.err.getvalue(), contains_string(f"flip1, not {id}"))
+        os.environ["FLIP_ID"] = "flip2"
+        assert_that(self.flip("retry", "-c", self.write()), equal_to(2))
         assert_that(self.flip("retry", "-c", self.write(), "--id", "flip1"), equal_to(0))
         assert_that(self.contacted, equal_to(["a.sock"]))
 
@@ -124,6 +126,8 @@ class RunningTests(CommandCase):
         self.run_node("a", "")
         assert_that(self.flip("health", "--id", "web1"), equal_to(2))
         assert_that(self.flip("retry", "--id", "web1"), equal_to(1))
+        self.description["control"] = str(self.directory / "a.sock")
+        assert_that(self.flip("retry", "-c", self.write(), "--id", "flip1"), equal_to(1))
         assert_that(self.contacted, equal_to([]))
 
     def test_killed_node_is_selected_only_by_its_id(self) -> None:
