@@ -106,7 +106,8 @@ def find_problems(status: NodeStatus) -> list[NodeProblem]:
         )
         for alarm in alarms
     ]
-    return sorted(found, key=lambda problem: -problem.severity)
+    # A node that its peers ignore sees them as down, so that cause comes before its effects.
+    return sorted(found, key=lambda one: (-one.severity, one.code not in IGNORED_BY_PEERS))
 
 
 def severity(found: Sequence[NodeProblem]) -> Severity:

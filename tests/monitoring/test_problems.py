@@ -196,7 +196,7 @@ class OlderStatusProblemTests(SynchronousTestCase):
         self.status |= {"in_touch": False, "active_alarms": [one.plain() for one in alarms]}
         found = [(one.code, one.severity) for one in find_problems(self.status)]
         assert_that(
-            found, equal_to([("lease-expired", 2), ("release-failed", 1), ("node-removed", 1)])
+            found, equal_to([("lease-expired", 2), ("node-removed", 1), ("release-failed", 1)])
         )
 
     def test_removed_node_does_not_report_quorum_loss(self) -> None:
