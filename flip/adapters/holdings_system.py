@@ -282,6 +282,7 @@ class SystemKeeper(SystemReconciler):
             journal,
             placement=collaborator(
                 owners={},
+                next_owner=lambda datum: self.owners.get(datum),
                 wanted=frozenset(),
                 provisional=frozenset(),
                 candidates=Candidates(frozenset()),

@@ -501,7 +501,7 @@ class ClusterView:
         if state is EligibilityState.UNKNOWN:
             return holds  # it acquires nothing until its first health check completes
         spare = state is not EligibilityState.FIT or self.penalty(id, system)
-        if spare and state < EligibilityState.FAILING and id not in self.candidates(system).servers:
+        if spare and state < EligibilityState.FAILING and id not in self.stand_ins(system):
             return holds  # drained, returned or demoted: the placement is about to change
         return record.status == Status.ACTIVE or holds
 

@@ -67,6 +67,8 @@ class SystemPlacement:
         self._timers = Timers(clock)
         self._due = False  # `delay` has elapsed
         self._able: frozenset[str] | None = None  # nodes able to acquire, as of the last update
+        self._stand_ins: dict[str, str] = {}  # by data point whose intended owner is not able
+        self._urgent = False  # this node is broken, and hands over to those stand-ins
         self._configure(config)
 
     def _configure(self, config: Config) -> None:
@@ -104,6 +106,7 @@ class SystemPlacement:
     def update(self) -> list[str]:
         """Recompute the placement if necessary; return the affected data points."""
         owners, wanted, provisional = self.owners, self.wanted, self.provisional
+        urgent, stand_ins = self._urgent, self._stand_ins
         self.candidates = self._cluster_view.candidates(self._system.name)
         if not self._topology.single_owner:
             self._place_replicated()
@@ -112,11 +115,19 @@ class SystemPlacement:
         else:
             self._follow(self.candidates.servers)
         self._place_provisionally(replaced=self.owners is not owners)
+        if self._urgent and not (urgent and self._stand_ins is stand_ins):
+            return [*self._system.data]
         if self.owners is owners and self.wanted is wanted and self.provisional is provisional:
             return []
         mine = (self.wanted ^ wanted) | (self.provisional ^ provisional)
         now, then = self.owners.get, owners.get
         return [one for one in self._system.data if one in mine or now(one) != then(one)]
+
+    def next_owner(self, datum: str) -> str | None:
+        """Return the node for which this one would release a data point."""
+        if self._urgent and datum in self._stand_ins:
+            return self._stand_ins[datum]
+        return self.owners.get(datum)
 
     def inherited(self, member: str) -> list[str]:
         """Return the data points that would fail over from `member` to this node."""
@@ -215,16 +226,18 @@ class SystemPlacement:
         """Stand in for intended owners that run a lower-ranked configuration (R7).
 
         Such a peer acquires nothing until it runs this configuration. A data point that has a
-        holder stays there until then. The others are placed as if the peer were down, and handed
-        over when it is ready.
+        working holder stays there until then. The others are placed as if the peer were down, and
+        handed over when it is ready.
         """
-        able = self._cluster_view.stand_ins(self._system.name)
-        if able == self._able and not replaced:
-            return
-        self._able = able
-        waiting = {datum for datum, owner in self.owners.items() if owner not in able}
-        placed = self.compute_owners(able) if able and waiting else {}
-        self.provisional = frozenset(datum for datum in waiting if placed.get(datum) == self._me)
+        view, name, me = self._cluster_view, self._system.name, self._me
+        able = view.stand_ins(name)
+        if able != self._able or replaced:
+            self._able = able
+            waiting = [datum for datum, owner in self.owners.items() if owner not in able]
+            placed = self.compute_owners(able) if able and waiting else {}
+            self._stand_ins = {datum: placed[datum] for datum in waiting if datum in placed}
+            self.provisional = frozenset(one for one, id in self._stand_ins.items() if id == me)
+        self._urgent = bool(view.behind()) and me not in able | view.able_to_serve(name)
 
     def _report(self, before: Mapping[str, str]) -> None:
         now, then, data = self.owners.get, before.get, self._system.data

@@ -65,7 +65,7 @@ class Situations:
             holding.outdated is None,
             datum in placement.wanted,
             datum in placement.provisional,
-            owner := placement.owners.get(datum),
+            owner := placement.next_owner(datum),
             claimants.get(owner) if owner else self._replaced(datum, holding),
             rivals,
             permitted,
@@ -121,7 +121,7 @@ class Situations:
     ) -> Situation:
         cluster_view, placement, name = self.cluster_view, self.placement, self.system.name
         single_owner = self.system.type in ONE_OWNER
-        owner = placement.owners.get(datum)
+        owner = placement.next_owner(datum)
         idle = holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
         begins = idle and checks_conflicts(self.system)
         assigned = datum in placement.wanted or (datum in placement.provisional and rivals.vacant)

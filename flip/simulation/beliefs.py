@@ -136,7 +136,7 @@ class Beliefs:
 
     def next_owner(self, point: Point) -> str | None:
         """Return the node that the placement selects for a data point."""
-        return self._parts.reconciler.systems[point[0]].owners.get(point[1])
+        return self._parts.reconciler.systems[point[0]].placement.next_owner(point[1])
 
     def rival_claims(self, point: Point) -> Mapping[str, Phase | None]:
         """Return the claims of the peers that are neither down nor left."""

@@ -169,6 +169,20 @@ class LaggingNodeTests(CommandLineCase):
             self.world["n0"].reboot()
             self.world.await_served("n1", lost, 10)
 
+    def test_unhealthy_holder_hands_over_to_the_stand_in(self):
+        """It fails before or after the time for a rollout ends."""
+        for wait, drained, exclusive in product((1, 30), (False, True), (False, True)):
+            self.found(check=[{"name": "a", "run": "a"}], delay=10000, exclusive=exclusive)
+            if drained:
+                self.fault("drain n1", 15)
+            self.outdate("n2")
+            self.file["servers"]["n1"]["weight"] = self.file["servers"]["n2"]["weight"] = 2
+            self.commit(self.file, wait)
+            self.fault("fail-check n0", 30)
+            held = holdings(self.world)
+            assert_that(held, has_entries(n0=set()), str((wait, drained, exclusive)))
+            self.assertEqual(held["n1"] | held["n2"], {*KEPT, "d5"})
+
     def test_restarted_node_gets_the_outdated_data_list_from_any_peer(self):
         self.found(delay=10000)
         self.restart_without_its_tcp("n0")

@@ -53,6 +53,9 @@ class FakePlacement:
     def stop(self) -> None:
         """Do nothing, because there are no timers."""
 
+    def next_owner(self, datum: str) -> str | None:
+        return self.owners.get(datum)
+
 
 class FakeQuarantine:
     """A quarantine in which the test decides whether peers take over.

@@ -39,10 +39,10 @@ SLOW = (
 # Exception: a failover of real processes.
 REAL_FAILOVERS = (
     "tests.end_to_end.test_daemon.FailoverTests.test_killed_node_fails_over_and_back",
-    "tests.end_to_end.test_restart.RestartTests.test_restart_needs_a_working_fallback",
 )
 # Exceptions: the only tests that fail without certain safety rules.
 RULE_TESTS = (
+    "tests.end_to_end.test_restart.RestartTests.test_restart_needs_a_working_fallback",
     (
         "tests.simulation.test_address_invariants.ExclusiveTests"
         ".test_lease_margin_exceeds_the_kernels_lateness"
