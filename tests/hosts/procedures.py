@@ -59,6 +59,7 @@ class ProcedureCase(ClusterCase):
         change(settings)
         host.write("/root/edited", json.dumps(settings))
         self.type(host, f"EDITOR='cp /root/edited'; {line}")
+        host.run("rm /root/edited")  # it may contain the key
 
     @contextmanager
     def pinged(self, name, limit=HANDOVER):
