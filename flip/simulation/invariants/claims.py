@@ -84,6 +84,9 @@ class BreakBeforeMake(Invariant):
     serve it if the two nodes have been connected for `CALM` seconds without interruption
     (`GroundTruth.together`). This holds even if other nodes failed, were drained, became unhealthy,
     left, or started to acquire it at the same moment, and if they serve it under a former name.
+
+    The first `alive` after a graceful restart (R9) may restore a data point that has vanished
+    meanwhile, before the peers' claims are known, but only if no machine serves it.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -105,15 +108,16 @@ class BreakBeforeMake(Invariant):
         kept = (begun or adopted) and (point in machine.served or restarts)
         fresh = not kept and self.truth.single(point, machine)
         if fresh and not machine.exclusive(call.system):
-            self._check_known_claims(machine, point)
+            self._check_known_claims(machine, point, adopting=adopted and not begun)
         if fresh:
             self._check(machine, point)
 
-    def _check_known_claims(self, taker: Machine, point: Point) -> None:
+    def _check_known_claims(self, taker: Machine, point: Point, *, adopting: bool) -> None:
         if taker.beliefs.is_retry(point):
             return  # a retry: the acquisition started earlier
+        restores = adopting and not any(point in one.served for one in self.world.machines.values())
         for id, phase in taker.beliefs.rival_claims(point).items():
-            if phase is not Phase.TAKING:
+            if phase is not Phase.TAKING and not (phase is None and restores):
                 name = phase.name if phase is not None else "unknown"
                 raise self.violated(f"{taker.id} acquires {point[1]}, which {id} claims ({name})")
 

@@ -8,6 +8,7 @@ from itertools import pairwise
 from flip.config import Config
 from flip.config.resources import slots
 from flip.config.values import Check
+from flip.membership.roster import Change
 from flip.programs.runner import HookCall
 from flip.simulation.health import (
     is_pausable,
@@ -23,6 +24,7 @@ from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point, provided
 from flip.simulation.world import World
+from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
 SLACK = 1.0  # seconds allowed for scheduling delays
@@ -226,8 +228,26 @@ class NoNeedlessMove(Invariant):
     unhealthy and `all_unfit` is "stay", the node does not start `down` for a data point that only
     it holds. A node that is drained or waiting for failback acquires nothing while another node is
     eligible and not outdated. Exempt are the `delay` during which changes are batched into one
-    placement, and `alive` in an exclusive system, which the guard may start after some time.
+    placement, and `alive` in an exclusive system, which the guard may start after some time. For
+    the same reason, a release there may be justified by the view in which it was decided.
     """
+
+    def __init__(self, world: World, truth: GroundTruth) -> None:
+        super().__init__(world, truth)
+        self._decided: dict[str, dict[Point, set[EligibilityState]]] = {}  # by machine
+
+    def roster_changed(self, machine: Machine, change: Change) -> None:
+        """Record the states that a node knew when it published each exclusive release."""
+        if change.member != machine.id or machine.node is None:
+            return
+        before, systems = self._decided.get(machine.id, {}), machine.config.systems
+        self._decided[machine.id] = {
+            (name, datum): before.get((name, datum)) or machine.beliefs.eligibility_states(name)
+            for name, phases in (change.claims or {}).items()
+            if name in systems and systems[name].exclusive and machine.beliefs.manages(name)
+            for datum, phase in phases.items()
+            if phase is Phase.RELEASING
+        }
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that the eligibility states justify a release or an acquisition."""
@@ -242,6 +262,7 @@ class NoNeedlessMove(Invariant):
             return
         states = beliefs.eligibility_states(name)
         if call.event == "down" and settings.all_unfit == "stay":
+            states |= self._decided.get(machine.id, {}).get(point, set())
             if states == {EligibilityState.UNFIT} and releases_alone(machine, point):
                 raise self.violated(f"{machine.id} releases {call.datum} while no node is healthy")
         elif call.event == "alive" and point not in machine.served and not settings.exclusive:
