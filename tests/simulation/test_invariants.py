@@ -125,7 +125,7 @@ class InvariantTests(ClusterTestCase):
         """Rule R2."""
         self.world.run(5)
         self.world.fault("drain flip1@0-1")
-        self.patch(BreakBeforeMake, "_check_known_claims", lambda *args: None)
+        self.patch(BreakBeforeMake, "_check_known_claims", lambda *args, **kwargs: None)
         machine = self.claim(Phase.TAKING)
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("alive", TWO))
