@@ -234,7 +234,7 @@ class Detector:
         for id in self._probes.keys() - {member.id for member in self._roster}:
             self._probes[id].stop()
         self._rotation.switch()
-        self._passive.stop()
+        self._passive.switch(self._rounds.predecessor, self._rounds.interval, self._timeout)
         self.probe_soon(
             id for id in self._roster.others if id not in self._quorum_tracker.reachable
         )

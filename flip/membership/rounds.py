@@ -75,13 +75,21 @@ class PassiveMonitor:
             # The limit damps outliers, and the pings that are not part of a round.
             deviation = min(abs(age - interval), self._tolerance(timeout))
             self._jitter += GAIN * (deviation - self._jitter)
-            patience = interval + self._tolerance(timeout)
-            self._timer = self._clock.callLater(patience, self._expire, peer)
+            self._timer = self._clock.callLater(self._period(interval, timeout), self._expire, peer)
         elif monitored:
             self._unanswered(peer)
         self._number += 1
         self._challenge, self._sent = (peer, self._number), now
         return self._number
+
+    def switch(self, predecessor: str | None, interval: float, timeout: float) -> None:
+        """Apply a new configuration; the wait for a ping continues if the predecessor remains."""
+        if self._challenge is None or self._challenge[0] != predecessor:
+            self.stop()
+        elif self._timer is not None:
+            left = self._sent + self._period(interval, timeout) - self._clock.seconds()
+            self._timer.cancel()
+            self._timer = self._clock.callLater(max(0.0, left), self._expire, predecessor)
 
     def stop(self) -> None:
         """Stop waiting for a ping, and invalidate the outstanding challenge."""
@@ -89,6 +97,10 @@ class PassiveMonitor:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
+
+    def _period(self, interval: float, timeout: float) -> float:
+        """Return the seconds after a ping at which the next one is overdue."""
+        return interval + self._tolerance(timeout)
 
     def _tolerance(self, timeout: float) -> float:
         """Return the seconds by which a ping may be late."""

@@ -10,6 +10,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config
 from flip.membership.detector import rotation
+from flip.membership.probe import TRIES
 from flip.membership.roster import Change
 from flip.reconciler.cluster_view import ClusterView, Point, by_system
 from flip.reconciler.system import SystemReconciler
@@ -47,7 +48,8 @@ class Reannouncer:
         # If both sides of a partition can take over, a returning peer may have served anything,
         # even if it no longer claims it.
         self._two_sided = config.two_sided
-        self._rotation = rotation(config)
+        # A probe's first try has to time out before its answer is late.
+        self._answer_period = rotation(config) + config.ping_timeout / TRIES
         self._conflicts = {
             (name, datum): maybe_released
             for (name, datum), maybe_released in self._conflicts.items()
@@ -88,8 +90,8 @@ class Reannouncer:
         the claims made before its last answer.
         """
         answered = self._answered.get(member, math.inf)
-        responsive = self._clock.seconds() - answered <= self._rotation or self._monitored(member)
-        if responsive and not back:
+        recent = self._clock.seconds() - answered <= self._answer_period
+        if (recent or self._monitored(member)) and not back:
             return  # the peer answers its regular probes, so packets were only reordered
         for name, reconciler in self._systems.items():
             if reconciler.single_owner:

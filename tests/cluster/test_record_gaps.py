@@ -3,29 +3,47 @@
 from hamcrest import assert_that, equal_to
 
 from flip.wire.messages import Status
-from tests.cluster.case import ClusterTestCase
+from tests.cluster.case import larger
+from tests.cluster.test_consensus import ConsensusCase
+from tests.samples import sampled
+
+STEP = 0.005  # seconds between two gaps
 
 
-class RecordGapTests(ClusterTestCase):
+class RecordGapTests(ConsensusCase):
+    """n0 acquires d1, and its peers then skip versions at every moment of their probe cycles."""
+
     def alive_hooks(self, machine):
         system = machine.running_node.parts.reconciler.systems["ip"]
         return sum(system.durations["alive", True].counts)
 
-    def assert_no_reannouncement(self, peer):
-        world = self.example_cluster()
-        world.run(10)
-        owner = world["flip"]
+    def assert_no_reannouncement(self, phase, *, change):
+        description = larger(3, 2, gossip_interval=100, ping_timeout=600)
+        description["servers"]["n2"]["systems"] = []
+        world = self.running(description)
+        world.run(phase / 100)
+        owner = world["n0"]
         before = self.alive_hooks(owner)
-        world["flip1"].running_node.parts.reconciler.failback.drain(("ip",))
+        world["n1"].running_node.parts.reconciler.failback.drain(("ip",))
         world.run_until(lambda: self.alive_hooks(owner) > before, 10)
-        for status in (Status.JOINING, Status.ACTIVE) * 2:
-            world[peer].running_node.parts.membership.own.amend(status=status)
-        world.run(10)
-        assert_that(self.alive_hooks(owner), equal_to(before + 1))
+        if change:
+            description["cluster"]["system"]["ip"]["hook_concurrency"] = 3
+            self.apply(world, "n0", description)
+        for _ in range(60):
+            for peer in ("n1", "n2"):
+                for status in (Status.JOINING, Status.ACTIVE) * 2:
+                    world[peer].running_node.parts.membership.own.amend(status=status)
+            world.run(STEP)
+        assert_that(self.consensus(world, "n0").number > 0, equal_to(change))
+        assert_that(self.alive_hooks(owner), equal_to(before + 1), f"phase {phase}")
 
-    def test_version_gap_of_a_probed_peer_causes_no_reannouncement(self):
-        self.assert_no_reannouncement("flip1")
+    @sampled(range(10))
+    def test_version_gap_causes_no_reannouncement(self, phases):
+        """An answer may be on its way, or be to a challenge that is more than an interval old."""
+        for phase in phases:
+            self.assert_no_reannouncement(phase, change=False)
 
-    def test_version_gap_of_a_passive_peer_causes_no_reannouncement(self):
-        """The peer's latest response is to a challenge that is more than an interval old."""
-        self.assert_no_reannouncement("flip2")
+    @sampled(range(10))
+    def test_version_gap_during_a_change_causes_no_reannouncement(self, phases):
+        for phase in phases:
+            self.assert_no_reannouncement(phase, change=True)

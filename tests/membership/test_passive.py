@@ -49,6 +49,22 @@ class PassiveMonitorTests(ClockTestCase):
         assert_that(self.overdue, equal_to(["b"]))
         assert_that(self.monitor.peer, is_(none()))
 
+    def test_wait_continues_with_the_interval_of_a_new_configuration(self):
+        self.ping()
+        self.clock.advance(INTERVAL / 4)
+        self.monitor.switch("b", INTERVAL / 2, TIMEOUT)
+        self.clock.advance(INTERVAL / 4)
+        assert_that(self.monitor.peer, equal_to("b"))
+        self.clock.advance(1.01 * TIMEOUT / PROMPT)
+        assert_that(self.overdue, equal_to(["b"]))
+
+    def test_wait_ends_if_a_new_configuration_has_a_different_predecessor(self):
+        self.ping()
+        self.monitor.switch("c", INTERVAL, TIMEOUT)
+        assert_that(self.monitor.peer, is_(none()))
+        self.clock.advance(2 * INTERVAL)
+        assert_that(self.overdue, empty())
+
     def test_peer_without_challenge_support_is_not_monitored(self):
         self.ping(response=0)
         assert_that(self.monitor.peer, is_(none()))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import time
 
 from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
@@ -29,6 +30,19 @@ class ReloadTests(SynchronousTestCase):
         """Return the boot ID of each node."""
         return {id: (self.cluster.status(id) or {})["boot"] for id in IDS}
 
+    def await_answers(self) -> None:
+        """Wait until all nodes have answered each other since the acquisitions.
+
+        Until then, a peer that a busy host delays is a reason to announce again (R6).
+        """
+        cluster, began = self.cluster, time.monotonic()
+
+        def answered(id: str) -> bool:
+            elapsed, status = time.monotonic() - began, cluster.status(id)
+            return all(one["last_ack"] < elapsed for one in status["members"].values())
+
+        cluster.wait(lambda: all(map(answered, IDS)), 20, "all nodes have answered each other")
+
     def holders(self) -> list[str]:
         """Return the hosts that have the added address."""
         hosts = self.cluster.hosts
@@ -36,6 +50,7 @@ class ReloadTests(SynchronousTestCase):
 
     def test_adding_and_removing_a_vip_does_not_touch_the_others(self) -> None:
         cluster = self.cluster
+        self.await_answers()
         boots, before = self.boots(), cluster.sync_monitors()
         self.reload(1, (*DATA, ANOTHER))
         cluster.await_all()
