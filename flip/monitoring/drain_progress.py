@@ -125,12 +125,12 @@ def _outdated(node: NodeParts, name: str) -> Iterator[str]:
     peers = view.candidates(name).servers - {node.config.id}
     behind = {id for id in peers if (view.rank_of(id) or view.own_rank) < view.own_rank}
     if single_owner:
-        data = [
-            one
+        awaited = {
+            one: id
             for one in kept
-            if system.owners.get(one) in behind and not view.ready(system.owners[one], name, one)
-        ]
-        behind = {system.owners[one] for one in data}
+            if (id := system.placement.next_owner(one)) in behind and not view.ready(id, name, one)
+        }
+        data, behind = [*awaited], {*awaited.values()}
     else:
         data = [one for one in kept if behind == peers and not view.replaced(name, one)]
     if data:

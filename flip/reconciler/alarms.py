@@ -49,6 +49,10 @@ class NoHealthyNodeMemory(Memory, frozen=True):
 class ConfigMismatchAlarm:
     """An alarm that is raised while a present peer runs a different configuration.
 
+    Nodes activate a revision at slightly different times, so the alarm waits for `ROLLOUT`, and no
+    node stands in for a peer until then. The loss of a holder ends that wait, because its data
+    points would be unserved for the rest of it.
+
     :param raised: called when the alarm is raised, which changes `ClusterView.behind`.
     :ivar alarm: the alarm message; empty while all nodes run the same configuration.
     :ivar since: when the configurations last converged, or when this node activated its own if that
@@ -69,6 +73,7 @@ class ConfigMismatchAlarm:
         self._digest = config.digest
         self._committed = config.revision > 0
         self._grace_begun = False  # a mismatch gets one grace period, for a revision's rollout
+        self._holders: set[tuple[str, str]] = set()  # all `ClusterView.holders` of that period
         self._resumed = False  # the state is the previous run's, until all peers are known again
         self._me = config.id
         self._clock = clock
@@ -113,14 +118,15 @@ class ConfigMismatchAlarm:
             self.since = self._clock.seconds()
         if not alarm:
             self._grace_begun = False
+            self._holders.clear()
             self._timers.clear()
         elif self._committed and not self.alarm:
-            # Nodes activate a committed revision at slightly different times.
             if not self._grace_begun:
                 self._grace_begun = True
                 self._timers.start(ROLLOUT, self.update)
-            if self._timers.pending(self.update):
+            if self._timers.pending(self.update) and not self._has_lost_holder():
                 return
+            self._timers.clear()
         if alarm == self.alarm:
             return
         self.alarm = alarm
@@ -131,6 +137,11 @@ class ConfigMismatchAlarm:
             self._raised()
         else:
             _log.info("all nodes run the same configuration again")
+
+    def _has_lost_holder(self) -> bool:
+        """Return whether a node that has served a system during the grace period no longer can."""
+        self._holders.update(self._cluster_view.holders())
+        return any(self._cluster_view.is_lost(*holder) for holder in self._holders)
 
     @property
     def remedy(self) -> str | None:

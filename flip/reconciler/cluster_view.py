@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from itertools import chain, groupby, repeat
 from operator import itemgetter
 from typing import Any, NamedTuple
@@ -383,6 +383,21 @@ class ClusterView:
         """Return the nodes that are able to serve, including drained and returned ones."""
         states = self.eligibility_states(system).items()
         return frozenset(id for id, state in states if state < EligibilityState.FAILING)
+
+    def is_lost(self, system: str, id: str) -> bool:
+        """Return whether a server's data points must fail over: it is absent, leaving or broken."""
+        if id not in self._servers.get(system, ()) or id in self.candidates(system).servers:
+            return False
+        state = self.eligibility_states(system).get(id, EligibilityState.EXCLUDED)
+        return state >= EligibilityState.FAILING and state is not EligibilityState.UNKNOWN
+
+    def holders(self) -> Iterator[tuple[str, str]]:
+        """Yield each system with each present node that holds or is acquiring a part of it."""
+        for member in self._roster:
+            if member.claims and self._roster.present(member.id):
+                for system, phases in member.claims.items():
+                    if any(phase in SERVING for phase in phases.values()):
+                        yield system, member.id
 
     def claimants(self, system: str, datum: str) -> Mapping[str, Phase]:
         """Return the claims of all peers on a data point, including peers that are absent."""

@@ -509,7 +509,7 @@ class Reconciler:
             owner
             for system in self.systems.values()
             for datum in system.dropped
-            if (owner := system.owners.get(datum)) is not None
+            if (owner := system.placement.next_owner(datum)) is not None
         }
         for system in self.systems.values():
             system.dropped.clear()

@@ -523,10 +523,10 @@ class SystemReconciler:
     def _awaited(self, released: Iterable[str]) -> list[str]:
         """Return the unserved data points whose next owner is ready to acquire them."""
         data = [datum for datum in released if not self._is_served(datum)]
-        owners, name = self.owners, self.system.name
-        samples = {owners[datum]: datum for datum in data if datum in owners}
+        next_owner, name = self.placement.next_owner, self.system.name
+        samples = {id: datum for datum in data if (id := next_owner(datum)) is not None}
         ready = {id for id, datum in samples.items() if self._cluster_view.ready(id, name, datum)}
-        return [datum for datum in data if owners.get(datum) in ready]
+        return [datum for datum in data if next_owner(datum) in ready]
 
     def _is_served(self, datum: str) -> bool:
         return Phase.HELD in self._cluster_view.claimants(self.system.name, datum).values()

@@ -153,6 +153,26 @@ class EligibilityTests(ClusterViewTestCase):
         self.peers.publish("me", ineligible=("ip",))
         assert_that(self.cluster_view.candidates("ip").servers, equal_to(ALL))
 
+    def test_server_is_lost_if_it_is_broken_or_leaving(self) -> None:
+        lost = []
+        for state in list(EligibilityState)[1:]:
+            self.peers.publish("flip1", ineligible=("ip",), state=state)
+            lost += [state.name] * self.cluster_view.is_lost("ip", "flip1")
+        assert_that(lost, equal_to(["FAILING", "UNFIT", "EXCLUDED"]))
+        self.peers.publish("flip1", status=Status.LEAVING)
+        self.assertTrue(self.cluster_view.is_lost("ip", "flip1"))
+
+    def test_server_that_the_configuration_omits_is_not_lost(self) -> None:
+        self.assertFalse(self.cluster_view.is_lost("ip", "former"))
+        self.assertFalse(self.cluster_view.is_lost("former", "flip1"))
+
+    def test_holders_are_the_present_nodes_with_a_serving_claim(self) -> None:
+        for id, phase in (("me", Phase.TAKING), ("flip1", Phase.HELD), ("flip2", Phase.UNSURE)):
+            self.peers.publish(id, {"ip": {"a": phase}})
+        assert_that({*self.cluster_view.holders()}, equal_to({("ip", "me"), ("ip", "flip1")}))
+        self.peers.accuse("flip1", "me", "flip2")
+        assert_that({*self.cluster_view.holders()}, equal_to({("ip", "me")}))
+
     def test_node_is_alone_when_no_peer_could_take_over(self) -> None:
         assert_that(self.cluster_view.alone("ip"), equal_to(False))
         self.peers.publish("flip1", ineligible=("ip",))

@@ -24,6 +24,7 @@ from flip.errors import CannotRelease
 from flip.journal.journal import Held
 from flip.programs.runner import HookCall, HookResult
 from flip.wire.claims import Phase
+from flip.wire.eligibility import ExclusionCause
 from flip.wire.messages import Status
 from tests.configuration import config, system
 from tests.matchers import not_
@@ -276,6 +277,19 @@ class ConfigurationTests(ReconcilerTestCase):
         self.act()
         self.membership.concerned.clear()
         self.peers.publish("flip2", digest=OTHER)
+        assert_that(self.membership.concerned, equal_to(["flip1"]))
+
+    def test_release_by_a_broken_node_is_sent_to_the_stand_in_first(self) -> None:
+        self.build(config(system(data="abc", remove_on_start=False), config_version=1))
+        self.peers.publish("flip1", config_version=1)
+        self.peers.publish("flip2", digest=OTHER)
+        self.act()
+        self.succeed_all()
+        self.hooks.take_started()
+        self.reconciler.eligibility.add(ExclusionCause.NOT_READY)
+        assert_that(self.wait(), contains_inanyorder("down a", "down c"))
+        self.membership.concerned.clear()
+        self.succeed_all()
         assert_that(self.membership.concerned, equal_to(["flip1"]))
 
     def test_node_serves_for_an_outdated_peer_until_it_catches_up(self) -> None:
