@@ -16,7 +16,7 @@ from twisted.python import usage
 from flip import log
 from flip.config.paths import SYSTEM_FILE, default_file
 from flip.errors import BAD_CONFIGURATION, ConfigError, FlipError
-from flip.process import pidfile, reexec
+from flip.process import pidfile, realtime, reexec
 from flip.process.heap import collector_paused
 from flip.process.output import Output, print_error
 from flip.process.reactor import daemon_reactor
@@ -76,6 +76,9 @@ def makeService(options: Mapping[str, Any]) -> IService:
     An invalid configuration is reported on standard error, with exit status `BAD_CONFIGURATION`.
     This happens before twistd daemonizes, while the operator can still see the output.
     """
+    twistd = getattr(options, "parent", None) or {}
+    if twistd.get("nodaemon"):  # otherwise the daemon's session does not exist yet
+        realtime.precede()  # now, because the imports are most of a start
     with collector_paused():
         # Before anything else imports Twisted's transports.
         reactor = daemon_reactor(shared=not isinstance(options, Options))
@@ -118,7 +121,7 @@ def makeService(options: Mapping[str, Any]) -> IService:
         systemd=systemd,
         ticket=ticket,
         started=fallback.started,
-        no_restart=_why_no_restart(getattr(options, "parent", None) or {}),
+        no_restart=_why_no_restart(twistd),
     )
 
 

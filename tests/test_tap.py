@@ -44,6 +44,7 @@ from flip.daemon import Daemon
 from flip.errors import CannotListen, StateDirectoryInUse
 from flip.journal.disk import DirectoryLock
 from flip.log import LEVELS
+from flip.process import realtime
 from flip.process.reactor import use_monotonic_clock
 from flip.process.signals import Signals
 from flip.programs.hooks import Hook
@@ -160,6 +161,16 @@ class MakeServiceTests(TapTestCase):
         """Otherwise the garbage collector would scan them, which slows startup."""
         self.make(self.file())
         assert_that(gc.get_freeze_count(), greater_than(10_000))
+
+    def test_foreground_node_raises_its_priority_before_it_is_built(self) -> None:
+        raised = []
+        self.patch(realtime, "precede", lambda: raised.append(nodaemon))
+        for nodaemon in (False, True):
+            options = Options()
+            options.update(config=self.file(), id=None)
+            options.parent = {"nodaemon": nodaemon}
+            makeService(options)
+        assert_that(raised, equal_to([True]))
 
     def test_configured_log_level_is_applied(self) -> None:
         makeService({"config": self.file(log_level="error"), "id": None})
