@@ -12,7 +12,7 @@ import subprocess
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from flip.control.client import request
 from flip.demo.cluster import environment
@@ -53,7 +53,7 @@ class Cluster:
         for event in ("alive", "down"):
             self.system[event] = str(self.root / "hooks" / self.system[event])
 
-    def __enter__(self) -> Cluster:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -42,7 +42,7 @@ class Alone(Cluster):
     def boot(self) -> str | None:
         """Return the boot ID of the node, or None while it does not answer."""
         status = self.status(NODE)
-        return status and status["boot"]
+        return status["boot"] if status else None
 
     def silence(self, former: str | None) -> float:
         """Wait for a new run; return the seconds since the run `former` last answered."""
