@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import math
 import sqlite3
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
@@ -18,6 +19,7 @@ from flip.wire.claims import Phase
 SCHEMA = 4  # stored in user_version; 0 means a new file
 EVENTS_KEPT = 10_000
 DOWNS_KEPT = 100
+AT_ONCE = 50  # rows per statement; SQLite compiles and caches a statement for each count
 LEVEL, VERSION = "trust: ", "trust, version: "  # key prefixes in `facts`, followed by a system name
 FAILED = "failures of "  # followed by an alarm code
 TABLES = (
@@ -266,9 +268,16 @@ class Store:
 
     def hold(self, held: Mapping[tuple[str, str], Held | None]) -> None:
         """Write the records of these data points; None deletes a record."""
-        rows = [_row(one) for one in held.values() if one is not None]
+        # Binding a value costs more than inserting a row, so common columns are bound only once.
+        for columns, data in _by_columns(filter(None, held.values())):
+            for at in range(0, len(data), AT_ONCE):
+                some = data[at : at + AT_ONCE]
+                self._database.execute(
+                    "INSERT OR REPLACE INTO held (system, phase, down, config, members, datum)"
+                    f" SELECT ?, ?, ?, ?, ?, * FROM (VALUES {', '.join(['(?)'] * len(some))})",
+                    (*columns, *some),
+                )
         gone = [point for point, one in held.items() if one is None]
-        self._database.executemany("INSERT OR REPLACE INTO held VALUES (?, ?, ?, ?, ?, ?)", rows)
         self._database.executemany("DELETE FROM held WHERE system = ? AND datum = ?", gone)
 
     def remember(self, name: str, value: int | str) -> None:
@@ -359,10 +368,15 @@ def _failures(text: str) -> tuple[ProgramFailure, ...]:
     )
 
 
-def _row(held: Held) -> tuple[str, str, int, str, str, str | None]:
-    # Most data points are their own only member, which is stored as NULL.
-    members = None if held.members == (held.datum,) else json.dumps(held.members)
-    return held.system, held.datum, int(held.phase), _as_json(held.down), held.config, members
+def _by_columns(records: Iterable[Held]) -> Iterator[tuple[tuple[object, ...], list[str]]]:
+    """Yield each distinct system, phase, down, config and members, with its data points."""
+    groups = defaultdict(list)
+    for one in records:
+        # Most data points are their own only member, which is stored as NULL.
+        members = None if one.members == (one.datum,) else json.dumps(one.members)
+        groups[one.system, one.phase, one.down, one.config, members].append(one.datum)
+    for (system, phase, down, config, members), data in groups.items():
+        yield (system, int(phase), _as_json(down), config, members), data
 
 
 @lru_cache(maxsize=256)

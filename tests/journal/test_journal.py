@@ -35,7 +35,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.errors import StateDirectoryInUse
 from flip.journal.disk import StateDirectory
 from flip.journal.journal import EventDetails, Held, Journal
-from flip.journal.store import DOWNS_KEPT, EVENTS_KEPT, ProgramFailure, Store
+from flip.journal.store import AT_ONCE, DOWNS_KEPT, EVENTS_KEPT, ProgramFailure, Store
 from flip.journal.writer import REPORT, RETRY
 from flip.wire.claims import Phase
 from tests.matchers import raises
@@ -105,6 +105,25 @@ class PersistenceTests(JournalTestCase):
             assert_that(reopened.clean, equal_to(True))
         journal.remember_incarnation(2**61)
         assert_that(self.after_crash().incarnation, equal_to(2**61))
+
+    def test_each_of_many_similar_records_keeps_its_own_values(self) -> None:
+        differences = [
+            {"system": "web"},
+            {"phase": Phase.UNSURE},
+            {"down": ("address",)},
+            {"config": "{}"},
+            {"members": ("a", "b")},
+            *[{}] * (2 * AT_ONCE + 1),
+        ]
+        records = [
+            replace(replace(ONE, datum=f"0{n}", members=(f"0{n}",)), **different)
+            for n, different in enumerate(differences)
+        ]
+        journal = self.journal()
+        with journal.batch():
+            for record in records:
+                journal.hold(record)
+        assert_that(set(self.after_crash().held()), equal_to(set(records)))
 
     def test_program_failures_survive_with_arbitrary_characters(self) -> None:
         failure = ProgramFailure("ip", "FAULT", "exit 1", ("a",), (("FAULT", ("\0", "/\udcff")),))
