@@ -158,6 +158,10 @@ class Journal:
         """Insert or replace the record of a data point."""
         self._writer.hold((held.system, held.datum), held)
 
+    def hold_all(self, records: Iterable[Held]) -> None:
+        """Insert or replace the records of several data points."""
+        self._writer.hold_all({(held.system, held.datum): held for held in records})
+
     def forget(self, system: str, datum: str, *, defer: bool = False) -> None:
         """Delete the record of a data point; see `note_event` for `defer`."""
         self._writer.hold((system, datum), None, defer=defer)

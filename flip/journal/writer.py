@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -109,6 +109,15 @@ class Writer:
             self.contents.held.pop(point, None)
         else:
             self.contents.held[point] = held
+        self._held_changed(defer=defer)
+
+    def hold_all(self, records: Mapping[tuple[str, str], Held]) -> None:
+        """Update the records of several data points."""
+        self._held.update(records)
+        self.contents.held.update(records)
+        self._held_changed(defer=False)
+
+    def _held_changed(self, *, defer: bool) -> None:
         if not self.contents.complete:
             self.contents.complete = True
             self._changes.append(partial(Store.remember, name="complete", value=1))

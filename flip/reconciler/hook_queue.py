@@ -252,14 +252,19 @@ class UniqueQueue:
         if len(self._waiting) > before:
             self._scheduler.ask()
 
-    def take(self) -> list[str]:
-        """Remove and return up to `SHARE` data points; schedule a pass for the rest."""
+    def take(self, *, ask: bool = True) -> list[str]:
+        """Remove and return up to `SHARE` data points; if `ask`, schedule a pass for the rest."""
         share = list(islice(self._waiting, SHARE))
         for datum in share:
             del self._waiting[datum]
+        if ask:
+            self.ask()
+        return share
+
+    def ask(self) -> None:
+        """Schedule a pass if any data points are waiting."""
         if self._waiting:
             self._scheduler.ask()
-        return share
 
 
 class HookPriority(enum.IntEnum):
@@ -319,11 +324,15 @@ class HookQueue:
 
     def add(self, datum: str, urgency: HookPriority) -> None:
         """Queue a data point, or raise its priority if it is already queued."""
-        if datum in self._queued and self._queued[datum] <= urgency:
-            return
-        self._queued[datum] = urgency
-        self._count += 1
-        heapq.heappush(self._heap, (urgency, self._count, datum))
+        self.add_all((datum,), urgency)
+
+    def add_all(self, data: Iterable[str], urgency: HookPriority) -> None:
+        """Like `add`, for several data points in order."""
+        for datum in data:
+            if datum not in self._queued or self._queued[datum] > urgency:
+                self._queued[datum] = urgency
+                self._count += 1
+                heapq.heappush(self._heap, (urgency, self._count, datum))
 
     def ready(self, gathered: Sized = (), downs: float = math.inf) -> Iterator[str]:
         """Yield the data points whose hooks may start; call `begun` for each one that does.
@@ -332,10 +341,10 @@ class HookQueue:
         :param downs: a stricter concurrency limit for releases.
         """
         since, most = self._clock.seconds(), self._concurrency()
+        limits = {HookPriority.LAPSED: math.inf, HookPriority.ALIVE: most}
+        releases = min(most, downs)
         while self._heap:
-            urgency = self._heap[0][0]
-            limit = min(most, downs) if urgency >= HookPriority.DOWN else most
-            if self._running + len(gathered) >= limit and urgency is not HookPriority.LAPSED:
+            if self._running + len(gathered) >= limits.get(self._heap[0][0], releases):
                 return
             if self._clock.seconds() - since > TIME_SLICE:
                 self._scheduler.hurry()

@@ -273,6 +273,19 @@ class ResourceTable:
         if phase is Phase.UNSURE:
             self._ownership.lost(self.system.name, datum, self._members(datum))
 
+    def claim_new(self, data: Iterable[str], now: float) -> None:
+        """Claim data points that have no local state, in the taking phase.
+
+        :param now: the time in seconds.
+        """
+        name, phase, records = self.system.name, Phase.TAKING, []
+        for datum in data:
+            self.holdings[datum] = Holding(phase, taken=now, recorded=True, fresh=True)
+            self._changed[datum] = phase
+            members, config = self.present(datum)
+            records.append(Held(name, datum, phase, self._down, config, members))
+        self._journal.hold_all(records)
+
     def hold(self, datum: str) -> None:
         """Mark a data point as held after `alive` succeeded."""
         holding = self.holdings[datum]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Coroutine, Iterable, Mapping, Sequence
+from itertools import groupby
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -341,17 +342,41 @@ class SystemReconciler:
 
     def consider(self) -> None:
         """Decide on the next batch of marked data points; `run_hooks` starts the hooks."""
-        if self._hook_queue.full and self._attempts.provided and not self.system.exclusive:
-            return  # claiming more would only delay the addresses that are being added
-        holdings, now, placement = self.holdings, self._situations(), self.placement
-        for datum in self._due.take():
-            holding = holdings.get(datum)
-            if holding is None:
-                # A data point that is neither wanted nor present needs no decision, so it is seldom
-                # marked. In a large cluster, that is most of them.
-                if datum in placement.wanted or datum in placement.provisional:
-                    self._consider(datum, Holding(), now)
-            elif holding.running is None:
+        paced = self._paced
+        if paced and self._hook_queue.full:
+            return
+        now = self._situations()
+        for known, data in groupby(self._due.take(ask=not paced), self.holdings.__contains__):
+            (self._consider_known if known else self._consider_new)(data, now)
+
+    @property
+    def _paced(self) -> bool:
+        """True if decisions wait while the provider is busy, because they would only delay it."""
+        return self._attempts.provided and not self.system.exclusive
+
+    def _consider_new(self, data: Iterable[str], now: Situations) -> None:
+        """Decide on data points without local state, which can only be claimed or left alone."""
+        wanted, provisional, blank = self.wanted, self.placement.provisional, Holding()
+        waiting = self.overlapped if self.system.units else ()
+        # A data point that is neither wanted nor present needs no decision, so it is seldom marked.
+        # In a large cluster, that is most of them.
+        due = [one for one in data if (one in wanted or one in provisional) and one not in waiting]
+        for step, run in groupby(due, lambda datum: now.step(datum, blank)):
+            if step not in CLAIMING:
+                continue
+            claimed = list(run)
+            self._resource_table.claim_new(claimed, self._clock.seconds())
+            if step is Step.TAKE:
+                self._hook_queue.add_all(claimed, HookPriority.ALIVE)
+            elif step is Step.ASK:
+                for datum in claimed:
+                    self._ask(datum)
+
+    def _consider_known(self, data: Iterable[str], now: Situations) -> None:
+        holdings = self.holdings
+        for datum in data:
+            holding = holdings[datum]
+            if holding.running is None:
                 self._consider(datum, holding, now)
             elif holding.running == CHECK:
                 self._interrupt(datum, holding, now)
@@ -381,10 +406,7 @@ class SystemReconciler:
                 table.claim(datum, holding, Phase.TAKING)
                 holding.taken = self._clock.seconds()
             if step is Step.ASK:
-                self._permit.pursue(datum)
-                name = self.system.name
-                if checks_conflicts(self.system) and not self._conflict_check.open(name, datum):
-                    self.mark((datum,))  # no peer to consult: proceed once the claim is published
+                self._ask(datum)
             if step is Step.TAKE and holding.retry is None:
                 self._hook_queue.add(datum, HookPriority.ALIVE)
         elif step is Step.RELEASE:
@@ -396,6 +418,12 @@ class SystemReconciler:
             self._hook_queue.add(datum, HookPriority.ALIVE)
         elif runnable and now.cleanable(datum, holding, table) and holding.retry is None:
             self._hook_queue.add(datum, HookPriority.CLEANING)
+
+    def _ask(self, datum: str) -> None:
+        """Request the lease of a claimed data point, or consult its potential rivals."""
+        self._permit.pursue(datum)
+        if checks_conflicts(self.system) and not self._conflict_check.open(self.system.name, datum):
+            self.mark((datum,))  # no peer to consult: proceed once the claim is published
 
     def _situations(self) -> Situations:
         ending, table = self.ending or (self._releases and self.acting), self._resource_table
@@ -459,6 +487,8 @@ class SystemReconciler:
                 self._begin(self._run(event, datum, holding), 1)
         if together:
             self._begin(self._run_together(together), len(together))
+        if self._paced and not self._hook_queue.full:  # otherwise the end of a batch asks
+            self._due.ask()
         self._backlog.advance()
         if not self._hook_queue.outstanding:
             more = bool(self._due) or self._resource_table.held < len(self.wanted)

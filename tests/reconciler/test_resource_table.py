@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +14,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config import System
+from flip.config.values import Point
 from flip.journal.journal import Held
 from flip.programs.hooks import Hook
 from flip.reconciler.acquisitions import outdated
@@ -42,6 +45,26 @@ class ResourceTableTests(SynchronousTestCase):
         resource_table.switch(after, hooks)
         holding = resource_table.holdings["a"]
         return MOVES if holding.outdated else AGAIN if holding.again else STAYS
+
+    def test_claiming_new_data_points_together_equals_claiming_each(self) -> None:
+        one = addresses(["10.0.0.1", "10.0.0.2"], config=PLACE)
+        group = Point("10.0.0.2", ("10.0.0.2", "10.0.0.3"), None, {"interface": "eth1"})
+        one = replace(one, special={group.id: group})
+        states = []
+        for together in (True, False):
+            directory = Path(self.mktemp())
+            with closing(open_journal(directory, Clock())) as journal:
+                table = ResourceTable("me", one, PROVIDED, journal)
+                if together:
+                    table.claim_new(one.data, 7.0)
+                else:
+                    for datum in one.data:
+                        table.claim(datum, Holding(taken=7.0), Phase.TAKING)
+            with closing(open_journal(directory, Clock())) as stored:
+                states.append(
+                    (table.holdings, table.claims(), journal.held(), stored.held(), stored.clean)
+                )
+        assert_that(states[0], equal_to(states[1]))
 
     def test_new_interface_label_or_prefix_requires_a_release(self) -> None:
         before = addresses("a", config=PLACE)

@@ -241,6 +241,12 @@ class AcquisitionTests(SystemTestCase):
         expected = ["alive c", "alive d", "down a", "down b", "down e", "down f"]
         assert_that(started, equal_to(expected))
 
+    def test_new_and_known_data_points_start_in_configuration_order(self) -> None:
+        self.build(data=("a", "b", "c"))
+        self.reconciler.claim_unsure(["b"])
+        self.reconciler._due.take()
+        assert_that(self.want("a", "b", "c"), equal_to(["alive a", "alive b", "alive c"]))
+
     def test_unkillable_hooks_block_only_their_own_data_points(self) -> None:
         self.build(data="abcd", hook_concurrency=2)
         self.reconciler.remember([self.record("d")], complete=True)
@@ -277,6 +283,18 @@ class ManyAddressesTests(SystemTestCase):
         added.callback([HookResult(0.0)] * SHARE)
         self.settle()
         assert_that(self.reconciler.claims(), has_length(len(self.data)))
+
+    def test_no_pass_runs_between_claiming_a_full_batch_and_its_results(self) -> None:
+        self.hooks.run_all = lambda calls: Deferred()
+        self.reconciler._attempts._provider = self.hooks
+        self.want(*self.data)
+        assert_that(self.passes, equal_to(1))
+
+    def test_a_batch_that_leaves_the_provider_idle_is_followed_by_the_next(self) -> None:
+        self.hooks.run_all = lambda calls: Deferred()
+        self.reconciler._attempts._provider = self.hooks
+        self.want(*self.data[SHARE:])
+        assert_that(list(self.reconciler.claims()), equal_to(self.data[SHARE:]))
 
     def test_pending_handovers_limit_further_releases(self) -> None:
         self.want(*self.data)
