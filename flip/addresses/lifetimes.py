@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import random
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import IPv4Network
 
 from flip.config import System
@@ -24,6 +24,8 @@ RENEWALS = 3  # per kernel lease
 GRANTED = 4  # renewals per period that a grant covers, the same rate as for the grants
 SPREAD = 0.25  # maximum seconds between the deadlines of data points that are renewed together
 ANCHORS = IPv4Network("127.128.0.0/10")
+
+Terms = tuple[int | None, float | None, str | None]  # `valid`, `by` and `anchor` of an addition
 
 
 class Lifetimes:
@@ -152,6 +154,23 @@ class Lifetimes:
     def bounds(self, point: Point) -> tuple[float | None, str | None]:
         """Return the `by` and `anchor` values for adding a data point's addresses."""
         return self.by(point), self._anchor(point[0])
+
+    def terms(self, now: float) -> Callable[[Point], Terms]:
+        """Return a function that computes `valid` and `bounds` for one batch of data points.
+
+        Only in an exclusive system do they depend on the data point.
+        """
+        common: dict[str, Terms] = {}
+
+        def terms(point: Point) -> Terms:
+            found = common.get(point[0])
+            if found is None:
+                found = self.valid(point, now), *self.bounds(point)
+                if not self.exclusive(point[0]):
+                    common[point[0]] = found
+            return found
+
+        return terms
 
     def first(self, system: str, points: Iterator[Point]) -> Point | None:
         """Return the data point whose deadline bounds a joint renewal; None: renew separately."""

@@ -18,7 +18,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from flip.addresses.detection import NOWHERE
-from flip.addresses.lifetimes import Lifetimes
+from flip.addresses.lifetimes import Lifetimes, Terms
 from flip.addresses.maintainer import roll_back
 from flip.addresses.managed import (
     Assignment,
@@ -244,10 +244,10 @@ class AddressProvider:
             return
         now, present = self._clock.seconds(), self._kernel.addresses()
         self._lifetimes.update_sharing(now)
-        prepared = []
+        prepared, terms = [], self._lifetimes.terms(now)
         for job in jobs:
             try:
-                self._prepare(job, now, present)
+                self._prepare(job, now, terms, present)
             except HookFailed as error:
                 job.batch.end(job.place, error)
             else:
@@ -281,20 +281,23 @@ class AddressProvider:
             any(self._is_ours(job, one, present) for one in here) or self._stale_copies(job)
         )
 
-    def _prepare(self, job: _Job, now: float, present: Collection[Address]) -> None:
+    def _prepare(
+        self, job: _Job, now: float, terms: Callable[[Point], Terms], present: Collection[Address]
+    ) -> None:
         """Compute the address changes for a job."""
         job.assignment = self._assignment(job.call)  # its interface may have been detected since
         addresses = job.assignment.addresses
         if job.call.event == "alive":
-            valid = self._lifetimes.valid(job.point, now)
+            valid, by, anchor = terms(job.point)
             job.ends = None if valid is None else now + valid
             if job.call.undo is not None:
                 job.before = [one for one in addresses if one in present]
-            job.changes = job.assignment.additions(valid, *self._lifetimes.bounds(job.point))
+            job.changes = job.assignment.additions(valid, by, anchor)
             self._ours.add(job.point)
-            ips = [one.ip for one in addresses]
-            if any(map(self._kernel.places, ips)):
-                job.changes = [*self._labelled(job), *job.changes, *self._stale_copies(job)]
+            for one in addresses:
+                if self._kernel.places(one.ip):
+                    job.changes = [*self._labelled(job), *job.changes, *self._stale_copies(job)]
+                    break
             for one in addresses:
                 if is_link_local(one.ip):
                     self._link_local[one] = job.point
