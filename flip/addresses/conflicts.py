@@ -188,7 +188,7 @@ class ConflictDetector:
                 # of probes. Every address is probed after it is acquired.
                 for point in inherited if name in self._waiting_systems else inherited[:AT_ONCE]:
                     self._probe(point)
-        if change.state is State.DOWN and change.state_before is not State.DOWN:
+        if self.answered and change.state is State.DOWN and change.state_before is not State.DOWN:
             for point in self._of(member):
                 self._report(point)
         if not suspected:
