@@ -43,7 +43,7 @@ from flip.membership.witness import Echo
 from flip.monitoring.notify import Notifier
 from flip.monitoring.systemd_reporter import SystemdReporter
 from flip.process import realtime, reexec
-from flip.process.heap import release_free_memory
+from flip.process.heap import release_free_memory, size_collector
 from flip.process.host_shutdown import HostShutdownWatch, host_is_stopping
 from flip.process.output import Output
 from flip.process.reaper import start_reaping
@@ -214,6 +214,7 @@ class Daemon(MultiService):
         gc.collect()
         gc.freeze()
         release_free_memory()
+        size_collector(_data_points(self.node.config))
         if self._not_realtime is not None:
             self._report_priority(self._not_realtime)
 
@@ -245,6 +246,7 @@ class Daemon(MultiService):
             yield
         self.notifier.switch(loaded.notified, ResourceListing.of(config))
         self._hooked.switch(config)
+        size_collector(_data_points(config))
         log.set_level(config.log_level)
         self._output.json = config.log_format == "json"
         if config.realtime != before.realtime:
@@ -363,6 +365,10 @@ def _echo(reactor: Any) -> Echo:
     from flip.membership.ping import Pinger
 
     return Pinger(reactor, random.SystemRandom())
+
+
+def _data_points(config: Config) -> int:
+    return sum(len(config.systems[name].data) for name in config.me.systems)
 
 
 def _suppress_traceback(*_: object) -> None:

@@ -1,4 +1,4 @@
-"""Garbage collection and the C heap during startup."""
+"""Garbage collection and the C heap."""
 
 from __future__ import annotations
 
@@ -8,6 +8,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 YOUNG_OBJECTS, NEVER = 2000, 2**30
+OBJECTS_PER_POINT = 20  # at most this many outlive the acquisition of a data point
+# New objects per collection: Python's default, and as many as it scans in about 10 ms.
+FEWEST, MOST = gc.get_threshold()[0], 50_000
 
 
 @contextmanager
@@ -23,6 +26,14 @@ def collector_paused() -> Iterator[None]:
     finally:
         gc.freeze()
         gc.set_threshold(*thresholds)
+
+
+def size_collector(points: int) -> None:
+    """Collect seldom enough that a takeover of this many data points triggers at most one scan.
+
+    Beyond `MOST`, it triggers several, so that none of them delays the answer to a probe.
+    """
+    gc.set_threshold(max(FEWEST, min(MOST, OBJECTS_PER_POINT * points)))
 
 
 def release_free_memory() -> None:

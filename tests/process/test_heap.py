@@ -1,4 +1,4 @@
-"""Garbage collection during startup."""
+"""Garbage collection during startup and takeovers."""
 
 import gc
 import weakref
@@ -6,7 +6,8 @@ import weakref
 from hamcrest import assert_that, equal_to, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.process.heap import YOUNG_OBJECTS, collector_paused
+from flip.process import heap
+from flip.process.heap import MOST, YOUNG_OBJECTS, collector_paused, size_collector
 
 
 class Cycle:
@@ -26,6 +27,13 @@ class CollectorTests(SynchronousTestCase):
                 alive.add(Cycle())
             left = len(alive)
         assert_that(left, less_than(2 * YOUNG_OBJECTS))
+
+    def test_threshold_follows_the_data_points_within_bounds(self):
+        self.patch(heap, "FEWEST", 700)  # the test process may have a different default
+        older = gc.get_threshold()[1:]
+        for points, expected in ((1000, 20_000), (10**6, MOST), (1, 700), (0, 700)):
+            size_collector(points)
+            assert_that(gc.get_threshold(), equal_to((expected, *older)))
 
     def test_thresholds_are_restored(self):
         before = gc.get_threshold()
