@@ -6,6 +6,8 @@ import os
 import pwd
 import socket
 import stat
+import struct
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -101,6 +103,20 @@ def is_listening(control: Path) -> bool:
         except BlockingIOError:  # the backlog is full, so there is a listener
             return True
         return True
+
+
+def listener(path: Path) -> int | None:
+    """Return the ID of the process that listens on a socket; 0 if the system does not tell."""
+    with socket.socket(socket.AF_UNIX) as probe:
+        probe.settimeout(5)
+        try:
+            probe.connect(str(path))
+        except OSError:
+            return None
+        if sys.platform != "linux":
+            return 0
+        credentials = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
+        return int(struct.unpack("3i", credentials)[0])
 
 
 def _no_socket(control: Path) -> str | None:

@@ -9,9 +9,6 @@ from __future__ import annotations
 
 import errno
 import os
-import socket
-import struct
-import sys
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -29,6 +26,7 @@ from flip.journal.relocation import is_same, must_move, occupants
 from flip.log import few
 from flip.membership.port import NodeSockets
 from flip.process.predecessor import Predecessor
+from flip.process.preflight import listener
 from flip.programs.hooks import search_hooks
 from flip.reconfiguration.inspection import unreachable_bind
 
@@ -45,7 +43,7 @@ def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
         _refuse_takeover(Path(running.state_dir), config.state_dir)
     _listen(config, reactor, running)
     control = config.control
-    if running is not None and _listener(control) in (running.pid, 0):
+    if running is not None and listener(control) in (running.pid, 0):
         # The name is not longer, so that it passes the same limit.
         control = control.with_name(f".{os.getpid()}"[: max(2, len(control.name))])
     ControlService(reactor, control, {}).startService()
@@ -114,20 +112,6 @@ def _listen(config: Config, reactor: Any, running: Predecessor | None) -> None:
     edited = running and config.bind and not running.listens_on(config.bind, config.me.port)
     if edited and (reason := unreachable_bind(config, is_local)):
         raise CannotRestart(f"bind: {reason}.")
-
-
-def _listener(path: Path) -> int | None:
-    """Return the ID of the process that listens on a socket; 0 if the system does not tell."""
-    with socket.socket(socket.AF_UNIX) as probe:
-        probe.settimeout(5)
-        try:
-            probe.connect(str(path))
-        except OSError:
-            return None
-        if sys.platform != "linux":
-            return 0
-        credentials = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
-        return int(struct.unpack("3i", credentials)[0])
 
 
 def _open_twistd_files(running: Predecessor) -> None:

@@ -6,11 +6,14 @@ from itertools import chain, count, repeat
 from pathlib import Path
 from types import SimpleNamespace
 
-from hamcrest import assert_that, equal_to
+from hamcrest import assert_that, equal_to, less_than
+from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli.maintenance import restart
 from flip.control import client
+from flip.errors import ControlUnavailable
+from flip.process.lineage import Lineage
 
 
 class SlowHandoverTests(SynchronousTestCase):
@@ -21,7 +24,7 @@ class SlowHandoverTests(SynchronousTestCase):
         self.patch(client, "request", lambda socket, command: next(answers))
         self.patch(restart, "time", SimpleNamespace(monotonic=count().__next__, sleep=id))
         with contextlib.redirect_stdout(io.StringIO()) as printed:
-            status = restart._await_next_run([Path("socket")], "1", ready=True)
+            status = restart._await_next_run([Path("socket")], "1", Lineage(None), 0, ready=True)
         assert_that((status, printed.getvalue()), equal_to((new, "Waiting for a hook.\n")))
 
 
@@ -42,3 +45,45 @@ class IsolationTests(SynchronousTestCase):
         """Older versions do not report whether they had quorum."""
         found = [*map(self.restart, ({"in_touch": False}, {"in_touch": True}, {}))]
         assert_that(found, equal_to([0, 1, 1]))
+
+
+class EarlyEndTests(SynchronousTestCase):
+    """The command does not wait for a node that can no longer become ready."""
+
+    def restart(self, *, was_ready=True, handover=None, absent=(0, 0), **new):
+        """Return the exit status.
+
+        :param absent: the seconds after which the node has a process again, and responds again.
+        """
+        clock = Clock()
+        new = {"boot": "2", "id": "a", "version": "1", "adopted": True} | new
+        answers = [{"settled": was_ready}, {"boot": "1", "handover": handover}]
+
+        def request(*arguments, **options):
+            if not answers and clock.seconds() < absent[1]:
+                raise ControlUnavailable
+            return answers.pop(0) if answers else new
+
+        self.patch(client, "request", request)
+        self.patch(Lineage, "has_ended", lambda _: clock.seconds() < absent[0])
+        self.patch(restart, "control_socket", Path)
+        self.patch(restart, "time", SimpleNamespace(monotonic=clock.seconds, sleep=clock.advance))
+        with contextlib.redirect_stdout(io.StringIO()), contextlib.redirect_stderr(io.StringIO()):
+            code = restart.run("socket")
+        self.waited = clock.seconds()
+        return code
+
+    def test_removed_node_fails_at_once_if_it_was_ready(self):
+        new = {"status": "joining", "settled": False, "active_alarms": [{"code": "node-removed"}]}
+        for was_ready, code in (True, 1), (False, 0):
+            found = self.restart(was_ready=was_ready, **new), self.waited
+            assert_that(found, equal_to((code, 0)))
+
+    def test_exit_of_the_process_ends_the_wait(self):
+        for handover, limit in (None, 1), ("a peer is too old", restart.RESPAWN + 1):
+            assert_that(self.restart(handover=handover, absent=(99, 99)), equal_to(1))
+            assert_that(self.waited, less_than(limit))
+
+    def test_supervisor_can_complete_a_restart_with_a_handover(self):
+        new = {"status": "active", "settled": True, "adopted": False}
+        assert_that(self.restart(handover="a peer is too old", absent=(2, 20), **new), equal_to(0))

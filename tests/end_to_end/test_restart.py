@@ -12,7 +12,7 @@ from flip.control.client import request
 from flip.demo.scenario import ALL_ACTIVE, IDS
 from flip.errors import RequestRefused
 from tests import phrases
-from tests.end_to_end.case import DaemonTestCase
+from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
 
 # Simulates a different installed version: runs in every new Python process once the trigger exists.
 SABOTAGE = """
@@ -23,8 +23,8 @@ if os.path.exists({trigger!r}) and {condition}:
 
 
 class RestartTests(DaemonTestCase):
-    def begin(self, condition="False", action="pass"):
-        self.nodes = nodes = self.cluster(gossip_interval=300, ping_timeout=1500)
+    def begin(self, condition="False", action="pass", ping_timeout=1500):
+        self.nodes = nodes = self.cluster(gossip_interval=300, ping_timeout=ping_timeout)
         self.trigger = nodes.root / "trigger"
         site = nodes.root / "site"
         site.mkdir()
@@ -143,6 +143,20 @@ class RestartTests(DaemonTestCase):
 
     def test_resources_are_released_if_the_socket_is_taken_after_the_check(self):
         self.check_failed_start("open(os.path.dirname(__file__) + '/../flip1/control', 'w')", 1)
+
+    def test_command_reports_a_new_process_that_exits(self):
+        self.begin("'FLIP_RESTART' in os.environ", "os._exit(1)")
+        ended = self.restart()
+        assert_that(ended.returncode, equal_to(1))
+        assert_that(ended.stderr, contains_string("has exited"))
+
+    def test_command_reports_a_removed_node(self):
+        """The long timeout keeps the node from noticing that it has lost quorum."""
+        nodes = self.begin(ping_timeout=LONG_TIMEOUT)
+        nodes.flip("server", "remove", "flip1", "--yes", "-c", str(self.path), "--id", "flip")
+        nodes.wait(lambda: "node-removed" in (nodes.alarms("flip1") or ()), 20, "the removal")
+        ended = self.restart()
+        assert_that(ended.stdout + ended.stderr, contains_string("was removed from the cluster"))
 
     def test_log_says_that_resources_remain_if_their_release_cannot_start(self):
         break_file = "open(sys.orig_argv[-3], 'w').close()"

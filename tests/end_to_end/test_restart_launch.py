@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from hamcrest import assert_that, contains_string, equal_to
+from hamcrest import assert_that, contains_string, equal_to, is_not
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.control.client import request
@@ -148,3 +148,12 @@ class LaunchTests(SynchronousTestCase):
         self.start(sys.executable, "-c", DETACH + RUN, "-n", "--pidfile=pid", *PLUGIN)
         self.check_kept()
         assert_that(self.node.wait(LIMIT), equal_to(0))
+
+    def test_command_waits_for_the_child_of_a_wrapper_that_exits(self):
+        self.start(sys.executable, "-c", DETACH + RUN, "-n", "--pidfile=pid", *PLUGIN)
+        log, before = self.root / "command", self.boot()
+        command = Process([str(BIN / "flip"), "restart", "--socket", str(self.control)], log)
+        self.addCleanup(command.close)
+        command.wait(LIMIT)
+        assert_that(tail(log), contains_string("runs flip"))
+        assert_that(request(self.control, "status")["boot"], is_not(before))

@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import argparse
+import math
 import sys
 import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from flip.alarms import AlarmCode
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
 from flip.control import client
 from flip.errors import ControlUnavailable, RequestRefused
+from flip.process.lineage import Lineage
+from flip.process.preflight import listener
 
 FAILED, UNSUPPORTED = 1, 5  # exit statuses
 PREPARING = 7 * 86400.0  # seconds; in effect unlimited, because the node waits for its `down` hooks
 RETURNING = 40.0  # seconds, after any handover, for the new process and its initial sync
+RESPAWN = 3.0  # seconds for a supervisor to replace a process that has exited; systemd takes 1 s
 POLL = 0.1  # seconds
 
 
@@ -42,6 +47,7 @@ def add(subparsers: Any) -> None:
 def run(args: argparse.Namespace) -> int:
     socket = control_socket(args)
     was_ready = client.request(socket, "status")["settled"]
+    lineage = Lineage(listener(socket))
     try:
         answer = client.request(socket, "restart", timeout=PREPARING)
     except RequestRefused as error:
@@ -59,9 +65,16 @@ def run(args: argparse.Namespace) -> int:
     # The announcement shows whether the node has just been isolated.
     was_ready = was_ready and answer.get("in_touch", True)
     sockets = list(dict.fromkeys((socket, Path(answer.get("control", socket)))))
-    status = _await_next_run(sockets, answer["boot"], ready=was_ready)
+    # A supervisor's process cannot adopt resources, so it completes only a restart with a handover.
+    respawn = POLL if answer["handover"] is None else RESPAWN
+    try:
+        status = _await_next_run(sockets, answer["boot"], lineage, respawn, ready=was_ready)
+    except ProcessLookupError:
+        return _fail("has exited instead of restarting, so its resources fail over")
     if status is None:
         problem = f"did not come back within {RETURNING:.0f} s, so its resources fail over"
+    elif was_ready and not status["settled"] and _is_removed(status):
+        problem = "was removed from the cluster, so it cannot become ready"
     elif was_ready and not status["settled"]:
         problem = f"runs flip {status['version']}, but is not ready after {RETURNING:.0f} s"
     elif answer["handover"] is None and not status.get("adopted"):
@@ -71,33 +84,52 @@ def run(args: argparse.Namespace) -> int:
         )
     else:
         print(f"{status['id']} was restarted, and runs flip {status['version']}.")
-        if answer.get("in_touch") is False:
+        if _is_removed(status):
+            print("It was removed from the cluster; see 'flip status'.")
+        elif answer.get("in_touch") is False:
             print("It had no quorum before the restart; see 'flip status'.")
         return 0
+    return _fail(problem)
+
+
+def _fail(problem: str) -> int:
     print(f"The node {problem}. Check its log and 'flip status'.", file=sys.stderr)
     return FAILED
 
 
-def _await_next_run(sockets: list[Path], boot: str, *, ready: bool) -> Any:
+def _is_removed(status: Any) -> bool:
+    return any(one["code"] == AlarmCode.NODE_REMOVED for one in status.get("active_alarms", ()))
+
+
+def _await_next_run(
+    sockets: list[Path], boot: str, lineage: Lineage, respawn: float, *, ready: bool
+) -> Any:
     """Return the status of the node's next run, or None if there is none in time.
 
     :param sockets: the control sockets of both runs.
-    :param ready: wait until that run is also ready and acting.
+    :param ready: wait until that run is also ready and acting, unless the node was removed.
+    :raises ProcessLookupError: the node has had no process for `respawn` seconds.
     """
-    deadline, shown = time.monotonic() + RETURNING, None
+    deadline, shown, ended = time.monotonic() + RETURNING, None, math.inf
     while True:
         status = None
         for socket in sockets:
             with suppress(ControlUnavailable, RequestRefused):
                 status = client.request(socket, "status")
+        now = time.monotonic()
+        ended = min(ended, now) if status is None and lineage.has_ended() else math.inf
+        if now >= ended + respawn:
+            raise ProcessLookupError
         if status is not None and status["boot"] == boot:
             if awaited := status.get("awaited"):
-                deadline = time.monotonic() + RETURNING
+                deadline = now + RETURNING
                 if awaited != shown:
                     print(f"Waiting for {'; '.join(awaited)}.", flush=True)
                 shown = awaited
             status = None
-        complete = status is not None and (not ready or status["status"] == "active")
-        if complete or time.monotonic() >= deadline:
+        complete = status is not None and (
+            not ready or status["status"] == "active" or _is_removed(status)
+        )
+        if complete or now >= deadline:
             return status
         time.sleep(POLL)
