@@ -18,6 +18,7 @@ STATUS_TIMEOUT = 2.0  # seconds to wait for each node's status
 OPTIONS = "-c FILE, optionally with --id ID, or --socket PATH"
 SEE_SERVICE = "Run 'systemctl status flip' for details."
 UNNAMED = 2  # exit status of a usage error
+HIDDEN = -1  # the owner of a path that this user may not examine
 
 
 def find(id: str | None) -> Path:
@@ -106,6 +107,40 @@ def socket_of(id: str, file: str, expected: Path) -> Path | None:
         if name == id and os.path.realpath(its_file) == os.path.realpath(file):
             return control
     return None
+
+
+def belongs_to_other_user(file: str, id: str | None) -> bool:
+    """Return whether a file's node may listen where this user cannot find it.
+
+    The default socket path depends on the user, so a missing socket proves nothing unless this user
+    runs the node. The owner of its state tells that, or else the owner of the file.
+    """
+    from flip.config.parsing.document import UnparsableDocument, read
+    from flip.config.unvalidated import locate
+
+    user = os.geteuid()
+    if user == 0 or not os.path.isfile(file):  # a pipe can be read only once
+        return False
+    try:
+        document = read(file)
+    except UnparsableDocument:
+        return False
+    own = locate(file, document, id, os.environ)
+    service = own and locate(file, document, own[0], {}, user=0)  # it has the paths of root
+    if own is None or service is None or own[1].control == service[1].control:
+        return False
+    owners = {_owner(own[1].state_dir), _owner(service[1].state_dir)} - {None}
+    if user in (*owners, _owner(service[1].state_dir.parent)):
+        return False
+    return bool(owners) or _owner(Path(file)) != user
+
+
+def _owner(path: Path) -> int | None:
+    """Return the numeric ID of a path's owner, or None if the path does not exist."""
+    try:
+        return path.stat().st_uid
+    except OSError as error:
+        return HIDDEN if isinstance(error, PermissionError) else None
 
 
 def refuse_other_node(id: str, control: Path) -> None:

@@ -24,11 +24,17 @@ def servers_of(value: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def locate(
-    path: Path | str, document: Document, id: str | None, environ: Mapping[str, str] = os.environ
+    path: Path | str,
+    document: Document,
+    id: str | None,
+    environ: Mapping[str, str] = os.environ,
+    user: int | None = None,
 ) -> tuple[str, Paths] | None:
     """Return a node's ID and paths, ignoring errors in the other settings.
 
     Return None if the ID is unknown or one of the paths is invalid.
+
+    :param user: the numeric ID of the user that runs the node; by default, that of this process.
     """
     value = document.value
     me = id or environ.get("FLIP_ID") or value.get("id")
@@ -38,7 +44,8 @@ def locate(
     settings = {name: value[name] for name in ("state_dir", "control") if name in value}
     if not all(_is_path(one) for one in (me, *settings.values())):
         return None
-    paths = Paths(settings, str(me), Path(os.path.abspath(path)).parent, environ, os.geteuid())
+    user = os.geteuid() if user is None else user
+    paths = Paths(settings, str(me), Path(os.path.abspath(path)).parent, environ, user)
     return None if paths.faults else (str(me), paths)
 
 

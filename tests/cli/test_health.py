@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import copy
+import os
 import socket
 from pathlib import Path
 from shutil import rmtree
 from tempfile import mkdtemp
 from typing import Any
+from unittest.mock import Mock
 
 from hamcrest import assert_that, contains_string, equal_to, has_length, matches_regexp, starts_with
 
 import flip.control.client
+from flip.cli import local_nodes
 from flip.errors import RequestRefused
 from tests.cli.case import CommandCase
 from tests.cli.test_status import MEMBER, STATUS
@@ -86,3 +89,40 @@ class HealthTests(CommandCase):
             assert_that(self.flip("health", *words), equal_to(3))
         assert_that(self.err.getvalue(), contains_string("unrecognized arguments: --sokcet"))
         assert_that(self.flip("status", "--sokcet", "x"), equal_to(2))
+
+
+class OtherUserTests(CommandCase):
+    """``-c FILE``, if there is no socket at the path that the file implies for this user."""
+
+    USER, OTHER = 2001, 2002
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.description["id"] = "flip1"
+        self.owners: dict[str, int] = {}
+        self.patch(local_nodes, "_owner", lambda path: self.owners.get(str(path)))
+        self.patch(flip.control.client, "_exchange", Mock(side_effect=FileNotFoundError))
+        os.environ.pop("XDG_STATE_HOME", None)
+
+    def health(self, owners: dict[str, int], user: int = USER, file: int = 0) -> int:
+        """Return the exit status, given the owners of the paths that exist and of the file."""
+        self.owners = owners | {self.write(): file}
+        self.patch(os, "geteuid", lambda: user)
+        return self.flip("health", "-c", str(self.path))
+
+    def test_node_of_a_different_user_is_unknown(self) -> None:
+        assert_that(self.health({}, file=self.OTHER), equal_to(3))
+        assert_that(self.out.getvalue(), matches_regexp("^FLIP UNKNOWN - Permission denied"))
+
+    def test_copy_of_the_file_does_not_make_the_service_critical(self) -> None:
+        assert_that(self.health({"/var/lib/flip/flip1": self.OTHER}, file=self.USER), equal_to(3))
+
+    def test_stopped_node_is_critical_for_its_user_and_for_root(self) -> None:
+        for own in ("/var/lib/flip", "/var/lib/flip/flip1", "/home/op/.local/state/flip/flip1"):
+            assert_that(self.health({own: self.USER}), equal_to(2), own)
+        assert_that(self.health({}, file=self.USER), equal_to(2))
+        assert_that(self.health({"/var/lib/flip/flip1": self.OTHER}, user=0), equal_to(2))
+
+    def test_missing_socket_is_critical_if_its_path_is_the_same_for_all_users(self) -> None:
+        self.description["control"] = "/nowhere/control"
+        assert_that(self.health({}, file=self.OTHER), equal_to(2))

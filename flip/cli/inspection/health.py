@@ -10,12 +10,16 @@ from typing import Any
 from flip.cli import UNKNOWN
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
-from flip.cli.local_nodes import explained
+from flip.cli.local_nodes import belongs_to_other_user, explained
 from flip.control import client
 from flip.errors import ControlUnavailable, FlipError
 
 CRITICAL = 2  # exit status, by the monitoring plugin convention
 WORDS = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
+OTHER_USER = (
+    "Permission denied: the node appears to belong to a different user, so this user cannot reach"
+    " its control socket. Run this command as the node's user, or with sudo."
+)
 
 
 def add(subparsers: Any) -> None:
@@ -57,6 +61,10 @@ def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
     except SystemExit:
         return UNKNOWN, errors.getvalue(), ""
     except ControlUnavailable as error:
+        guessed = args.socket is None and args.config is not None
+        missing = isinstance(error.__cause__, FileNotFoundError)
+        if guessed and missing and belongs_to_other_user(args.config, args.id):
+            return UNKNOWN, OTHER_USER, ""
         # An unresponsive node is critical. A permission error says nothing about its health.
         silent = isinstance(error.__cause__, FileNotFoundError | ConnectionError | TimeoutError)
         return CRITICAL if silent else UNKNOWN, explained(error), ""
