@@ -202,11 +202,14 @@ class MoveCauses:
         return self.of_loss(change, system) if ordered else ISOLATED
 
     def of_failure(self, change: Change, system: str, before: Cause) -> Cause:
-        """Return the cause `before`, extended if the intended next owner became ineligible."""
-        if displayed_state(change.record, system) not in STATE_CAUSES:
-            return before
+        """Return the cause `before`, extended if the intended next owner failed."""
         cause = self.of_loss(change, system)
-        return cause._replace(text=f"{before.text}; then {cause.text}")
+        text = f"{before.text}; then {cause.text}"
+        if displayed_state(change.record, system) in STATE_CAUSES:
+            return cause._replace(text=text)
+        # These reasons describe the previous owner, so only the text can name the next one.
+        died = cause.reason == "restarted" or change.state is State.DOWN
+        return before._replace(text=text) if died and cause.text not in before.text else before
 
     def of_placement(self, system: str) -> Cause:
         """Return why the placement of a system changed."""

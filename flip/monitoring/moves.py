@@ -360,6 +360,9 @@ class MoveTracker:
         cause: Cause | None,
         unserved: float | None,
     ) -> None:
+        if kind == TAKEN and cause is RECOMPUTED:
+            # The gossip about a release can overtake that about its cause.
+            cause = self._causes.of_placement(system)
         key = kind, system, source, target, cause or RECOMPUTED
         move = self._moves.setdefault(key, _Move())
         move.data += data

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -155,6 +156,34 @@ class MovesTests(MovesCase):
         assert_that(event.about.reason, equal_to("failing"))
         text = "; then flip2 failed to hold its resources"
         assert_that(event.text, contains_string(text))
+
+    def check_interrupted_takeover(self, interrupt: Callable[[], object], text: str) -> None:
+        self.others.publish("flip1", ineligible=("ip",), state=EligibilityState.DRAINED)
+        self.others.publish("flip2", ip(TAKING))
+        interrupt()
+        self.others.publish("flip1", ip())
+        (event,) = self.events()
+        assert_that(event.about.reason, equal_to("drained"))
+        assert_that(event.text, contains_string(f"flip1 is drained; then {text}"))
+
+    def test_move_names_a_next_owner_that_died_while_acquiring(self) -> None:
+        self.check_interrupted_takeover(
+            lambda: self.others.accuse("flip2", "me", "flip1"), "flip2 is down"
+        )
+
+    def test_move_names_a_next_owner_that_restarted_while_acquiring(self) -> None:
+        self.check_interrupted_takeover(
+            lambda: self.others.publish("flip2", ip(Phase.UNSURE), incarnation=2, boot=2),
+            "flip2 restarted",
+        )
+
+    def test_cause_is_found_although_its_gossip_arrives_after_the_release(self) -> None:
+        self.others.publish("flip2", incarnation=2, boot=2, status=Status.JOINING)
+        self.clock.advance(3600)
+        self.others.publish("flip1", ip(RELEASING))
+        self.others.publish("flip1")
+        self.others.publish("flip2", ip(), incarnation=2, boot=2)
+        assert_that(self.summaries(), equal_to([("taken", "a", "flip1", "flip2", "back")]))
 
     def test_end_of_split_brain_is_reported_as_a_release(self) -> None:
         self.others.accuse("flip1", "me", "flip2")
