@@ -11,8 +11,7 @@ PROC = Path("/proc")
 class Lineage:
     """A process, and all others with its command line.
 
-    The process ID alone is not enough: twistd forks to daemonize, and a supervisor starts a new
-    process.
+    The process ID alone is not enough: twistd and wrappers fork to daemonize.
 
     :param pid: None or 0 if it is unknown.
     """

@@ -24,7 +24,7 @@ class SlowHandoverTests(SynchronousTestCase):
         self.patch(client, "request", lambda socket, command: next(answers))
         self.patch(restart, "time", SimpleNamespace(monotonic=count().__next__, sleep=id))
         with contextlib.redirect_stdout(io.StringIO()) as printed:
-            status = restart._await_next_run([Path("socket")], "1", Lineage(None), 0, ready=True)
+            status = restart._await_next_run([Path("socket")], "1", Lineage(None), ready=True)
         assert_that((status, printed.getvalue()), equal_to((new, "Waiting for a hook.\n")))
 
 
@@ -65,7 +65,9 @@ class EarlyEndTests(SynchronousTestCase):
             return answers.pop(0) if answers else new
 
         self.patch(client, "request", request)
-        self.patch(Lineage, "has_ended", lambda _: clock.seconds() < absent[0])
+        process = SimpleNamespace(has_ended=lambda: clock.seconds() < absent[0])
+        self.patch(restart, "listener", lambda socket: 1)
+        self.patch(restart, "Lineage", lambda pid: process if pid else Lineage(None))
         self.patch(restart, "control_socket", Path)
         self.patch(restart, "time", SimpleNamespace(monotonic=clock.seconds, sleep=clock.advance))
         with contextlib.redirect_stdout(io.StringIO()), contextlib.redirect_stderr(io.StringIO()):
@@ -80,10 +82,13 @@ class EarlyEndTests(SynchronousTestCase):
             assert_that(found, equal_to((code, 0)))
 
     def test_exit_of_the_process_ends_the_wait(self):
-        for handover, limit in (None, 1), ("a peer is too old", restart.RESPAWN + 1):
-            assert_that(self.restart(handover=handover, absent=(99, 99)), equal_to(1))
-            assert_that(self.waited, less_than(limit))
+        assert_that(self.restart(absent=(99, 99)), equal_to(1))
+        assert_that(self.waited, less_than(1))
+
+    def test_process_that_is_missed_once_has_not_exited(self):
+        new = {"status": "active", "settled": True}
+        assert_that(self.restart(absent=(restart.POLL / 2, 1), **new), equal_to(0))
 
     def test_supervisor_can_complete_a_restart_with_a_handover(self):
         new = {"status": "active", "settled": True, "adopted": False}
-        assert_that(self.restart(handover="a peer is too old", absent=(2, 20), **new), equal_to(0))
+        assert_that(self.restart(handover="a peer is too old", absent=(15, 20), **new), equal_to(0))

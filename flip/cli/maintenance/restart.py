@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import math
 import sys
 import time
 from contextlib import suppress
@@ -21,7 +20,6 @@ from flip.process.preflight import listener
 FAILED, UNSUPPORTED = 1, 5  # exit statuses
 PREPARING = 7 * 86400.0  # seconds; in effect unlimited, because the node waits for its `down` hooks
 RETURNING = 40.0  # seconds, after any handover, for the new process and its initial sync
-RESPAWN = 3.0  # seconds for a supervisor to replace a process that has exited; systemd takes 1 s
 POLL = 0.1  # seconds
 
 
@@ -65,10 +63,10 @@ def run(args: argparse.Namespace) -> int:
     # The announcement shows whether the node has just been isolated.
     was_ready = was_ready and answer.get("in_touch", True)
     sockets = list(dict.fromkeys((socket, Path(answer.get("control", socket)))))
-    # A supervisor's process cannot adopt resources, so it completes only a restart with a handover.
-    respawn = POLL if answer["handover"] is None else RESPAWN
+    if answer["handover"] is not None:
+        lineage = Lineage(None)  # nothing is left to adopt, so a supervisor can complete it
     try:
-        status = _await_next_run(sockets, answer["boot"], lineage, respawn, ready=was_ready)
+        status = _await_next_run(sockets, answer["boot"], lineage, ready=was_ready)
     except ProcessLookupError:
         return _fail("has exited instead of restarting, so its resources fail over")
     if status is None:
@@ -101,24 +99,23 @@ def _is_removed(status: Any) -> bool:
     return any(one["code"] == AlarmCode.NODE_REMOVED for one in status.get("active_alarms", ()))
 
 
-def _await_next_run(
-    sockets: list[Path], boot: str, lineage: Lineage, respawn: float, *, ready: bool
-) -> Any:
+def _await_next_run(sockets: list[Path], boot: str, lineage: Lineage, *, ready: bool) -> Any:
     """Return the status of the node's next run, or None if there is none in time.
 
     :param sockets: the control sockets of both runs.
     :param ready: wait until that run is also ready and acting, unless the node was removed.
-    :raises ProcessLookupError: the node has had no process for `respawn` seconds.
+    :raises ProcessLookupError: the node has no process.
     """
-    deadline, shown, ended = time.monotonic() + RETURNING, None, math.inf
+    deadline, shown, ended = time.monotonic() + RETURNING, None, False
     while True:
         status = None
         for socket in sockets:
             with suppress(ControlUnavailable, RequestRefused):
                 status = client.request(socket, "status")
         now = time.monotonic()
-        ended = min(ended, now) if status is None and lineage.has_ended() else math.inf
-        if now >= ended + respawn:
+        # Twice in a row, because a scan of the processes can miss one that forks meanwhile.
+        before, ended = ended, status is None and lineage.has_ended()
+        if before and ended:
             raise ProcessLookupError
         if status is not None and status["boot"] == boot:
             if awaited := status.get("awaited"):
