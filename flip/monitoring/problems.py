@@ -221,8 +221,15 @@ def _data_problems(status: NodeStatus) -> Iterator[Alarm]:
     """Yield the problems about data points that have too few or too many owners."""
     if _is_starting(status) or _is_ignored(status):
         return  # this node's view of the cluster is incomplete
+    ahead = _ahead(status)
     for name, system in status.get("data", {}).items():
-        if system["unserved"] and status["in_touch"]:
+        if system["unserved"] and status["in_touch"] and ahead:
+            text = (
+                f"{name}: this node runs an outdated revision, and cannot tell whether any node"
+                f" serves {few(system['unserved'], NAMED)}"
+            )
+            yield Alarm(AlarmCode.UNSERVED, text, name, name, f"Run 'flip health' on {ahead[0]}")
+        elif system["unserved"] and status["in_touch"]:
             yield _unserved(name, system["unserved"], system.get("hindered", {}))
         elif system["unserved"]:
             text = f"{name}: no reachable node serves {few(system['unserved'], NAMED)}"
@@ -233,6 +240,13 @@ def _data_problems(status: NodeStatus) -> Iterator[Alarm]:
             data = list(dict.fromkeys(datum for some in incomplete.values() for datum in some))
             text = f"{name}: {few(data, NAMED)} not served on {few(list(incomplete), NAMED)}"
             yield Alarm(AlarmCode.REPLICA_MISSING, text, name, name)
+
+
+def _ahead(status: NodeStatus) -> list[str]:
+    """Return the online peers that run a later revision, whose claims may be unreadable here."""
+    revisions = {id: member.get("revision") or 0 for id, member in status["members"].items()}
+    own, absent = revisions.get(status["id"], 0), _absent(status)
+    return [id for id, revision in revisions.items() if revision > own and id not in absent]
 
 
 def _unserved(name: str, unserved: list[str], hindered: dict[str, list[str]]) -> Alarm:

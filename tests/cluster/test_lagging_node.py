@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import product
 from pathlib import Path
 
-from hamcrest import assert_that, has_entries
+from hamcrest import assert_that, contains_string, equal_to, has_entries
 from twisted.internet.defer import maybeDeferred
 from twisted.internet.task import deferLater
 
@@ -14,10 +14,12 @@ from flip.assembly import NodeEnvironment
 from flip.consensus.history import RevisionHistory
 from flip.errors import SyncFailed
 from flip.membership.sync import TIME_LIMIT, Sync
+from flip.monitoring.problems import find_problems
 from flip.reconciler.alarms import ROLLOUT
 from flip.simulation import daemon
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_move import NOT_SERVED, START, CommandLineCase
+from tests.monitoring.test_status import ask
 from tests.reconfiguration.case import with_data
 
 KEPT = ("d0", "d1", "d2", "d3", "d4")  # without n2's d5
@@ -47,6 +49,19 @@ class LaggingNodeTests(CommandLineCase):
             return NodeEnvironment(**parts, history=history)
 
         self.patch(daemon, "NodeEnvironment", environment)
+
+    def test_unreadable_claims_are_not_reported_as_an_outage(self):
+        self.found()
+        self.black_hole(total=True)
+        self.commit(with_data(self.request("n0", "config")["file"], *KEPT))
+        self.fault("leave n1", 2 * ROLLOUT)
+        held = holdings(self.world)
+        assert_that(held["n0"] | held["n2"], equal_to({*KEPT, "d5"}))
+        status = ask(self.world, "n2")
+        assert_that(find_problems(status)[0].text, contains_string("cannot tell whether"))
+        members = status["members"]
+        members["n0"]["revision"] = members["n2"]["revision"]  # n1 is ahead, but absent
+        assert_that(find_problems(status)[0].text, contains_string("no node serves"))
 
     def restart_without_its_tcp(self, *ids):
         """Restart nodes that cannot ask n2 for the data list to which its claims refer."""
