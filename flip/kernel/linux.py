@@ -192,13 +192,15 @@ class LinuxKernel:
         if link is None or not (link.up and can_probe(link)):
             return None
         frame = question(address, link.mac, source)
-        answered = self._probes.wait(address, replies=replies)
+        sent: Deferred[None] = Deferred()
+        answered = self._probes.wait(address, replies=replies, sent=sent)
         try:
             await self._packets.send([frame])
         except AddressError:
             answered.addErrback(lambda failure: failure.trap(CancelledError))
             answered.cancel()
             raise
+        sent.callback(None)
         return await answered
 
     def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:

@@ -24,8 +24,8 @@ NETLINK_GET_STRICT_CHK = 12
 HOST_PROTOCOLS = (2, 3, 4, 16)  # route protocols: kernel, boot, static, dhcp
 ICMPV6_FILTER, IPV6_RECVPKTINFO, IPV6_RECVHOPLIMIT = 1, 49, 51
 
-# The kernel drops notifications when the receive buffer is full. This size holds about 10,000
-# (measured), to cover a stall of this process.
+# The kernel drops notifications and frames when the receive buffer is full. This size holds about
+# 10,000 (measured), to cover a stall of this process.
 RECEIVE_BUFFER = 4 * 1024 * 1024  # bytes; the kernel doubles it
 LARGEST = 256 * 1024  # bytes per datagram; the kernel's own limit is smaller
 
@@ -127,12 +127,14 @@ class HostSockets:
         protocol = socket.htons(frames.ETHERTYPE_ARP)
         opened = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, protocol)
         opened.setblocking(False)
+        _enlarge(opened)
         listen_to_arp(opened, False)
         return opened
 
     def advertisements(self) -> socket.socket:
         opened = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
         opened.setblocking(False)
+        _enlarge(opened)
         listen_to_advertisements(opened, False)
         opened.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVPKTINFO, 1)
         opened.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVHOPLIMIT, 1)

@@ -304,6 +304,29 @@ class ProbeTests(NeighboursTestCase):
         self.hear_nd(advertisement(OTHER_MAC, OWN6))
         assert_that(self.successResultOf(answered), equal_to("02:aa:bb:cc:dd:ee"))
 
+    def test_unread_replies_are_not_taken_for_silence(self) -> None:
+        answered = self.pending_probe()
+        for ip in (*[GATEWAY] * 3 * probe.READ, OWN):
+            self.arp.queue.append((arp(OTHER_MAC, ip), ([], 0, ("eth0",))))
+        self.harness.advance(PROBE_LIMIT)
+        assert_that(self.successResultOf(answered), equal_to(OTHER_MAC.hex(":")))
+
+    def test_flood_of_frames_does_not_prevent_a_timeout(self) -> None:
+        answered = self.pending_probe()
+        self.arp.queue += [(b"", ([], 0, ("eth0",)))] * probe.READ * 2 * probe.LONGEST_BACKLOG
+        self.harness.reactor.advance(PROBE_LIMIT)
+        assert_that((self.successResultOf(answered), bool(self.arp.queue)), equal_to((None, True)))
+
+    def test_timeout_begins_when_the_probe_has_been_sent(self) -> None:
+        self.packets.refusals += [OSError(errno.ENOBUFS, "full")] * 2
+        answered = self.pending_probe()
+        self.harness.advance(PROBE_LIMIT)
+        self.harness.advance(PROBE_LIMIT)
+        assert_that(self.sent(), has_length(1))
+        self.assertNoResult(answered)
+        self.harness.advance(PROBE_LIMIT)
+        assert_that(self.successResultOf(answered), equal_to(None))
+
     def test_resolve_accepts_only_a_reply(self) -> None:
         """Only a reply counts, although a conflict probe meanwhile accepts an announcement."""
         probed = self.pending_probe()

@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Mapping
 from itertools import pairwise
 from typing import Any
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 
 from flip.kernel.arp_ndp import frames
 from flip.kernel.arp_ndp.announcement import Frame
@@ -26,6 +26,7 @@ from flip.timers import Timers
 
 RANGES = 16  # of IPv4 addresses in the socket filter, which runs for every ARP frame
 READ = 256  # frames read per event-loop iteration
+LONGEST_BACKLOG = 100  # iterations for which unread frames can postpone a timeout, as in a flood
 SIZE = 256  # bytes read per frame or message; all relevant fields are in the first 100
 ARP = struct.Struct("!14x HHBBH 6s4s6s4s")  # an Ethernet header, then an ARP packet (RFC 826)
 ARP_START = (1, 0x0800, 6, 4)  # Ethernet, IPv4, and their address lengths
@@ -98,6 +99,9 @@ def covering(ips: Collection[str]) -> list[tuple[int, int]]:
 class PendingProbes:
     """The probes that are waiting for a reply, and the addresses that are watched meanwhile.
 
+    A timeout means that no host has the address. It therefore begins when the probe has been sent,
+    and ends only when the frames that arrived meanwhile have been read.
+
     :param links: the interfaces by name.
     :param limit: the probe timeout in seconds.
     :ivar ranges: the watched IPv4 addresses; see `covering`.
@@ -113,6 +117,8 @@ class PendingProbes:
         self._asked: deque[tuple[float, _Place, Deferred[str | None]]] = deque()  # by deadline
         self._timers = Timers(reactor)
         self.listen: list[Callable[[bool], None]] = []  # called with whether any probe is pending
+        self.catch_up: list[Callable[[], bool]] = []  # read frames; return whether none is left
+        self._postponed = 0
         self.ranges: list[tuple[int, int]] = []
         self.watches_ipv6 = False
         self.requested: Callable[[str, bytes, bytes], None] | None = None
@@ -134,19 +140,25 @@ class PendingProbes:
         family = socket.AF_INET if len(ip) == 4 else socket.AF_INET6
         self._heard(interface, format_ip(family, ip), claimed)
 
-    def wait(self, address: Address, *, replies: bool = False) -> Deferred[str | None]:
+    def wait(
+        self, address: Address, *, replies: bool = False, sent: Deferred[None] | None = None
+    ) -> Deferred[str | None]:
         """Return a Deferred that fires with the responder's MAC, or with None on timeout.
 
         :param replies: ignore announcements and requests from the address.
+        :param sent: fires when the probe has been sent; by default, that is now.
         """
         key = address.interface, pack(address.ip), replies
         answered: Deferred[str | None] = Deferred(lambda _: self._forget(key, answered))
         if not self._waiting:
             self._listen(True)
         self._waiting.setdefault(key, []).append(answered)
+        (sent or succeed(None)).addCallback(self._start_timeout, key, answered)
+        return answered
+
+    def _start_timeout(self, _: None, key: _Place, answered: Deferred[str | None]) -> None:
         self._asked.append((self._reactor.seconds() + self._limit, key, answered))
         self._timers.ensure(self._limit, self._expire)
-        return answered
 
     def hear(self, interface: str, mac: bytes, ip: bytes, *, reply: bool = False) -> None:
         """Complete the probes for an address that a neighbour claims; ignore this host's MACs.
@@ -173,17 +185,24 @@ class PendingProbes:
         self._asked.clear()
         self._timers.clear()
         self.listen.clear()
+        self.catch_up.clear()
 
     def _expire(self) -> None:
         """Complete the probes that have timed out."""
-        now = self._reactor.seconds()
+        now, emptied = self._reactor.seconds(), [read() for read in self.catch_up]
+        if not all(emptied) and self._postponed < LONGEST_BACKLOG:
+            self._postponed += 1
+            self._timers.start(0, self._expire)
+            return
+        if all(emptied):
+            self._postponed = 0
         while self._asked and self._asked[0][0] <= now:
             _, key, answered = self._asked.popleft()
             if not answered.called:
                 self._forget(key, answered)
                 answered.callback(None)
         if self._asked:
-            self._timers.ensure(self._asked[0][0] - now, self._expire)
+            self._timers.by(self._asked[0][0], self._expire)
 
     def _end(self, key: _Place, waiting: list[Deferred[str | None]], mac: str | None) -> None:
         for answered in list(waiting):
@@ -203,47 +222,67 @@ class PendingProbes:
             listen(listening)
 
 
-class ArpReader(Reader):
-    """Reads all ARP frames while a probe is pending, and otherwise those of watched addresses."""
+class _ReplyReader(Reader):
+    """A socket that can carry replies to probes."""
 
     def __init__(self, reactor: Any, sock: Sock, asked: PendingProbes) -> None:
         self._asked = asked
+        self._emptied = True
+        asked.catch_up.append(self._catch_up)
+        super().__init__(reactor, sock)
+
+    def read(self) -> None:
+        """Read up to `READ` queued frames."""
+        self._emptied = False
+        for _ in range(READ):
+            try:
+                data, ancillary, _, sender = self.sock.recvmsg(SIZE, SIZE)
+            except BlockingIOError:
+                self._emptied = True
+                return
+            self._received(data, ancillary, sender)
+
+    def _catch_up(self) -> bool:
+        self.doRead()
+        return self._emptied
+
+    def _received(self, data: bytes, ancillary: list[Any], sender: Any) -> None:
+        raise NotImplementedError
+
+
+class ArpReader(_ReplyReader):
+    """Reads all ARP frames while a probe is pending, and otherwise those of watched addresses."""
+
+    def __init__(self, reactor: Any, sock: Sock, asked: PendingProbes) -> None:
         asked.listen.append(
             lambda listening: listen_to_arp(
                 sock, listening, asked.ranges, probes=asked.requested is not None
             )
         )
         listen_to_arp(sock, False, asked.ranges)
-        super().__init__(reactor, sock)
+        super().__init__(reactor, sock, asked)
 
-    def read(self) -> None:
-        """Read up to `READ` queued frames."""
-        for _ in range(READ):
-            try:
-                frame, _, _, sender = self.sock.recvmsg(SIZE, 0)
-            except BlockingIOError:
-                return
-            if len(frame) < ARP.size:
-                continue
-            *_, operation, mac, _, _, target = ARP.unpack_from(frame)
-            broadcast, claim = frame.startswith(frames.BROADCAST), read_arp(frame)
-            if claim is not None:
-                # A gratuitous reply names its sender as the target too.
-                reply = operation == frames.REPLY and target != claim[1]
-                self._asked.hear(sender[0], *claim, reply=reply)
-                if broadcast:
-                    self._asked.overhear(sender[0], target, claimed=False)
-            if self._asked.requested and broadcast and operation == frames.REQUEST:
-                self._asked.requested(sender[0], mac, target)
+    def _received(self, data: bytes, ancillary: list[Any], sender: Any) -> None:
+        if len(data) < ARP.size:
+            return
+        *_, operation, mac, _, _, target = ARP.unpack_from(data)
+        broadcast, claim = data.startswith(frames.BROADCAST), read_arp(data)
+        if claim is not None:
+            # A gratuitous reply names its sender as the target too.
+            reply = operation == frames.REPLY and target != claim[1]
+            self._asked.hear(sender[0], *claim, reply=reply)
+            if broadcast:
+                self._asked.overhear(sender[0], target, claimed=False)
+        if self._asked.requested and broadcast and operation == frames.REQUEST:
+            self._asked.requested(sender[0], mac, target)
 
 
-class AdvertisementReader(Reader):
+class AdvertisementReader(_ReplyReader):
     """Reads neighbour advertisements while a probe is pending or an IPv6 address is watched."""
 
     def __init__(
         self, reactor: Any, sock: Sock, asked: PendingProbes, names: Callable[[int], str | None]
     ) -> None:
-        self._asked = asked
         self._names = names
         asked.listen.append(
             lambda listening: listen_to_advertisements(
@@ -251,23 +290,17 @@ class AdvertisementReader(Reader):
             )
         )
         listen_to_advertisements(sock, asked.watches_ipv6)
-        super().__init__(reactor, sock)
+        super().__init__(reactor, sock, asked)
 
-    def read(self) -> None:
-        """Read up to `READ` queued messages."""
-        for _ in range(READ):
-            try:
-                message, ancillary, _, _ = self.sock.recvmsg(SIZE, SIZE)
-            except BlockingIOError:
-                return
-            about = {kind: data for _, kind, data in ancillary}
-            place = about.get(PACKET_INFO, b"")
-            name = self._names(PLACE.unpack(place)[0]) if len(place) == PLACE.size else None
-            if name is None or about.get(HOP_LIMIT) != struct.pack("=i", LINK_LOCAL_HOPS):
-                continue
-            if claim := read_advertisement(message):
-                flags = ADVERTISEMENT.unpack_from(message)[3]
-                self._asked.hear(name, *claim, reply=bool(flags & frames.SOLICITED))
-            request = read_solicitation(message)
-            if request and self._asked.requested and place.startswith(frames.SOLICITED_NODE):
-                self._asked.requested(name, *request)
+    def _received(self, data: bytes, ancillary: list[Any], sender: Any) -> None:
+        about = {kind: value for _, kind, value in ancillary}
+        place = about.get(PACKET_INFO, b"")
+        name = self._names(PLACE.unpack(place)[0]) if len(place) == PLACE.size else None
+        if name is None or about.get(HOP_LIMIT) != struct.pack("=i", LINK_LOCAL_HOPS):
+            return
+        if claim := read_advertisement(data):
+            flags = ADVERTISEMENT.unpack_from(data)[3]
+            self._asked.hear(name, *claim, reply=bool(flags & frames.SOLICITED))
+        request = read_solicitation(data)
+        if request and self._asked.requested and place.startswith(frames.SOLICITED_NODE):
+            self._asked.requested(name, *request)
