@@ -94,6 +94,7 @@ def makeService(options: Mapping[str, Any]) -> IService:
     ticket, fallback = decode_ticket(reexec.inherited_state()), reexec.Fallback()
     if ticket is not None and ticket.keeps and ticket.state_dir:
         fallback.arguments = (*RELEASE, ticket.state_dir, ticket.id)
+    reexec.keep_signals_across_forks()
     systemd = SystemdLink(os.environ)
     try:
         fresh, former = partial(secrets.token_hex, 8), options.get("former_state_dir")

@@ -25,6 +25,21 @@ def inherited_state() -> str | None:
     return os.environ.pop(STATE, None)
 
 
+def keep_signals_across_forks() -> None:
+    """Pass deferred signals on when twistd daemonizes, because a child inherits none."""
+    pending: set[int] = set()
+
+    def collect() -> None:
+        pending.clear()
+        pending.update(signal.sigpending() & DEFERRED)
+
+    def repeat() -> None:
+        for number in pending:
+            os.kill(os.getpid(), number)
+
+    os.register_at_fork(before=collect, after_in_child=repeat)
+
+
 def accept_signals() -> None:
     """Deliver the signals that arrived while the process was being replaced."""
     signal.pthread_sigmask(signal.SIG_UNBLOCK, DEFERRED)

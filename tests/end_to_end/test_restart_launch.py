@@ -131,6 +131,13 @@ class LaunchTests(SynchronousTestCase):
         request(self.control, "restart", timeout=LIMIT)
         wait_until(lambda: self.runs() == ["alive", "down"], "the resource is released")
 
+    def test_signal_during_a_restart_reaches_the_daemonized_process(self):
+        self.start(TWISTD, "--pidfile=pid", *PLUGIN)
+        terminate = "os.kill(os.getpid(), 15)"
+        self.write("sitecustomize.py", f"import os\nif 'FLIP_RESTART' in os.environ: {terminate}")
+        request(self.control, "restart", timeout=LIMIT)
+        wait_until(lambda: self.runs()[-1] == "down", "the resource is released")
+
     def check_unchanged(self, *flags):
         self.write("sitecustomize.py", "")
         self.start(sys.executable, *flags, "-c", RECORD + RUN, *FOREGROUND, *PLUGIN)
