@@ -112,7 +112,7 @@ class OtherUserTests(CommandCase):
 
     def test_node_of_a_different_user_is_unknown(self) -> None:
         assert_that(self.health({}, file=self.OTHER), equal_to(3))
-        assert_that(self.out.getvalue(), matches_regexp("^FLIP UNKNOWN - Permission denied"))
+        assert_that(self.out.getvalue(), matches_regexp("^FLIP UNKNOWN - .* different user"))
 
     def test_copy_of_the_file_does_not_make_the_service_critical(self) -> None:
         assert_that(self.health({"/var/lib/flip/flip1": self.OTHER}, file=self.USER), equal_to(3))

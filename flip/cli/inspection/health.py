@@ -17,8 +17,8 @@ from flip.errors import ControlUnavailable, FlipError
 CRITICAL = 2  # exit status, by the monitoring plugin convention
 WORDS = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
 OTHER_USER = (
-    "Permission denied: the node appears to belong to a different user, so this user cannot reach"
-    " its control socket. Run this command as the node's user, or with sudo."
+    "Cannot find the control socket: the node belongs to a different user, or has never started."
+    " Run this command as the node's user, or name the socket with --socket."
 )
 
 
