@@ -224,17 +224,17 @@ def _data_problems(status: NodeStatus) -> Iterator[Alarm]:
     ahead = _ahead(status)
     for name, system in status.get("data", {}).items():
         if system["unserved"] and status["in_touch"] and ahead:
-            text = (
-                f"{name}: this node runs an outdated revision, and cannot tell whether any node"
-                f" serves {few(system['unserved'], NAMED)}"
-            )
-            yield Alarm(AlarmCode.UNSERVED, text, name, name, f"Run 'flip health' on {ahead[0]}")
+            doubt = f"any node serves {few(system['unserved'], NAMED)}"
+            yield _unconfirmed(AlarmCode.UNSERVED, name, doubt, ahead[0])
         elif system["unserved"] and status["in_touch"]:
             yield _unserved(name, system["unserved"], system.get("hindered", {}))
         elif system["unserved"]:
             text = f"{name}: no reachable node serves {few(system['unserved'], NAMED)}"
             yield Alarm(AlarmCode.UNSERVED, text, name, name, "Restore quorum")
-        if system["twice"]:
+        if system["twice"] and ahead:
+            doubt = f"more than one node holds {few(system['twice'], NAMED)}"
+            yield _unconfirmed(AlarmCode.SPLIT_BRAIN, name, doubt, ahead[0])
+        elif system["twice"]:
             yield _split_brain(name, system["twice"], system.get("unreleased", {}))
         if incomplete := system.get("incomplete"):
             data = list(dict.fromkeys(datum for some in incomplete.values() for datum in some))
@@ -247,6 +247,11 @@ def _ahead(status: NodeStatus) -> list[str]:
     revisions = {id: member.get("revision") or 0 for id, member in status["members"].items()}
     own, absent = revisions.get(status["id"], 0), _absent(status)
     return [id for id, revision in revisions.items() if revision > own and id not in absent]
+
+
+def _unconfirmed(code: AlarmCode, name: str, doubt: str, peer: str) -> Alarm:
+    text = f"{name}: this node runs an outdated revision, and cannot tell whether {doubt}"
+    return Alarm(code, text, name, name, f"Run 'flip health' on {peer}")
 
 
 def _unserved(name: str, unserved: list[str], hindered: dict[str, list[str]]) -> Alarm:

@@ -24,6 +24,7 @@ CONSEQUENCES = {
 }
 
 ROLLOUT = 10.0  # seconds allowed for a revision to become active on all nodes
+VACANCY = 2.0  # seconds of that time for which a data point may be unserved, unless it is new
 
 _log = Logger()
 
@@ -50,8 +51,8 @@ class ConfigMismatchAlarm:
     """An alarm that is raised while a present peer runs a different configuration.
 
     Nodes activate a revision at slightly different times, so the alarm waits for `ROLLOUT`, and no
-    node stands in for a peer until then. The loss of a holder ends that wait, because its data
-    points would be unserved for the rest of it.
+    node stands in for a peer until then. An outage ends that wait, because it would otherwise last
+    for the rest of it.
 
     :param raised: called when the alarm is raised, which changes `ClusterView.behind`.
     :ivar alarm: the alarm message; empty while all nodes run the same configuration.
@@ -74,6 +75,7 @@ class ConfigMismatchAlarm:
         self._committed = config.revision > 0
         self._grace_begun = False  # a mismatch gets one grace period, for a revision's rollout
         self._holders: set[tuple[str, str]] = set()  # all `ClusterView.holders` of that period
+        self._systems = self._earlier = config.systems  # now, and before the latest change
         self._resumed = False  # the state is the previous run's, until all peers are known again
         self._me = config.id
         self._clock = clock
@@ -85,6 +87,8 @@ class ConfigMismatchAlarm:
         """Apply a new configuration."""
         if config.digest != self._digest:
             self._digest, self.since = config.digest, self._clock.seconds()
+            self._earlier = self._systems
+        self._systems = config.systems
         self._committed = config.revision > 0
 
     def memory(self) -> MismatchMemory:
@@ -123,8 +127,10 @@ class ConfigMismatchAlarm:
         elif self._committed and not self.alarm:
             if not self._grace_begun:
                 self._grace_begun = True
+                self._holders = {(one.system, self._me) for one in self._journal.held()}
                 self._timers.start(ROLLOUT, self.update)
-            if self._timers.pending(self.update) and not self._has_lost_holder():
+                self._timers.start(VACANCY, self._end_vacancy)
+            if self._timers.pending(self.update) and not self._has_outage():
                 return
             self._timers.clear()
         if alarm == self.alarm:
@@ -138,10 +144,23 @@ class ConfigMismatchAlarm:
         else:
             _log.info("all nodes run the same configuration again")
 
-    def _has_lost_holder(self) -> bool:
-        """Return whether a node that has served a system during the grace period no longer can."""
-        self._holders.update(self._cluster_view.holders())
-        return any(self._cluster_view.is_lost(*holder) for holder in self._holders)
+    def _end_vacancy(self) -> None:
+        self.update()
+
+    def _has_outage(self) -> bool:
+        """Return whether the grace period keeps a data point unserved that is not new.
+
+        A change can make a holder release at once, so a vacancy alone counts only after `VACANCY`.
+        """
+        view = self._cluster_view
+        self._holders.update(view.holders())
+        if any(view.is_lost(*holder) for holder in self._holders):
+            return True
+        return not self._timers.pending(self._end_vacancy) and any(
+            datum in self._earlier[name].points
+            for name in self._earlier.keys() & self._systems.keys()
+            for datum in view.unclaimed(name)
+        )
 
     @property
     def remedy(self) -> str | None:

@@ -140,6 +140,7 @@ class ClusterView:
 
     :param reachable: by peer, whether it answered this node's last probe.
     :ivar mismatch_persists: whether a configuration mismatch has outlasted a revision's rollout.
+    :ivar voted_down: whether this node was voted down, and has not been up to date since.
     :ivar version: increases with every change to a peer or to the configuration.
     """
 
@@ -152,7 +153,7 @@ class ClusterView:
     ) -> None:
         self._active = ConfigHolder(config)
         self.cohosts = Cohosts(self._active, is_local, self.present_claimants)
-        self.mismatch_persists = False
+        self.mismatch_persists = self.voted_down = False
         self.version = 0
         self._roster = roster
         self._reachable = reachable
@@ -337,9 +338,10 @@ class ClusterView:
         """Return the nodes that would be candidates without the peers that are `behind` (R7)."""
         if not (behind := self.behind()):
             return self.candidates(system).servers
-        states = {
-            id: one for id, one in self.eligibility_states(system).items() if id not in behind
-        }
+        return self._candidates_among(system, {*self._servers[system]} - behind)
+
+    def _candidates_among(self, system: str, ids: Set[str]) -> frozenset[str]:
+        states = {id: one for id, one in self.eligibility_states(system).items() if id in ids}
         all_unfit = self._config.systems[system].all_unfit
         return candidates(states, all_unfit, self._penalties(system)).servers
 
@@ -385,11 +387,24 @@ class ClusterView:
         return frozenset(id for id, state in states if state < EligibilityState.FAILING)
 
     def is_lost(self, system: str, id: str) -> bool:
-        """Return whether a server's data points must fail over: it is absent, leaving or broken."""
-        if id not in self._servers.get(system, ()) or id in self.candidates(system).servers:
+        """Return whether a server that held data points no longer serves them.
+
+        It is absent, leaving or broken, or it is unsure of them, as after a crash.
+        """
+        if id not in self._servers.get(system, ()):
             return False
+        if id in self.candidates(system).servers:
+            claims = (self._roster[id].claims or NO_CLAIMS).get(system, {})
+            current = self.planning() and id not in self.differing()
+            return current and Phase.UNSURE in claims.values()
         state = self.eligibility_states(system).get(id, EligibilityState.EXCLUDED)
         return state >= EligibilityState.FAILING and state is not EligibilityState.UNKNOWN
+
+    def unclaimed(self, system: str) -> Iterator[str]:
+        """Yield the data points of a system that no present node may have."""
+        own = (self._roster[self._roster.me].claims or NO_CLAIMS).get(system, {})
+        data = self._config.systems[system].data
+        return (one for one in data if one not in own and not self.claims(system, one))
 
     def holders(self) -> Iterator[tuple[str, str]]:
         """Yield each system with each present node that holds or is acquiring a part of it."""
@@ -468,6 +483,29 @@ class ClusterView:
             vacant=rival is None,
         )
 
+    def better_holder(self, system: str, datum: str) -> str | None:
+        """Return the up-to-date peer that keeps a data point if this node holds it as well."""
+        claims = self.present_claimants(system, datum).items()
+        holders = {id for id, phase in claims if phase is Phase.HELD and not self.is_outdated(id)}
+        if not holders:
+            return None
+        me, servers = self._roster.me, self.candidates(system).servers
+        listed = (id for id in self._servers[system] if id in holders or id == me)
+        best = min(listed, key=lambda id: id not in servers, default=me)
+        return None if best == me else best
+
+    def displaced(self, system: str) -> bool:
+        """Return whether the peers that have `superseded` this node must claim what it holds."""
+        unfit = self._roster.me not in self.candidates(system).servers
+        return (self.voted_down or unfit) and self.superseded(system)
+
+    def superseded(self, system: str) -> bool:
+        """Return whether peers with unreadable claims serve in place of this outdated node."""
+        mine = self.own_rank
+        ahead = {id for id in self.differing() if (self.rank_of(id) or mine) > mine}
+        unreadable = not ahead.isdisjoint(self._unknown_claims(system))
+        return unreadable and bool(self._candidates_among(system, ahead))
+
     def _later(self, system: str) -> frozenset[str]:
         """Return the peers over which this node wins when both claim a data point at once."""
         found = self._outranked_peers.get(system)
@@ -511,7 +549,7 @@ class ClusterView:
             return False  # it requests no lease until its `down` has succeeded (E5)
         holds = phase is Phase.HELD
         if rank(record) < self.own_rank and self.differing():
-            return holds  # it acquires nothing until it runs this configuration (R7)
+            return False  # it yields, and acquires nothing until it runs this configuration (R7)
         state = eligibility_state(record, system)
         if state is EligibilityState.UNKNOWN:
             return holds  # it acquires nothing until its first health check completes
@@ -557,8 +595,11 @@ class ClusterView:
         """
         if self._config.revision and not self.mismatch_persists:
             return frozenset()
-        ranks = {id: self.rank_of(id) for id in self.differing()}
-        return frozenset(id for id, rank in ranks.items() if rank and rank < self.own_rank)
+        return frozenset(filter(self.is_outdated, self.differing()))
+
+    def is_outdated(self, id: str) -> bool:
+        """Return whether a node's configuration is known to rank below this node's."""
+        return id != self._roster.me and (self.rank_of(id) or self.own_rank) < self.own_rank
 
     def planning(self) -> bool:
         """Return whether no present peer's configuration outranks this node's (R7)."""

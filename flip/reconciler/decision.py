@@ -40,10 +40,11 @@ class Situation(msgspec.Struct, frozen=True, gc=False):
     :param contested: a present peer claims the data point in any phase, or may claim it.
     :param blocked: a peer's claim is more than an intention to acquire; or it may be, while this
         node has not started and no lease decides.
-    :param served_elsewhere: a present peer holds the data point or is acquiring it.
-    :param outranked: a peer that holds or is acquiring it has a higher-ranked configuration (R7);
-        or all claimants are only acquiring it, this node has not started, and a peer wins the tie
-        (R2).
+    :param served_elsewhere: a present peer holds the data point or is acquiring it; or one whose
+        claims are unreadable can serve, and has a higher-ranked configuration (R7).
+    :param outranked: a peer that holds or is acquiring it, or must be assumed to, has a
+        higher-ranked configuration (R7); or all claimants are only acquiring it, this node has not
+        started, and a peer wins the tie (R2).
     :param outranking: every rival yields to a claim, because it has a lower-ranked configuration
         (R7) or is a non-candidate with an unsure claim (R4).
     :param permitted: a quorum of lease voters has granted the data point; or no lease is required,

@@ -124,10 +124,20 @@ class SystemPlacement:
         return [one for one in self._system.data if one in mine or now(one) != then(one)]
 
     def next_owner(self, datum: str) -> str | None:
-        """Return the node for which this one would release a data point."""
-        if self._urgent and datum in self._stand_ins:
+        """Return the node for which this one would release a data point.
+
+        Only one working holder waits for an intended owner that is outdated (R7).
+        """
+        owner, view = self.owners.get(datum), self._cluster_view
+        if not view.differing():
+            return owner
+        holding = self._resource_table.holdings.get(datum)
+        working = holding is not None and holding.phase is Phase.HELD and not self._urgent
+        if view.behind() and datum in self._stand_ins and not working:
             return self._stand_ins[datum]
-        return self.owners.get(datum)
+        if owner is not None and view.is_outdated(owner):
+            return view.better_holder(self._system.name, datum) or owner
+        return owner
 
     def inherited(self, member: str) -> list[str]:
         """Return the data points that would fail over from `member` to this node."""

@@ -140,7 +140,7 @@ class Reconciler:
         self.former_holders = former = FormerHolders(config, clock, membership, journal)
         self.cluster_view.add_obstacle(former.obstacle, former.concerns, always=True)
         self.config_mismatch = ConfigMismatchAlarm(
-            config, clock, self.cluster_view, journal, self._scheduler.ask
+            config, clock, self.cluster_view, journal, self._mark_all
         )
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
         answered, monitored = tracker.last_direct_ack, membership.detector.monitors
@@ -440,6 +440,7 @@ class Reconciler:
             self._membership.roster, self._journal, self.eligibility, acting=self.readiness.open
         ):
             self.failback.voted_down()
+        self.cluster_view.voted_down = True
         self.roles.update(voted_down=True)
         self._reannouncer.repeat()
 
@@ -456,8 +457,8 @@ class Reconciler:
         # This pass may be the first code to run after a stall.
         self._membership.check_stall()
         self._update_eligibility()
-        self._update_placements()
         self.config_mismatch.update()
+        self._update_placements()
         self.no_healthy_node.update()
         if self._all_due:
             self._all_due = False
@@ -502,6 +503,7 @@ class Reconciler:
         self._overlap.mark()
         if self.readiness.open:
             self._succession.mark()
+            self.cluster_view.voted_down &= not self.cluster_view.planning()
 
     def _publish(self) -> None:
         """Publish claims, to waiting next owners first; then request leases and check conflicts."""

@@ -111,6 +111,14 @@ class Situations:
     def _uniform(self) -> bool:
         return self.cluster_view.uniform(self.system.name)
 
+    @cached_property
+    def _superseded(self) -> bool:
+        return self.system.type in ONE_OWNER and self.cluster_view.superseded(self.system.name)
+
+    @cached_property
+    def _displaced(self) -> bool:
+        return self._superseded and self.cluster_view.displaced(self.system.name)
+
     def _rivals(self, datum: str) -> RivalClaims:
         view = self.cluster_view
         summarize = view.rivals if self.system.type in ONE_OWNER else view.obstacle_rivals
@@ -137,8 +145,10 @@ class Situations:
             ending=self.ending or self.excluded,
             contested=rivals.contested,
             blocked=rivals.blocked or (begins and rivals.contested),
-            served_elsewhere=rivals.served,
-            outranked=rivals.outranked or (begins and not (rivals.blocked or rivals.first)),
+            served_elsewhere=rivals.served or self._superseded,
+            outranked=rivals.outranked
+            or self._displaced
+            or (begins and not (rivals.blocked or rivals.first)),
             outranking=rivals.outranking,
             heir_ready=(owner is not None and cluster_view.ready(owner, name, datum))
             if single_owner

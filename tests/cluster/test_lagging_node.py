@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import product
 from pathlib import Path
+from random import Random
 
 from hamcrest import assert_that, contains_string, equal_to, has_entries
 from twisted.internet.defer import maybeDeferred
@@ -17,10 +18,13 @@ from flip.membership.sync import TIME_LIMIT, Sync
 from flip.monitoring.problems import find_problems
 from flip.reconciler.alarms import ROLLOUT
 from flip.simulation import daemon
+from flip.simulation.faults import read, schedule_faults
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_move import NOT_SERVED, START, CommandLineCase
+from tests.cluster.test_stand_ins import CHECK
 from tests.monitoring.test_status import ask
 from tests.reconfiguration.case import with_data
+from tests.samples import sampled
 
 KEPT = ("d0", "d1", "d2", "d3", "d4")  # without n2's d5
 
@@ -59,9 +63,62 @@ class LaggingNodeTests(CommandLineCase):
         assert_that(held["n0"] | held["n2"], equal_to({*KEPT, "d5"}))
         status = ask(self.world, "n2")
         assert_that(find_problems(status)[0].text, contains_string("cannot tell whether"))
+        status["data"]["ip"]["twice"] = ["d2"]  # according to the last claims that it could read
+        assert_that(find_problems(status)[1].text, contains_string("cannot tell whether"))
         members = status["members"]
         members["n0"]["revision"] = members["n2"]["revision"]  # n1 is ahead, but absent
         assert_that(find_problems(status)[0].text, contains_string("no node serves"))
+
+    def restart_n2_without_tcp(self, *faults):
+        """Kill n2, and start it after a change; return what its first run left behind."""
+        self.fault("kill n2", 10)
+        left = holdings(self.world)["n2"]
+        self.commit(with_data(self.request("n0", "config")["file"], *KEPT, "d5", "d6"))
+        hole = self.black_hole(total=True)
+        for fault in faults:
+            self.fault(fault)
+        self.world.start("n2")
+        self.world.run(2 * ROLLOUT)
+        hole.restore()
+        return left
+
+    def test_leftovers_are_released_although_the_claims_of_peers_are_unreadable(self):
+        self.found()
+        assert_that(self.restart_n2_without_tcp(), equal_to(START["n2"]))
+        assert_that(holdings(self.world)["n2"], equal_to(set()))
+
+    def test_leftovers_stay_only_if_no_peer_serves(self):
+        for all_unfit in ("stay", "release"):
+            self.found(check=[CHECK], all_unfit=all_unfit)
+            self.restart_n2_without_tcp("fail-check n0,n1")
+            held = [id for id, data in holdings(self.world).items() if "d2" in data]
+            assert_that((len(held), "n2" in held), equal_to((1, all_unfit == "release")))
+
+    def disturb(self, random):
+        kind = random.choice(("kill", "reboot", "leave", "fail-check", "freeze", "cut", "drain"))
+        id, now = random.choice([*self.world.machines]), self.world.now + 0.01
+        away = random.choice((0.3, 5, 15))
+        schedule_faults(self.world, [read(f"{kind} {id}@{now:.3f}-{now + away:.3f}")])
+        self.world.run(away + random.choice((1, 5, 15)))
+
+    def check_faults_beside_a_lagging_node(self, seed):
+        random = Random(seed)
+        self.found(check=[CHECK], type=random.choice(("shard", "failover")))
+        hole, file = self.black_hole(total=True), self.request("n0", "config")["file"]
+        file["servers"][random.choice(("n0", "n1"))]["weight"] = 10
+        file["servers"]["n2"]["weight"] = random.choice((1, 100))
+        self.commit(with_data(file, *KEPT), random.choice((0.5, 2 * ROLLOUT)))
+        for _ in range(4):
+            self.disturb(random)
+        self.world.run(2 * ROLLOUT)
+        held = [datum for data in holdings(self.world).values() for datum in data if datum in KEPT]
+        assert_that(sorted(held), equal_to([*KEPT]), f"seed {seed}")
+        hole.restore()
+
+    @sampled(range(40), small=range(3))
+    def test_each_data_point_ends_on_one_host_while_a_node_lags(self, seeds):
+        for seed in seeds:
+            self.check_faults_beside_a_lagging_node(seed)
 
     def restart_without_its_tcp(self, *ids):
         """Restart nodes that cannot ask n2 for the data list to which its claims refer."""

@@ -6,7 +6,8 @@ from itertools import product
 
 from hamcrest import assert_that, empty, equal_to, less_than
 
-from flip.reconciler.alarms import ROLLOUT
+from flip.reconciler.alarms import ROLLOUT, VACANCY
+from flip.wire.claims import Phase
 from tests.cluster.case import DETECTION, holdings, larger
 from tests.cluster.test_move import CommandLineCase
 from tests.samples import sampled
@@ -23,6 +24,7 @@ class StandInCase(CommandLineCase):
         self.system = self.file["cluster"]["system"]["ip"]
         self.system |= {"check": [CHECK], **settings}
         self.data = set(self.system["data"])
+        self.ids = list(self.file["servers"])
         self.launch(self.file)
         self.file["ping_timeout"] = 1400
         self.commit(15)
@@ -54,6 +56,29 @@ class LossTests(StandInCase):
             took = self.world.run_until(lambda: self.served_by("n1", "n2") == self.data, 30)
             bound = DETECTION + 4 * exclusive
             assert_that(took, less_than(bound), str((loss, disturbance, exclusive)))
+
+    def test_holder_that_restarts_before_it_is_detected_leaves_no_gap(self):
+        for id, after, end in product(("n0", "n1"), (0.5, 2 * ROLLOUT), ("kill", "reboot")):
+            self.found()
+            self.file["servers"]["n1" if id == "n0" else "n0"]["weight"] = 10  # the stand-in
+            self.leave_behind("n2", after)
+            getattr(self.world[id], end)()
+            self.world.start(id)
+            self.world.run(DETECTION)
+            claims = [self.world[one].running_node.parts.reconciler.claims() for one in self.ids]
+            held = [
+                datum for one in claims for datum, p in one.get("ip", {}).items() if p is Phase.HELD
+            ]
+            assert_that(sorted(held), equal_to(sorted(self.data)), str((id, after, end)))
+
+    def test_share_of_a_removed_server_does_not_wait_for_the_end_of_a_rollout(self):
+        self.found(5)
+        del self.file["servers"]["n0"]
+        self.outdate("n2")
+        self.file["servers"]["n2"]["weight"] = 100
+        self.request("n1", "apply", file=self.file, force=True, timeout=120)
+        self.world.run(VACANCY + 1)
+        assert_that(self.served_by("n1", "n2", "n3", "n4"), equal_to(self.data))
 
     def test_stand_in_that_has_just_started_does_not_wait(self):
         """The holder's time for the rollout has long ended, so it releases at once."""
