@@ -91,15 +91,57 @@ class LaggingNodeTests(CommandLineCase):
         for all_unfit in ("stay", "release"):
             self.found(check=[CHECK], all_unfit=all_unfit)
             self.restart_n2_without_tcp("fail-check n0,n1")
-            held = [id for id, data in holdings(self.world).items() if "d2" in data]
+            held = self.owners("d2")
             assert_that((len(held), "n2" in held), equal_to((1, all_unfit == "release")))
+
+    def lag(self):
+        """Commit a revision that n2 cannot fetch, and that makes claims unreadable for it."""
+        self.found(check=[CHECK])
+        self.black_hole(total=True)
+        file = self.request("n0", "config")["file"]
+        file["servers"]["n2"]["weight"] = 100
+        self.commit(with_data(file, *KEPT), 2 * ROLLOUT)
+
+    def owners(self, datum):
+        return [id for id, data in holdings(self.world).items() if datum in data]
+
+    def during(self, fault, seconds, after=5):
+        now = self.world.now + 0.01
+        schedule_faults(self.world, [read(f"{fault}@{now:.3f}-{now + seconds:.3f}")])
+        self.world.run(seconds + after)
+
+    def test_one_of_two_holders_waits_for_the_lagging_owner(self):
+        self.lag()
+        self.during("freeze n0", 5)
+        assert_that(self.owners("d0"), equal_to(["n0"]))
+
+    def test_healthy_holder_of_two_keeps_the_data_point(self):
+        self.lag()
+        self.fault("drain n0")
+        self.during("freeze n0", 5)
+        assert_that(self.owners("d0"), equal_to(["n1"]))
+
+    def test_lagging_node_yields_after_it_was_voted_down(self):
+        self.lag()
+        self.during("freeze n2", 5)
+        assert_that(self.owners("d2"), equal_to(["n0"]))
+
+    def test_lagging_node_yields_when_it_breaks(self):
+        self.lag()
+        self.fault("fail-check n2")
+        assert_that(holdings(self.world)["n2"], equal_to(set()))
+
+    def test_verdict_before_the_lag_is_no_reason_to_yield(self):
+        self.found()
+        self.during("freeze n2", 5)
+        self.black_hole(total=True)
+        self.commit(with_data(self.request("n0", "config")["file"], *KEPT))
+        assert_that(holdings(self.world)["n2"], equal_to(START["n2"]))
 
     def disturb(self, random):
         kind = random.choice(("kill", "reboot", "leave", "fail-check", "freeze", "cut", "drain"))
-        id, now = random.choice([*self.world.machines]), self.world.now + 0.01
-        away = random.choice((0.3, 5, 15))
-        schedule_faults(self.world, [read(f"{kind} {id}@{now:.3f}-{now + away:.3f}")])
-        self.world.run(away + random.choice((1, 5, 15)))
+        id = random.choice([*self.world.machines])
+        self.during(f"{kind} {id}", random.choice((0.3, 5, 15)), random.choice((1, 5, 15)))
 
     def check_faults_beside_a_lagging_node(self, seed):
         random = Random(seed)

@@ -77,7 +77,9 @@ class LossTests(StandInCase):
         self.outdate("n2")
         self.file["servers"]["n2"]["weight"] = 100
         self.request("n1", "apply", file=self.file, force=True, timeout=120)
-        self.world.run(VACANCY + 1)
+        self.world.run(VACANCY / 2)  # an ordinary rollout ends in this time, and needs no stand-in
+        assert_that("d0" in self.served_by("n1", "n2", "n3", "n4"), equal_to(False))
+        self.world.run(VACANCY)
         assert_that(self.served_by("n1", "n2", "n3", "n4"), equal_to(self.data))
 
     def test_stand_in_that_has_just_started_does_not_wait(self):

@@ -199,6 +199,24 @@ class EligibilityTests(ClusterViewTestCase):
             equal_to([False, False]),
         )
 
+    def test_unsure_claims_mean_a_lost_holder_unless_it_is_still_catching_up(self) -> None:
+        self.build(config_version=1)
+        lost = []
+        for fields in ({}, {"digest": OTHER}):
+            self.peers.publish("flip1", {"ip": {"a": Phase.UNSURE}}, **fields)
+            lost.append(self.cluster_view.is_lost("ip", "flip1"))
+        assert_that(lost, equal_to([True, False]))
+
+    def test_unreadable_claims_supersede_only_if_their_nodes_can_serve(self) -> None:
+        self.peers.publish("flip2")
+        later = {"digest": OTHER, "config_version": 1, "hidden": True}
+        superseded = []
+        for ineligible in ((), ("ip",)):
+            state = {"ineligible": ineligible, "state": EligibilityState.EXCLUDED}
+            self.peers.publish("flip1", {"ip": {"a": Phase.HELD}}, **later, **state)
+            superseded.append(self.cluster_view.superseded("ip"))
+        assert_that(superseded, equal_to([True, False]))
+
     def test_unchecked_peer_is_ready_only_for_what_it_holds(self) -> None:
         ready = []
         for phase in (Phase.TAKING, Phase.HELD):
