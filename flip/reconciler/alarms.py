@@ -75,7 +75,8 @@ class ConfigMismatchAlarm:
         self._committed = config.revision > 0
         self._grace_begun = False  # a mismatch gets one grace period, for a revision's rollout
         self._holders: set[tuple[str, str]] = set()  # all `ClusterView.holders` of that period
-        self._systems = self._earlier = config.systems  # now, and before the latest change
+        self._systems = config.systems
+        self._added: dict[str, set[str]] = {}  # the data points of the latest change, by system
         self._resumed = False  # the state is the previous run's, until all peers are known again
         self._me = config.id
         self._clock = clock
@@ -87,7 +88,11 @@ class ConfigMismatchAlarm:
         """Apply a new configuration."""
         if config.digest != self._digest:
             self._digest, self.since = config.digest, self._clock.seconds()
-            self._earlier = self._systems
+            known = {name: one.data for name, one in self._systems.items()}
+            self._added = {
+                name: set(one.data).difference(known.get(name, ()))
+                for name, one in config.systems.items()
+            }
         self._systems = config.systems
         self._committed = config.revision > 0
 
@@ -157,8 +162,8 @@ class ConfigMismatchAlarm:
         if any(view.is_lost(*holder) for holder in self._holders):
             return True
         return not self._timers.pending(self._end_vacancy) and any(
-            datum in self._earlier[name].points
-            for name in self._earlier.keys() & self._systems.keys()
+            datum not in self._added.get(name, ())
+            for name in self._systems
             for datum in view.unclaimed(name)
         )
 

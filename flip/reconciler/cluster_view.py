@@ -549,7 +549,7 @@ class ClusterView:
             return False  # it requests no lease until its `down` has succeeded (E5)
         holds = phase is Phase.HELD
         if rank(record) < self.own_rank and self.differing():
-            return False  # it yields, and acquires nothing until it runs this configuration (R7)
+            return holds  # it acquires nothing until it runs this configuration (R7)
         state = eligibility_state(record, system)
         if state is EligibilityState.UNKNOWN:
             return holds  # it acquires nothing until its first health check completes

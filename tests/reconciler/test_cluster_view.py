@@ -190,13 +190,13 @@ class EligibilityTests(ClusterViewTestCase):
             ready.append(self.cluster_view.ready("flip1", "ip", "a"))
         assert_that(ready, equal_to([False, False, True, True]))
 
-    def test_outdated_peer_is_not_ready_even_for_what_it_holds(self) -> None:
-        """R7: it yields to this node's claim, so both would release."""
+    def test_outdated_peer_is_ready_only_for_what_it_holds(self) -> None:
+        """R7: a node with an earlier configuration acquires nothing."""
         self.build(config_version=1)
         self.peers.publish("flip1", {"ip": {"a": Phase.HELD}}, digest=OTHER)
         assert_that(
             [self.cluster_view.ready("flip1", "ip", datum) for datum in "ab"],
-            equal_to([False, False]),
+            equal_to([True, False]),
         )
 
     def test_unsure_claims_mean_a_lost_holder_unless_it_is_still_catching_up(self) -> None:
