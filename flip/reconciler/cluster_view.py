@@ -393,10 +393,11 @@ class ClusterView:
         """
         if id not in self._servers.get(system, ()):
             return False
+        claims = (self._roster[id].claims or NO_CLAIMS).get(system, {})
+        if self.planning() and id not in self.differing() and Phase.UNSURE in claims.values():
+            return True
         if id in self.candidates(system).servers:
-            claims = (self._roster[id].claims or NO_CLAIMS).get(system, {})
-            current = self.planning() and id not in self.differing()
-            return current and Phase.UNSURE in claims.values()
+            return False
         state = self.eligibility_states(system).get(id, EligibilityState.EXCLUDED)
         return state >= EligibilityState.FAILING and state is not EligibilityState.UNKNOWN
 

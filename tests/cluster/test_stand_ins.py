@@ -58,8 +58,9 @@ class LossTests(StandInCase):
             assert_that(took, less_than(bound), str((loss, disturbance, exclusive)))
 
     def test_holder_that_restarts_before_it_is_detected_leaves_no_gap(self):
-        for id, after, end in product(("n0", "n1"), (0.5, 2 * ROLLOUT), ("kill", "reboot")):
-            self.found()
+        ends = ("kill", {}), ("reboot", {}), ("reboot", {"failback": "manual"})
+        for id, after, (end, settings) in product(("n0", "n1"), (0.5, 2 * ROLLOUT), ends):
+            self.found(**settings)
             self.file["servers"]["n1" if id == "n0" else "n0"]["weight"] = 10  # the stand-in
             self.leave_behind("n2", after)
             getattr(self.world[id], end)()

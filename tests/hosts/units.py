@@ -72,7 +72,7 @@ class UnitTests(ClusterCase):
         assert_that(mounted(), equal_to(True))
         self.host.run("flip data remove --yes service 192.0.2.10")
         wait_until(lambda: not self.active(), "the units have stopped")
-        assert_that(self.host.attempt("grep -l /srv/my-db /proc/[0-9]*/mountinfo").stdout, empty())
+        assert_that(self.host.attempt("grep -ls /srv/my-db /proc/[0-9]*/mountinfo").stdout, empty())
 
     def test_service_controls_exactly_the_allowed_units_until_a_purge(self):
         for command, allowed in {
