@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from flip.config import System
@@ -76,6 +76,14 @@ class Situations:
             situation = self._situation(datum, holding, rivals, permitted, checked)
             step = self._steps[key] = decide(situation)
         return step
+
+    def ends_start(self, datum: str, holding: Holding) -> bool:
+        """Return whether to abandon a running start: only if its result would be released too.
+
+        The placement can briefly name a node that is still joining, and will wait for a failback.
+        """
+        steps = (self.step(datum, one) for one in (holding, replace(holding, phase=Phase.HELD)))
+        return all(step is Step.RELEASE for step in steps)
 
     def cleanable(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
         """Return whether a pending cleanup may run now."""

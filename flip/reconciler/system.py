@@ -385,7 +385,7 @@ class SystemReconciler:
                 starting = self._attempts.starts_units(datum)
                 if holding.running == "alive" and self._permit.lapsed(datum):
                     self._permit.kill(datum)
-                elif starting and now.step(datum, holding) is Step.RELEASE:
+                elif starting and now.ends_start(datum, holding):
                     self._attempts.abandon(datum)
 
     def _interrupt(self, datum: str, holding: Holding, now: Situations) -> None:

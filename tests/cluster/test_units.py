@@ -183,6 +183,16 @@ class TimingTests(ServiceCase):
             self.fault(fault)
             self.expect_steps(3, *on("n0", DOWN[1:]), *on("n1", UP))
 
+    def test_start_is_not_abandoned_for_a_node_that_is_only_joining(self):
+        for settings, fault in ({}, "leave"), (EXCLUSIVE, "reboot"), (EXCLUSIVE, "upgrade"):
+            self.running(**UNITS, **settings, failback="manual", delay=0)
+            self.fault(f"slow-start n1/{DB}:20s", f"{fault} n0", "latency 20ms")
+            self.world.run(15)
+            if self.world["n0"].node is None:
+                self.world.start("n0")
+            self.world.run(25)
+            assert_that([one for one in self.steps.seen if "n1" in one], equal_to(on("n1", UP)))
+
     def test_release_does_not_wait_for_a_repair_that_hangs(self):
         for settings in ({}, EXCLUSIVE):
             self.running(**UNITS, **settings)
