@@ -212,6 +212,7 @@ class ConfigCommands:
         departed = None
         if wanted.leaving and 2 * len({*present} & {*wanted.wanted}) > len(wanted.wanted):
             departed = await self._reloader.view(await self._reloader.in_thread(_departed, wanted))
+            present = [*filter(consensus.acceptor_set.present, present)]  # one may have left since
         held, records = _claims_of(roster, present), _records_of(roster, present)
         change = effects.Proposal(before, after, final, held, present, answers, records, departed)
         prediction = await self._reloader.in_thread(predict, change)
