@@ -400,7 +400,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "R3-journal": Rule(
         "An acquisition is journaled before its hook runs.",
-        [(ResourceTable, "_record", _recorded_when_held)],
+        [(ResourceTable, "_record", _recorded_when_held), (Journal, "hold_all", nothing)],
     ),
     "R3-down": Rule(
         "A claim ends only when `down` has succeeded.",
