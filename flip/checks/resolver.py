@@ -10,7 +10,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from threading import Thread
+from functools import partial
 from typing import Any
 
 from twisted.internet.address import IPv4Address, IPv6Address
@@ -23,6 +23,7 @@ from twisted.internet.interfaces import (
 from zope.interface import implementer
 
 from flip.observers import call_each
+from flip.process.reexec import start_daemon_thread
 
 _KINDS = {socket.AF_INET: IPv4Address, socket.AF_INET6: IPv6Address}
 
@@ -79,7 +80,7 @@ class ThreadedResolver:
         waiting.append(deliver)
         if len(waiting) == 1:
             try:
-                Thread(target=self._look_up, args=(hostName,), daemon=True).start()
+                start_daemon_thread(partial(self._look_up, hostName), "resolver")
             except RuntimeError:  # the thread limit was reached
                 self._end(hostName, ())
         return lookup

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from threading import Thread
 
 from flip.process import realtime
 
@@ -38,6 +39,20 @@ def keep_signals_across_forks() -> None:
             os.kill(os.getpid(), number)
 
     os.register_at_fork(before=collect, after_in_child=repeat)
+
+
+def start_daemon_thread(work: Callable[[], object], name: str) -> Thread:
+    """Start a thread that may outlive the reactor.
+
+    It blocks the `DEFERRED` signals, because one that it took just before the `exec` would be lost.
+    """
+    thread = Thread(target=work, name=name, daemon=True)
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, DEFERRED)
+    try:
+        thread.start()
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+    return thread
 
 
 def accept_signals() -> None:

@@ -8,6 +8,8 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Generic, TypeVar
 
+from flip.process.reexec import start_daemon_thread
+
 LIMIT = 10_000  # queued items; a log line takes at most about 2 KB
 
 T = TypeVar("T")
@@ -39,8 +41,7 @@ class Spool(Generic[T]):
 
     def start(self) -> None:
         """Start the thread; call this after the last fork, which threads do not survive."""
-        self._thread = threading.Thread(target=self._run, name="log", daemon=True)
-        self._thread.start()
+        self._thread = start_daemon_thread(self._run, "log")
 
     def put(self, item: T) -> None:
         """Queue an item. This blocks only after `finish` has been called."""

@@ -15,8 +15,8 @@ from twisted.internet.interfaces import IAddress, IHostResolution, IResolutionRe
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import implementer
 
-from flip.checks import resolver as module
 from flip.checks.resolver import ThreadedResolver
+from flip.process import reexec
 
 V4 = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("192.0.2.1", 0))
 V6 = (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("fe80::1", 0, 0, 2))
@@ -108,7 +108,7 @@ class ResolverTests(SynchronousTestCase):
             def start(self) -> None:
                 raise RuntimeError("can't start new thread")
 
-        self.patch(module, "Thread", Thread)
+        self.patch(reexec, "Thread", Thread)
         for _ in range(2):
             receiver = self.ask()
             assert_that(receiver.complete, equal_to(True))

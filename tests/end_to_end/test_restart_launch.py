@@ -29,6 +29,14 @@ site = sys.modules.get("sitecustomize")
 with open("seen", "a") as file:
     print(sys.orig_argv, sys.path, os.environ["PYTHONPATH"], site, file=file)
 """
+TERMINATE_AT_EXEC = """
+import os, sys, time
+def terminate(event, arguments):
+    if event == "os.exec":
+        os.kill(os.getpid(), 15)
+        time.sleep(0.2)  # lets any thread that accepts the signal take it
+sys.addaudithook(terminate)
+"""
 DETACH = """
 import os, sys
 if "FLIP_RESTART" in os.environ and os.fork():
@@ -135,6 +143,12 @@ class LaunchTests(SynchronousTestCase):
         self.start(TWISTD, "--pidfile=pid", *PLUGIN)
         terminate = "os.kill(os.getpid(), 15)"
         self.write("sitecustomize.py", f"import os\nif 'FLIP_RESTART' in os.environ: {terminate}")
+        request(self.control, "restart", timeout=LIMIT)
+        wait_until(lambda: self.runs()[-1] == "down", "the resource is released")
+
+    def test_signal_just_before_the_process_is_replaced_reaches_the_next_run(self):
+        self.write("sitecustomize.py", TERMINATE_AT_EXEC)
+        self.start(TWISTD, *FOREGROUND, *PLUGIN)
         request(self.control, "restart", timeout=LIMIT)
         wait_until(lambda: self.runs()[-1] == "down", "the resource is released")
 
