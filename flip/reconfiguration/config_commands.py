@@ -227,6 +227,7 @@ class ConfigCommands:
             *complaints({id: answers[id] for id in considered}),
             *outages,
             *effects.partitions(change),
+            *effects.stragglers(change, _running(parts, present)),
             *effects.unfenced(wanted, answers),
             *effects.lockouts(now, wanted, behind),
         ]
@@ -406,6 +407,18 @@ def _is_awaited(roster: Roster, id: str) -> bool:
         return False
     record = roster[id].record
     return record is None or (can_answer(record) and record.status != Status.LEAVING)
+
+
+def _running(parts: NodeParts, ids: Iterable[str]) -> list[str]:
+    """Return the peers that answer direct probes, and should therefore answer a survey too."""
+    membership, acks = parts.membership, parts.membership.quorum_tracker
+    return [
+        id
+        for id in ids
+        if membership.detector.expects_answer(id)
+        and acks.last_direct_ack.get(id) == acks.last_any_ack.get(id)
+        and _is_awaited(membership.roster, id)
+    ]
 
 
 def _records_of(roster: Roster, ids: Iterable[str]) -> dict[str, Record]:

@@ -208,6 +208,20 @@ def lockouts(before: Revision, after: Revision, behind: Collection[str]) -> Iter
         )
 
 
+def stragglers(change: Proposal, running: Collection[str]) -> Iterator[str]:
+    """Yield the reason why `running` nodes would miss the change, and so acquire nothing (R7).
+
+    If most nodes are silent, the commit itself fails, with a diagnosis for each of them.
+    """
+    silent = [id for id in running if id in change.final.servers and id not in change.answers]
+    if silent and len(change.answers) >= majority(len(change.before.servers)):
+        yield (
+            f"servers: no answer over TCP from {few(silent, LISTED)}; a running node that misses a"
+            " change cannot take over. Check that firewalls allow TCP to the gossip port, and that"
+            " large packets pass (path MTU)"
+        )
+
+
 def degradations(change: Proposal) -> list[str]:
     """Return a warning for each node that could not serve some of its data points."""
     return [

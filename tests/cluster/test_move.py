@@ -222,6 +222,9 @@ class MoveTests(CommandLineCase):
         self.start()
         self.on("n0", "move d3 n1")
         self.patch(self.consensus(self.world, "n2")._host, "foresee", lambda _: Deferred())
+        self.assertEqual(self.on("n0", "move d0 n1 --dry-run"), 1)
+        self.assertIn("no answer over TCP from n2", self.err.getvalue())
+        self.fault("cut n0/n2")  # it is still alive, and can get the change from n1
         self.on("n0", "move d0 n1 --dry-run")
         self.assertIn("ip: d0 (1): from n0 to n1", self.out.getvalue())
         self.assertNotIn("from n2", self.out.getvalue())

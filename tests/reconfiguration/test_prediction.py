@@ -506,7 +506,9 @@ class UnresponsiveNodeTests(PredictionCase):
         self.running(with_servers(larger(3, 3), n0=IDLE, n1=IDLE))
         self.block("n2")
         answer = self.preview(self.file | {"ping_timeout": 1400})
-        assert_that(answer, has_entries(refusals=[], releases=[]))
+        assert_that(answer, has_entries(releases=[]))
+        (only,) = answer["refusals"]
+        self.assertIn("no answer over TCP from n2", only)
         self.assert_refused(with_system(self.file, alive="other"), f"n2: {SILENT}")
 
     def test_review_waits_only_until_the_sole_server_has_restarted(self):
