@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 
-from flip.released import DECORATED, MEMBERS, MOVED, REPLACED, SIGNATURES, TAKE_NODE
+from flip.released import DECORATED, MEMBERS, MOVED, REPLACED, SIGNATURES, TAKE_NODE, WRITABLE
 
 TYPE_CHECKING = False  # importing typing would add milliseconds to every run of a hook
 if TYPE_CHECKING:
@@ -124,6 +124,15 @@ class _Adapter:
         return member if bind is None else bind(instance, owner)
 
 
+class _Field(_Adapter):
+    """A released attribute that programs may also set."""
+
+    def __set__(self, instance: object, value: object) -> None:
+        member = _resolve(self._path)
+        assert isinstance(member, property)
+        member.__set__(instance, value)
+
+
 def _former_names(module: str) -> tuple[str, ...]:
     return _FORMER.get(module, ())
 
@@ -162,7 +171,8 @@ def _add_aliases(module: ModuleType, table: _Table) -> None:
         if "." in new and owner is module and not hasattr(module, "__path__"):
             lazy[old] = new
         elif "." in new:
-            setattr(owner, old, _resolve(new) if owner is module else _Adapter(new))
+            adapter = _Field if new in WRITABLE else _Adapter
+            setattr(owner, old, _resolve(new) if owner is module else adapter(new))
         elif path in DECORATED:
             decorate = _resolve(DECORATED[path])
             assert callable(decorate)

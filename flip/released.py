@@ -1410,9 +1410,14 @@ flip.reconciler.claim_conflicts
     ClaimConflictCheck.switch lately=propagation_time
     PLANS PLACEMENTS
 flip.reconciler.cluster_view
-    ClusterView.divided mismatch_persists
+    ClusterView.behind flip.adapters.cluster_view.behind
+    ClusterView.differing flip.adapters.cluster_view.differing
+    ClusterView.divided flip.adapters.cluster_view.divided
     ClusterView.hinder flip.adapters.holdings_state.hinder
     ClusterView.hindrance obstacle_rivals
+    ClusterView.own_rank flip.adapters.cluster_view.own_rank
+    ClusterView.planning flip.adapters.cluster_view.planning
+    ClusterView.rank_of flip.adapters.cluster_view.rank_of
     ClusterView.spare able_to_serve
     ClusterView.standings eligibility_states
     HINDERED OBSTRUCTED
@@ -1872,4 +1877,10 @@ TAKE_NODE = {
     "flip.web.metrics.Metrics.__init__",
     "flip.web.service.WebService.__init__",
     "flip.web.site.Site.__init__",
+}
+# The adapters in `MEMBERS` that are properties with a setter.
+WRITABLE = {
+    "flip.adapters.address_parts.asked",
+    "flip.adapters.address_parts.ends",
+    "flip.adapters.cluster_view.divided",
 }

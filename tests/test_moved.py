@@ -10,10 +10,14 @@ from pathlib import Path
 from pkgutil import resolve_name
 
 from hamcrest import assert_that, contains_string, empty, equal_to, instance_of, not_, same_instance
+from twisted.python.reflect import namedAny
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.membership.roster import Roster
 from flip.moved import ARGUMENTS, RENAMED
-from flip.released import MOVED, REPLACED, SIGNATURES, TAKE_NODE
+from flip.reconciler.cluster_view import ClusterView
+from flip.released import MOVED, REPLACED, SIGNATURES, TAKE_NODE, WRITABLE
+from tests.configuration import config
 from tests.released import current_signature
 
 ROOT = Path(__file__).parent.parent
@@ -56,6 +60,15 @@ class MovedTests(SynchronousTestCase):
                 assert_that(source, not_(contains_string(f"\n    def {old}(")), path)
                 if isinstance(vars(owner).get(old), property):
                     assert_that(source, not_(contains_string(f"self.{old} = ")), path)
+
+    def test_released_attribute_that_has_moved_can_be_set(self):
+        members = (one for one in RENAMED.values() if one.startswith("flip.adapters."))
+        assert_that(
+            {one for one in members if getattr(namedAny(one), "fset", None)}, equal_to(WRITABLE)
+        )
+        view = ClusterView(config(), Roster("me", ["me"], 1, {}), {})
+        view.divided = True
+        assert_that(view.ranks.mismatch_persists, equal_to(True))
 
     def test_released_keywords_map_to_existing_parameters(self) -> None:
         for path, keywords in ARGUMENTS.items():

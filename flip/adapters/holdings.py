@@ -287,7 +287,7 @@ class Difference(ConfigMismatchAlarm):
     """A `ConfigMismatchAlarm` without a grace period for rollouts, which needs no clock."""
 
     def __init__(self, me: str, outlook: ClusterView, journal: Journal) -> None:
-        config = collaborator(id=me, digest=outlook.own_rank[1], revision=0, systems={})
+        config = collaborator(id=me, digest=outlook.ranks.own[1], revision=0, systems={})
         super().__init__(config, Clock(), outlook, journal)
 
 

@@ -57,6 +57,13 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
         if others := sorted({name for name, _ in points} - blocked.keys()):
             text += f"; the handover of {few(others, NAMED)} has not finished"
         return DrainProgress("blocked", text, steps, longest)
+    view = reconciler.cluster_view
+    if vacant and not own and (unreadable := view.ranks.ahead() & view.unknown()):
+        return DrainProgress(
+            "unknown",
+            "this node has released everything, but runs an outdated configuration and cannot tell"
+            f" who serves {few(vacant, NAMED)}. Run 'flip status' on {min(unreadable)}",
+        )
     if awaited := next(_awaited(node, names, own, vacant), None):
         return DrainProgress("moving", f"waiting for {awaited}", steps, longest)
     roster = node.membership.roster
@@ -104,7 +111,7 @@ def _obstacles(node: NodeParts, name: str) -> Iterator[str]:
     for datum, holding in system.holdings.items():
         if holding.error is not None and holding.phase is Phase.RELEASING:
             yield f"{name}: the release of {datum} is failing: {holding.error}"
-    if reconciler.cluster_view.mismatch_persists and not system.placement.waiting:
+    if reconciler.cluster_view.ranks.mismatch_persists and not system.placement.waiting:
         yield from _outdated(node, name)
 
 
@@ -115,7 +122,7 @@ def _outdated(node: NodeParts, name: str) -> Iterator[str]:
         datum for datum, one in system.holdings.items() if one.phase in (Phase.HELD, Phase.UNSURE)
     ]
     single_owner = system.system.type in ONE_OWNER
-    if not view.planning():
+    if not view.ranks.planning():
         if data := [one for one in kept if not (single_owner and view.rivals(name, one).outranked)]:
             yield (
                 f"{name}: this node keeps {few(data, NAMED)} because it runs an outdated"
@@ -123,7 +130,7 @@ def _outdated(node: NodeParts, name: str) -> Iterator[str]:
             )
         return
     peers = view.candidates(name).servers - {node.config.id}
-    behind = {id for id in peers if (view.rank_of(id) or view.own_rank) < view.own_rank}
+    behind = set(filter(view.ranks.is_outdated, peers))
     if single_owner:
         awaited = {
             one: id

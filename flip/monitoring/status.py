@@ -376,7 +376,7 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
         return "this node has no quorum or is not ready yet: it acquires and releases nothing"
     if node.reconciler.eligibility.state(name) is EligibilityState.UNKNOWN:
         return "waiting for the first health check result: nothing is acquired or released"
-    if not node.reconciler.cluster_view.planning():
+    if not node.reconciler.cluster_view.ranks.planning():
         return "this node acquires nothing until all nodes run the same configuration"
     claims = node.reconciler.cluster_view.claims(name, datum) if reconciler.single_owner else {}
     if wanted and claims:

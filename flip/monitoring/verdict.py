@@ -22,7 +22,7 @@ from flip.membership.quorum import can_vote_down, has_quorum
 from flip.monitoring.status_types import DataStatus
 from flip.plurals import portion
 from flip.reconciler.candidates import Candidates, candidates, replicates
-from flip.reconciler.cluster_view import rank
+from flip.reconciler.config_ranks import rank
 from flip.wire import impairments
 from flip.wire.claims import Phase
 from flip.wire.eligibility import (

@@ -54,7 +54,7 @@ class ConfigMismatchAlarm:
     node stands in for a peer until then. An outage ends that wait, because it would otherwise last
     for the rest of it.
 
-    :param raised: called when the alarm is raised, which changes `ClusterView.behind`.
+    :param raised: called when the alarm is raised, which changes `ConfigRanks.behind`.
     :ivar alarm: the alarm message; empty while all nodes run the same configuration.
     :ivar since: when the configurations last converged, or when this node activated its own if that
         was later; infinite during a mismatch.
@@ -106,7 +106,7 @@ class ConfigMismatchAlarm:
         if memory.digest == self._digest:
             self.alarm, self._resumed = memory.alarm, memory.since is None
             self.since = math.inf if memory.since is None else memory.since
-            self._cluster_view.mismatch_persists = bool(self.alarm)
+            self._cluster_view.ranks.mismatch_persists = bool(self.alarm)
             if memory.due is not None:
                 self._grace_begun = True
                 self._timers.by(memory.due, self.update)
@@ -141,7 +141,7 @@ class ConfigMismatchAlarm:
         if alarm == self.alarm:
             return
         self.alarm = alarm
-        self._cluster_view.mismatch_persists = bool(alarm)
+        self._cluster_view.ranks.mismatch_persists = bool(alarm)
         if alarm:
             _log.error("{alarm}", alarm=alarm)
             self._journal.note_event("configuration", alarm)
@@ -181,13 +181,13 @@ class ConfigMismatchAlarm:
     def _prevailing(self) -> tuple[int, list[str]]:
         """Return the prevailing revision, or 0 for a file, and the nodes known not to run it."""
         view = self._cluster_view
-        ranks = {id: rank for id in view.differing() if (rank := view.rank_of(id))}
-        ranks[self._me] = view.own_rank
+        ranks = {id: rank for id in view.ranks.differing() if (rank := view.ranks.of(id))}
+        ranks[self._me] = view.ranks.own
         top = max(ranks, key=ranks.__getitem__)
-        return view.revision_of(top), sorted(id for id in ranks if ranks[id] < ranks[top])
+        return view.ranks.revision_of(top), sorted(id for id in ranks if ranks[id] < ranks[top])
 
     def _describe(self) -> str:
-        differing = sorted(self._cluster_view.differing())
+        differing = sorted(self._cluster_view.ranks.differing())
         if not differing:
             return ""
         revision, outdated = self._prevailing()
@@ -197,7 +197,7 @@ class ConfigMismatchAlarm:
                 " only nodes that run it acquire resources"
             )
         run = "runs" if len(differing) == 1 else "run"
-        whose = "this node's" if self._cluster_view.planning() else "the other"
+        whose = "this node's" if self._cluster_view.ranks.planning() else "the other"
         return (
             f"configuration mismatch: {', '.join(differing)} {run} a different configuration than"
             f" {self._me}; until all nodes match, only nodes with {whose} configuration acquire"

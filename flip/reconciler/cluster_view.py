@@ -1,4 +1,4 @@
-"""This node's view of the cluster, per system: eligibility, claims and configuration rank.
+"""This node's view of the cluster, per system: eligibility and claims.
 
 The view is derived from the roster and indexed, so that the cost of an update is proportional to
 what changed in the record.
@@ -6,18 +6,18 @@ what changed in the record.
 
 from __future__ import annotations
 
-import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from itertools import chain, groupby, repeat
 from operator import itemgetter
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from flip.config import Config, ConfigHolder, ConfigSource
+from flip.config import Config, ConfigHolder
 from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import NO_CLAIMS, Change, Roster
-from flip.programs.call import HookCall
 from flip.reconciler.candidates import Candidates, candidates, least_penalized
+from flip.reconciler.cohosts import Cohosts
+from flip.reconciler.config_ranks import ConfigRanks, rank, rank_if_known
 from flip.wire.claims import Phase, differing
 from flip.wire.eligibility import (
     EligibilityState,
@@ -37,78 +37,9 @@ _Claimants = defaultdict[str, dict[str, Phase]]  # of one system, by data point 
 STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least blocking first
 
 
-ADDRESS_HOOK = "ip_down"
-PLACE = ("interface", "prefix", "virtual_mac")  # the settings that make two VIPs different ones
-
-
-class Cohosts:
-    """The peers that share this node's host, and so see the same addresses as this node (R4).
-
-    What looks like a leftover of this node may be a VIP that such a *cohost* serves. Only the
-    bundled hooks and the provider are known to act on the host as a whole; other hooks run as on
-    any host.
-
-    :param is_local: returns whether this host has an IP address.
-    :param claimants: returns the claims of present peers, given a system and a data point.
-    """
-
-    def __init__(
-        self,
-        config: ConfigSource,
-        is_local: Callable[[str], bool],
-        claimants: Callable[[str, str], Mapping[str, Phase]],
-    ) -> None:
-        self._claimants = claimants
-        self._is_local = is_local
-        self._config = config
-        self._ids: dict[str, list[str]] = {}  # by system, on first use
-
-    def of(self, name: str) -> list[str]:
-        """Return the cohosts that serve a system; none unless it has addresses or units."""
-        config = self._config.current
-        if name not in self._ids:
-            system = config.systems.get(name)
-            shared = system and (system.provider or system.units or system.down == ADDRESS_HOOK)
-            peers = [id for id in config.servers_of(name) if id != config.id] if shared else []
-            self._ids[name] = [id for id in peers if self._is_local(config.servers[id].ip)]
-        return self._ids[name]
-
-    def clear_cache(self) -> None:
-        """Look the cohosts up again, because the configuration has changed."""
-        self._ids.clear()
-
-    def serve(self, system: str, datum: str) -> bool:
-        """Return whether a cohost holds or is acquiring a data point."""
-        claims = self._claimants(system, datum)
-        return any(claims.get(id) in (Phase.TAKING, Phase.HELD) for id in self.of(system))
-
-    def configs(self, system: str, datum: str) -> dict[str, dict[str, Any]]:
-        """Return the config with which each cohost acquires a data point."""
-        return {id: self._config.current.config_on(id, system, datum) for id in self.of(system)}
-
-    def sharing(self, down: HookCall) -> list[str]:
-        """Return the cohosts that add every address which a call would remove."""
-        configs = self.configs(down.system, down.datum)
-        systems = self._config.current.systems
-        point = systems[down.system].special.get(down.datum) if configs else None
-        if not configs or not set(down.members) <= set(point.members if point else (down.datum,)):
-            return []
-        own = _place(json.loads(down.config))
-        return [id for id, config in configs.items() if _place(config) == own]
-
-
-def _place(config: Mapping[str, Any]) -> list[Any]:
-    return [config.get(setting) or None for setting in PLACE]
-
-
-def rank(record: Record) -> tuple[int, bytes]:
-    """Return a configuration's precedence: the higher version wins, then the greater digest."""
-    return record.config_version, record.config_digest
-
-
 def decision_fields(record: Record | None) -> object:
     """Return the fields of a record that affect the decisions for many data points."""
-    return _eligibility(record), _rank(record)
+    return _eligibility(record), rank_if_known(record)
 
 
 def by_system(points: Iterable[Point]) -> dict[str, list[str]]:
@@ -139,8 +70,6 @@ class ClusterView:
     """The roster, indexed for the reconciler.
 
     :param reachable: by peer, whether it answered this node's last probe.
-    :ivar mismatch_persists: whether a configuration mismatch has outlasted a revision's rollout.
-    :ivar voted_down: whether this node was voted down, and has not been up to date since.
     :ivar version: increases with every change to a peer or to the configuration.
     """
 
@@ -153,7 +82,7 @@ class ClusterView:
     ) -> None:
         self._active = ConfigHolder(config)
         self.cohosts = Cohosts(self._active, is_local, self.present_claimants)
-        self.mismatch_persists = self.voted_down = False
+        self.ranks = ConfigRanks(config, roster)
         self.version = 0
         self._roster = roster
         self._reachable = reachable
@@ -167,7 +96,7 @@ class ClusterView:
 
     def _configure(self, config: Config) -> None:
         self.version += 1
-        self.own_rank = config.config_version, config.digest
+        self.ranks.switch(config)
         self._config = self._active.current = config
         self.cohosts.clear_cache()
         self._servers = {name: config.servers_of(name) for name in config.systems}
@@ -187,9 +116,6 @@ class ClusterView:
         self._candidates: dict[str, Candidates] = {}  # cached together with `_states`
         self._outranked_peers: dict[str, frozenset[str]] = {}  # cached until a peer's rank changes
         self._wildcards: dict[str, dict[str, Phase | None]] = {}  # cached until any node changes
-        # Cached because they are read for every data point or pass; None means not computed.
-        self._planning: bool | None = None
-        self._differing: list[str] | None = None
 
     def switch(self, config: Config) -> list[Point]:
         """Apply the new configuration, which the roster already uses.
@@ -249,7 +175,7 @@ class ClusterView:
 
     def learn(self, change: Change) -> list[Point]:
         """Apply a membership change; return the data points whose claims changed."""
-        self._planning = self._differing = None
+        self.ranks.learn(change)
         self._wildcards.clear()
         if _eligibility(change.record) != _eligibility(change.record_before) or (
             change.state is not change.state_before
@@ -259,7 +185,7 @@ class ClusterView:
         if change.member == self._roster.me:
             return []
         self.version += 1
-        if _rank(change.record) != _rank(change.record_before):
+        if rank_if_known(change.record) != rank_if_known(change.record_before):
             self._outranked_peers.clear()
         if change.record is not None and change.member in self._newcomers:
             self._newcomers.remove(change.member)
@@ -335,8 +261,8 @@ class ClusterView:
         return found
 
     def stand_ins(self, system: str) -> frozenset[str]:
-        """Return the nodes that would be candidates without the peers that are `behind` (R7)."""
-        if not (behind := self.behind()):
+        """Return the nodes that would be candidates without the peers that are behind (R7)."""
+        if not (behind := self.ranks.behind()):
             return self.candidates(system).servers
         return self._candidates_among(system, {*self._servers[system]} - behind)
 
@@ -394,7 +320,11 @@ class ClusterView:
         if id not in self._servers.get(system, ()):
             return False
         claims = (self._roster[id].claims or NO_CLAIMS).get(system, {})
-        if self.planning() and id not in self.differing() and Phase.UNSURE in claims.values():
+        if (
+            self.ranks.planning()
+            and id not in self.ranks.differing()
+            and Phase.UNSURE in claims.values()
+        ):
             return True
         if id in self.candidates(system).servers:
             return False
@@ -459,7 +389,7 @@ class ClusterView:
         if not claims:
             return self.obstacle_rivals(system, datum)
         obstructed = self.obstacle(system, datum) is not None
-        phases, mine = set(claims.values()), self.own_rank
+        phases, is_outdated = set(claims.values()), self.ranks.is_outdated
         # Unsure and releasing claims are no reason to yield.
         served = not phases.isdisjoint(SERVING)
         # The generators stop early, which matters when hundreds of new nodes claim everything.
@@ -470,16 +400,15 @@ class ClusterView:
         lasting = (
             id
             for id, phase in claims.items()
-            if phase is not Phase.UNSURE or (id in servers and (self.rank_of(id) or mine) >= mine)
+            if phase is not Phase.UNSURE or (id in servers and not is_outdated(id))
         )
         rival = next(lasting, None)
         return RivalClaims(
             contested=True,
             blocked=obstructed or phases != {Phase.TAKING},
             served=served,
-            outranked=served and any((self.rank_of(id) or mine) > mine for id in serving),
-            outranking=rival is None
-            or all((self.rank_of(id) or mine) < mine for id in chain((rival,), lasting)),
+            outranked=served and self.ranks.outranked_by(serving),
+            outranking=rival is None or all(map(is_outdated, chain((rival,), lasting))),
             first=claims.keys() <= self._later(system),
             vacant=rival is None,
         )
@@ -487,7 +416,9 @@ class ClusterView:
     def better_holder(self, system: str, datum: str) -> str | None:
         """Return the up-to-date peer that keeps a data point if this node holds it as well."""
         claims = self.present_claimants(system, datum).items()
-        holders = {id for id, phase in claims if phase is Phase.HELD and not self.is_outdated(id)}
+        holders = {
+            id for id, phase in claims if phase is Phase.HELD and not self.ranks.is_outdated(id)
+        }
         if not holders:
             return None
         me, servers = self._roster.me, self.candidates(system).servers
@@ -498,12 +429,11 @@ class ClusterView:
     def displaced(self, system: str) -> bool:
         """Return whether the peers that have `superseded` this node must claim what it holds."""
         unfit = self._roster.me not in self.candidates(system).servers
-        return (self.voted_down or unfit) and self.superseded(system)
+        return (self.ranks.separated or unfit) and self.superseded(system)
 
     def superseded(self, system: str) -> bool:
         """Return whether peers with unreadable claims serve in place of this outdated node."""
-        mine = self.own_rank
-        ahead = {id for id in self.differing() if (self.rank_of(id) or mine) > mine}
+        ahead = self.ranks.ahead()
         unreadable = not ahead.isdisjoint(self._unknown_claims(system))
         return unreadable and bool(self._candidates_among(system, ahead))
 
@@ -513,11 +443,11 @@ class ClusterView:
         if found is None:
             places, me = self._servers[system], self._roster.me
             after = places[places.index(me) :] if me in places else ()
-            ranks = {id: self.rank_of(id) for id in self._roster.others}
+            ranks = {id: self.ranks.of(id) for id in self._roster.others}
             found = self._outranked_peers[system] = frozenset(
                 id
                 for id, rank in ranks.items()
-                if rank and (rank < self.own_rank or (rank == self.own_rank and id in after))
+                if rank and (rank < self.ranks.own or (rank == self.ranks.own and id in after))
             )
         return found
 
@@ -549,7 +479,7 @@ class ClusterView:
         if phase in (Phase.UNSURE, Phase.RELEASING) and self._config.systems[system].exclusive:
             return False  # it requests no lease until its `down` has succeeded (E5)
         holds = phase is Phase.HELD
-        if rank(record) < self.own_rank and self.differing():
+        if rank(record) < self.ranks.own and self.ranks.differing():
             return holds  # it acquires nothing until it runs this configuration (R7)
         state = eligibility_state(record, system)
         if state is EligibilityState.UNKNOWN:
@@ -566,56 +496,9 @@ class ClusterView:
         waits = others and me in self.able_to_serve(system)
         return not waits or any(claims.get(id) is Phase.HELD for id in others)
 
-    def rank_of(self, id: str) -> tuple[int, bytes] | None:
-        """Return the rank of a node's configuration, or None if it is unknown."""
-        return _rank(self._roster[id].record)
-
-    def revision_of(self, id: str) -> int:
-        """Return the number of a node's active revision; 0 if it runs a file, or is unknown."""
-        if id == self._roster.me:
-            return self._config.revision
-        record = self._roster[id].record
-        return max(record.revision - 1, 0) if record else 0
-
-    def differing(self) -> list[str]:
-        """Return the present nodes that run a different configuration."""
-        if self._differing is None:
-            self._differing = [
-                member.id
-                for member in self._roster
-                if member.record is not None
-                and member.record.config_digest != self._config.digest
-                and self._roster.present(member.id)
-            ]
-        return self._differing
-
-    def behind(self) -> frozenset[str]:
-        """Return the present peers whose configuration ranks below this node's (R7).
-
-        Peers that are merely slightly later in activating a revision are not included.
-        """
-        if self._config.revision and not self.mismatch_persists:
-            return frozenset()
-        return frozenset(filter(self.is_outdated, self.differing()))
-
-    def is_outdated(self, id: str) -> bool:
-        """Return whether a node's configuration is known to rank below this node's."""
-        return id != self._roster.me and (self.rank_of(id) or self.own_rank) < self.own_rank
-
-    def planning(self) -> bool:
-        """Return whether no present peer's configuration outranks this node's (R7)."""
-        if self._planning is None:
-            ranks = [self.rank_of(id) or self.own_rank for id in self.differing()]
-            self._planning = max(ranks, default=self.own_rank) <= self.own_rank
-        return self._planning
-
     def _leaves(self, id: str) -> bool:
         record = self._roster[id].record
         return record is not None and record.status == Status.LEAVING
-
-
-def _rank(record: Record | None) -> tuple[int, bytes] | None:
-    return rank(record) if record is not None else None
 
 
 def _eligibility(record: Record | None) -> object:

@@ -335,7 +335,7 @@ class Failback:
         """Follow this node's health and its peers; call once per pass."""
         for name in self.states:
             self._advance(name)
-        if self._membership.ready and self._cluster_view.planning():
+        if self._membership.ready and self._cluster_view.ranks.planning():
             self._node = FailbackStage.ELIGIBLE
         self._impose()
 
@@ -386,7 +386,9 @@ class Failback:
             roster = self._membership.roster
             if all(roster[id].record is None for id in roster.others):
                 return PeerKnowledge.UNHEARD
-        outranked = not self._cluster_view.planning() or (state.stage in PENDING and self._lags())
+        outranked = not self._cluster_view.ranks.planning() or (
+            state.stage in PENDING and self._lags()
+        )
         return PeerKnowledge.OUTRANKED if outranked else PeerKnowledge.CURRENT
 
     def _lags(self) -> bool:

@@ -35,8 +35,8 @@ from flip.reconciler.cluster_view import (
     Point,
     by_system,
     decision_fields,
-    rank,
 )
+from flip.reconciler.config_ranks import rank
 from flip.reconciler.eligibility import Eligibility, note_voted_down
 from flip.reconciler.failback import Failback
 from flip.reconciler.former_holders import FormerHolders
@@ -393,7 +393,7 @@ class Reconciler:
 
     def _forward_releases(self, change: Change, touched: Iterable[Point]) -> None:
         """Notify the next owners of a peer's releases if its configuration may lack them (R7)."""
-        if change.record is None or not rank(change.record) < self.cluster_view.own_rank:
+        if change.record is None or not rank(change.record) < self.cluster_view.ranks.own:
             return
         claims = change.claims or {}
         owners = (
@@ -440,7 +440,7 @@ class Reconciler:
             self._membership.roster, self._journal, self.eligibility, acting=self.readiness.open
         ):
             self.failback.voted_down()
-        self.cluster_view.voted_down = True
+        self.cluster_view.ranks.separated = True
         self.roles.update(voted_down=True)
         self._reannouncer.repeat()
 
@@ -503,7 +503,7 @@ class Reconciler:
         self._overlap.mark()
         if self.readiness.open:
             self._succession.mark()
-            self.cluster_view.voted_down &= not self.cluster_view.planning()
+            self.cluster_view.ranks.separated &= not self.cluster_view.ranks.planning()
 
     def _publish(self) -> None:
         """Publish claims, to waiting next owners first; then request leases and check conflicts."""

@@ -185,7 +185,7 @@ class Roles:
     def _unchecked_holders(self, view: RoleView) -> list[str]:
         peers = view.peers.items()
         holders = [id for id, one in peers if one.holds and one.role is ServiceRole.UNKNOWN]
-        return [id for id in holders if id in self._cluster_view.behind()]
+        return [id for id in holders if id in self._cluster_view.ranks.behind()]
 
     def _view(self, name: str, *, voted_down: bool = False) -> RoleView:
         membership, listed = self._membership, self._config.servers_of(name)

@@ -149,7 +149,7 @@ class Situations:
             outdated=holding.outdated is not None,
             wanted=assigned and (self.equipped or holding.phase is Phase.HELD),
             acting=self.acting or (rivals.served and self._unfounded(holding)),
-            planning=cluster_view.planning(),
+            planning=cluster_view.ranks.planning(),
             ending=self.ending or self.excluded,
             contested=rivals.contested,
             blocked=rivals.blocked or (begins and rivals.contested),

@@ -55,7 +55,7 @@ class Succession:
         if not self._informed:
             self._informed = not self._cluster_view.unknown()
             self._infer()
-        if self._replicating and not self._cluster_view.differing():
+        if self._replicating and not self._cluster_view.ranks.differing():
             self._replicating.clear()
         self._lost = {one for one in self._lost if any(self._holders(one))}
         for system, datum in [one for one in self._blocked if self._obstacle(*one) is None]:
@@ -96,7 +96,7 @@ class Succession:
     def _sole_owner(self, system: str, datum: str) -> str | None:
         view = self._cluster_view
         for id in view.present_claimants(system, datum) if system in self._replicating else ():
-            if id in view.differing():
+            if id in view.ranks.differing():
                 return f"{id} must first apply the configuration"
         return None
 
@@ -106,6 +106,6 @@ class Succession:
         # A data point that has only lost a member is released, and then claimed again.
         remains = system is not None and former.datum in system.points
         for id, phase in view.present_claimants(former.system, former.datum).items():
-            if not remains or phase is Phase.RELEASING or id in view.differing():
+            if not remains or phase is Phase.RELEASING or id in view.ranks.differing():
                 yield id
         yield from sorted(view.unknown())

@@ -24,7 +24,8 @@ from flip.programs.call import Hook, pause
 from flip.programs.runner import Runner
 from flip.reconciler.attempts import AttemptResult, Attempts, Job, RunTimes, attempt
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
-from flip.reconciler.cluster_view import ADDRESS_HOOK, ClusterView
+from flip.reconciler.cluster_view import ClusterView
+from flip.reconciler.cohosts import ADDRESS_HOOK
 from flip.reconciler.decision import Step
 from flip.reconciler.hook_queue import (
     Handover,

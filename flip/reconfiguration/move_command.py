@@ -175,7 +175,7 @@ def obstacle(node: NodeParts, system: str, target: str, *, begun: bool = False) 
     if (absence and not begun) or target not in states or member.record is None:
         wait = "Wait until 'flip status' shows it as alive and active"
         return f"{prefix} it {absence or 'is down'}. {wait}."
-    if not begun and target in view.behind():
+    if not begun and target in view.ranks.behind():
         return f"{prefix} {OUTDATED}."
     parts = config.systems[system].started_parts
     if config.systems[system].role_check:
@@ -222,7 +222,7 @@ def progress(
         return FAILED, why
     record = node.membership.roster[target].record
     late = waited > ROLLOUT and record is not None and record.revision <= revision
-    if late and target in node.reconciler.cluster_view.behind():
+    if late and target in node.reconciler.cluster_view.ranks.behind():
         return FAILED, f"{target} cannot serve {name}: {OUTDATED}."
     role = node.reconciler.roles.states.get(name)
     if role is not None and role.term.owner not in ("", target):

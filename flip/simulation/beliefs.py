@@ -128,7 +128,7 @@ class Beliefs:
         """Return whether a server is eligible, and not known to be outdated (R7)."""
         view = self._parts.reconciler.cluster_view
         states = view.eligibility_states(system)
-        return any(states[id] is EligibilityState.FIT for id in states.keys() - view.behind())
+        return any(states[id] is EligibilityState.FIT for id in states.keys() - view.ranks.behind())
 
     def defers_to_primary(self, system: str) -> bool:
         """Return whether the node excludes itself, because a different one is or was primary."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
 from itertools import product
 from pathlib import Path
 from random import Random
@@ -13,14 +14,14 @@ from twisted.internet.task import deferLater
 from flip.alarms import AlarmCode
 from flip.assembly import NodeEnvironment
 from flip.consensus.history import RevisionHistory
-from flip.errors import SyncFailed
+from flip.errors import RequestRefused, SyncFailed
 from flip.membership.sync import TIME_LIMIT, Sync
 from flip.monitoring.problems import find_problems
 from flip.reconciler.alarms import ROLLOUT
 from flip.simulation import daemon
 from flip.simulation.faults import read, schedule_faults
 from tests.cluster.case import holdings, larger
-from tests.cluster.test_move import NOT_SERVED, START, CommandLineCase
+from tests.cluster.test_move import NOT_SERVED, START, UNKNOWN, CommandLineCase
 from tests.cluster.test_stand_ins import CHECK
 from tests.monitoring.test_status import ask
 from tests.reconfiguration.case import with_data
@@ -30,13 +31,13 @@ KEPT = ("d0", "d1", "d2", "d3", "d4")  # without n2's d5
 
 
 class LaggingNodeTests(CommandLineCase):
-    def black_hole(self, *, total=False):
-        """Lose n2's TCP messages that carry a revision, or all of them; return the patch."""
+    def black_hole(self, id="n2", *, total=False):
+        """Lose a node's TCP messages that carry a revision, or all of them; return the patch."""
         round_trip = Sync._round_trip
 
         async def lossy(sync, peer, message):
             async def carry(one):
-                if "n2" in (peer, sync._roster.me) and (total or getattr(one, "document", b"")):
+                if id in (peer, sync._roster.me) and (total or getattr(one, "document", b"")):
                     await deferLater(sync._clock, TIME_LIMIT)
                     raise SyncFailed("(timeout)")
                 return one
@@ -53,6 +54,23 @@ class LaggingNodeTests(CommandLineCase):
             return NodeEnvironment(**parts, history=history)
 
         self.patch(daemon, "NodeEnvironment", environment)
+
+    def test_change_that_a_running_node_would_miss_needs_force(self):
+        self.found()
+        self.black_hole(total=True)
+        file = with_data(self.request("n0", "config")["file"], *KEPT)
+        with self.assertRaisesRegex(RequestRefused, "over TCP from n2"):
+            self.request("n0", "apply", file=file, timeout=120)
+        self.fault("kill n2", 0)
+        assert_that(self.request("n0", "apply", file=file, timeout=120), has_entries(refusals=[]))
+
+    def test_node_that_cannot_receive_a_change_can_be_removed(self):
+        self.found()
+        self.black_hole(total=True)
+        file = self.request("n0", "config")["file"]
+        del file["servers"]["n2"]
+        review = self.request("n0", "apply", file=file, dry=True, timeout=120)
+        assert_that(review, has_entries(refusals=[]))
 
     def test_unreadable_claims_are_not_reported_as_an_outage(self):
         self.found()
@@ -94,13 +112,23 @@ class LaggingNodeTests(CommandLineCase):
             held = self.owners("d2")
             assert_that((len(held), "n2" in held), equal_to((1, all_unfit == "release")))
 
-    def lag(self):
-        """Commit a revision that n2 cannot fetch, and that makes claims unreadable for it."""
-        self.found(check=[CHECK])
-        self.black_hole(total=True)
-        file = self.request("n0", "config")["file"]
-        file["servers"]["n2"]["weight"] = 100
-        self.commit(with_data(file, *KEPT), 2 * ROLLOUT)
+    def lag(self, weights=(1, 1, 100), seconds=2 * ROLLOUT, **settings):
+        """Commit a revision that the last node lacks, and that makes claims unreadable for it."""
+        self.keep_revisions()
+        self.found(len(weights), check=[CHECK], **settings)
+        file = with_data(self.request("n0", "config")["file"], *KEPT)
+        for server, weight in zip(file["servers"].values(), weights, strict=True):
+            server["weight"] = weight
+        if len(weights) == 2:  # a pair commits only what both nodes have accepted
+            self.outdate("n1")
+            self.world["n0"].node.config_commands.apply({"file": file, "force": True})
+            self.world.run_until(lambda: self.consensus(self.world, "n0").number == 3, 30)
+            hole = self.black_hole("n1", total=True)
+        else:
+            hole = self.black_hole(total=True)
+            self.commit(file, 0)
+        self.world.run(seconds)
+        return hole
 
     def owners(self, datum):
         return [id for id, data in holdings(self.world).items() if datum in data]
@@ -138,6 +166,18 @@ class LaggingNodeTests(CommandLineCase):
         self.commit(with_data(self.request("n0", "config")["file"], *KEPT))
         assert_that(holdings(self.world)["n2"], equal_to(START["n2"]))
 
+    def test_lagging_node_yields_what_it_took_while_its_peer_was_down(self):
+        for fault in ("freeze n0", "cut n0", "cut n1"):
+            hole = self.lag((1, 1))
+            self.during(fault, 5)
+            assert_that(holdings(self.world), equal_to({"n0": {*KEPT}, "n1": set()}), fault)
+            hole.restore()
+
+    def test_return_of_one_of_its_peers_is_no_reason_to_yield(self):
+        self.lag()
+        self.during("freeze n0", 5)
+        assert_that(holdings(self.world)["n2"], equal_to(START["n2"]))
+
     def disturb(self, random):
         kind = random.choice(("kill", "reboot", "leave", "fail-check", "freeze", "cut", "drain"))
         id = random.choice([*self.world.machines])
@@ -145,11 +185,12 @@ class LaggingNodeTests(CommandLineCase):
 
     def check_faults_beside_a_lagging_node(self, seed):
         random = Random(seed)
-        self.found(check=[CHECK], type=random.choice(("shard", "failover")))
-        hole, file = self.black_hole(total=True), self.request("n0", "config")["file"]
-        file["servers"][random.choice(("n0", "n1"))]["weight"] = 10
-        file["servers"]["n2"]["weight"] = random.choice((1, 100))
-        self.commit(with_data(file, *KEPT), random.choice((0.5, 2 * ROLLOUT)))
+        hole = self.lag(
+            (*random.sample((1, 10), 1 + seed % 2), random.choice((1, 100))),
+            random.choice((0.5, 2 * ROLLOUT)),
+            type=random.choice(("shard", "failover")),
+            failback=random.choice(("auto", "manual")),
+        )
         for _ in range(4):
             self.disturb(random)
         self.world.run(2 * ROLLOUT)
@@ -157,7 +198,7 @@ class LaggingNodeTests(CommandLineCase):
         assert_that(sorted(held), equal_to([*KEPT]), f"seed {seed}")
         hole.restore()
 
-    @sampled(range(40), small=range(3))
+    @sampled(range(80), small=range(4))
     def test_each_data_point_ends_on_one_host_while_a_node_lags(self, seeds):
         for seed in seeds:
             self.check_faults_beside_a_lagging_node(seed)
@@ -175,10 +216,10 @@ class LaggingNodeTests(CommandLineCase):
             self.assertEqual(holdings(self.world), before)
         hole.restore()
 
-    def found(self, **settings):
-        self.start(**settings)
-        self.file = larger(3, 6)
+    def found(self, count=3, **settings):
+        self.file = larger(count, 6, **{"witness": {"ping": ["10.0.9.9"]}} if count == 2 else {})
         self.file["cluster"]["system"]["ip"] |= settings
+        self.launch(deepcopy(self.file))
         self.commit(self.file | {"ping_timeout": 1600})
 
     def commit(self, file, seconds=30):
@@ -353,6 +394,11 @@ class LaggingNodeTests(CommandLineCase):
         system = reconciler.systems["ip"]
         system.postpone("d2", system.holdings["d2"], 8)
         self.expect_blocked("n2", "keeps d5 because")
+
+    def test_drain_says_that_it_cannot_read_the_claims_of_the_next_owners(self):
+        self.lag()
+        self.assertEqual(self.on("n2", "drain --wait"), UNKNOWN, self.err.getvalue())
+        self.assertIn("cannot tell", self.err.getvalue())
 
     def test_drain_outlasts_a_slow_rollout(self):
         self.found()

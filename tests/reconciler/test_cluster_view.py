@@ -261,39 +261,41 @@ class ConfigurationTests(ClusterViewTestCase):
     def test_node_plans_if_all_configurations_match(self) -> None:
         self.peers.publish("flip1")
         assert_that(
-            [self.cluster_view.differing(), self.cluster_view.planning()], equal_to([[], True])
+            [self.cluster_view.ranks.differing(), self.cluster_view.ranks.planning()],
+            equal_to([[], True]),
         )
 
     def test_higher_version_plans_regardless_of_digest(self) -> None:
         self.build(config_version=1)
         self.peers.publish("flip1", digest=OTHER, config_version=0)
-        assert_that(self.cluster_view.differing(), equal_to(["flip1"]))
-        assert_that(self.cluster_view.planning(), equal_to(True))
+        assert_that(self.cluster_view.ranks.differing(), equal_to(["flip1"]))
+        assert_that(self.cluster_view.ranks.planning(), equal_to(True))
         self.peers.publish("flip2", digest=OTHER, config_version=2)
-        assert_that(self.cluster_view.differing(), contains_inanyorder("flip1", "flip2"))
-        assert_that(self.cluster_view.planning(), equal_to(False))
+        assert_that(self.cluster_view.ranks.differing(), contains_inanyorder("flip1", "flip2"))
+        assert_that(self.cluster_view.ranks.planning(), equal_to(False))
 
     def test_greater_digest_plans_among_equal_versions(self) -> None:
         planning = []
         for digest in (b"00000000", b"99999999"):
             self.peers.publish("flip1", digest=digest)
-            planning.append(self.cluster_view.planning())
+            planning.append(self.cluster_view.ranks.planning())
         assert_that(planning, equal_to([True, False]))
 
     def test_configuration_of_a_down_peer_is_ignored_until_it_returns(self) -> None:
         self.peers.publish("flip1", digest=OTHER, config_version=2)
-        assert_that(self.cluster_view.planning(), equal_to(False))
+        assert_that(self.cluster_view.ranks.planning(), equal_to(False))
         self.peers.accuse("flip1", "me", "flip2")
         assert_that(
-            [self.cluster_view.differing(), self.cluster_view.planning()], equal_to([[], True])
+            [self.cluster_view.ranks.differing(), self.cluster_view.ranks.planning()],
+            equal_to([[], True]),
         )
         self.peers.publish("flip1", digest=OTHER, config_version=2, incarnation=2)
-        assert_that(self.cluster_view.planning(), equal_to(False))
+        assert_that(self.cluster_view.ranks.planning(), equal_to(False))
 
     def test_peer_has_no_rank_until_its_record_arrives(self) -> None:
-        assert_that(self.cluster_view.rank_of("flip1"), none())
+        assert_that(self.cluster_view.ranks.of("flip1"), none())
         self.peers.publish("flip1", config_version=3)
-        assert_that(self.cluster_view.rank_of("flip1"), equal_to((3, self.config.digest)))
+        assert_that(self.cluster_view.ranks.of("flip1"), equal_to((3, self.config.digest)))
 
 
 class GroupTests(ClusterViewTestCase):

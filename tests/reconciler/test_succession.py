@@ -20,6 +20,7 @@ class View:
         self.claims = {}
         self.behind = False
         self.version = 0
+        self.ranks = self
         self.unreadable = set()
 
     def add_obstacle(self, obstacle, concerns, *, always=False):

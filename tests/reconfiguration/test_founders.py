@@ -148,7 +148,9 @@ class FileByFileTests(FoundersCase):
                 assert_that(self.reload(id, file), contains_string(phrases.LOCAL_ONLY))
             for id in IDS:
                 self.restart(id)
-            assert_that(self.node("n2").parts.reconciler.cluster_view.planning(), equal_to(False))
+            assert_that(
+                self.node("n2").parts.reconciler.cluster_view.ranks.planning(), equal_to(False)
+            )
             assert_that(self.served(), equal_to(data))
 
     def test_survivor_of_two_nodes_reloads_locally(self):

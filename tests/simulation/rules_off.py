@@ -45,6 +45,7 @@ from flip.membership.triggered_probes import Sweep
 from flip.reconciler.attempts import AttemptResult, Attempts
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import NO_RIVALS, ClusterView
+from flip.reconciler.config_ranks import ConfigRanks
 from flip.reconciler.orphaned import OrphanedResources
 from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine
@@ -73,8 +74,8 @@ def _true(*args: object, **kw: object) -> bool:
     return True
 
 
-def _rank_like_ours(self: ClusterView, id: str) -> tuple[int, bytes]:
-    return self.own_rank
+def _rank_like_ours(self: ConfigRanks, id: str) -> tuple[int, bytes]:
+    return self.own
 
 
 def _outdated_record_wins(new: Record, old: Record | None) -> bool:
@@ -227,7 +228,7 @@ _own_changed = OwnRecord._changed
 
 
 def _ready_though_behind(self: ClusterView, id: str, system: str, datum: str) -> bool:
-    with patch.object(self, "own_rank", (-1, b"")):
+    with patch.object(self.ranks, "own", (-1, b"")):
         return _ready(self, id, system, datum)
 
 
@@ -428,7 +429,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "R7": Rule(
         "The highest-ranking configuration determines the placement.",
-        [(ClusterView, "planning", _true), (ClusterView, "rank_of", _rank_like_ours)],
+        [(ConfigRanks, "planning", _true), (ConfigRanks, "of", _rank_like_ours)],
     ),
     "R7-heir": Rule(
         "Nothing is handed over to a node with an outdated configuration.",

@@ -1,0 +1,106 @@
+"""Which nodes run the prevailing configuration, and which are outdated (R7)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from flip.config import Config
+from flip.membership.member import State
+from flip.membership.roster import Change, Roster
+from flip.wire.messages import Record
+
+Rank = tuple[int, bytes]
+
+
+def rank(record: Record) -> Rank:
+    """Return a configuration's precedence: the higher version wins, then the greater digest."""
+    return record.config_version, record.config_digest
+
+
+def rank_if_known(record: Record | None) -> Rank | None:
+    """Like `rank`, but None for a member without a record."""
+    return rank(record) if record is not None else None
+
+
+class ConfigRanks:
+    """The rank of each member's configuration, compared with this node's.
+
+    :ivar own: the rank of this node's configuration.
+    :ivar mismatch_persists: whether a configuration mismatch has outlasted a revision's rollout.
+    :ivar separated: whether peers that are ahead may hold what this node holds, because either side
+        has acted while it took the other to be down. It ends when this node is up to date.
+    """
+
+    def __init__(self, config: Config, roster: Roster) -> None:
+        self.mismatch_persists = self.separated = False
+        self._roster = roster
+        self._down: set[str] = set()  # as of the last change: the roster applies several at once
+        self.switch(config)
+
+    def switch(self, config: Config) -> None:
+        """Apply a new configuration."""
+        self.own: Rank = config.config_version, config.digest
+        self._config = config
+        # Cached because they are read for every data point or pass; None means not computed.
+        self._planning: bool | None = None
+        self._differing: list[str] | None = None
+
+    def learn(self, change: Change) -> None:
+        """Apply a membership change."""
+        self._planning = self._differing = None
+        if change.state is State.DOWN:
+            self._down.add(change.member)
+        elif change.member in self._down:
+            ahead = self.ahead()
+            self.separated |= change.member in ahead and ahead <= self._down
+            self._down.remove(change.member)
+
+    def of(self, id: str) -> Rank | None:
+        """Return the rank of a node's configuration, or None if it is unknown."""
+        return rank_if_known(self._roster[id].record)
+
+    def revision_of(self, id: str) -> int:
+        """Return the number of a node's active revision; 0 if it runs a file, or is unknown."""
+        if id == self._roster.me:
+            return self._config.revision
+        record = self._roster[id].record
+        return max(record.revision - 1, 0) if record else 0
+
+    def differing(self) -> list[str]:
+        """Return the present nodes that run a different configuration."""
+        if self._differing is None:
+            self._differing = [
+                member.id
+                for member in self._roster
+                if member.record is not None
+                and member.record.config_digest != self._config.digest
+                and self._roster.present(member.id)
+            ]
+        return self._differing
+
+    def ahead(self) -> set[str]:
+        """Return the present peers whose configuration ranks above this node's."""
+        return {id for id in self.differing() if self.outranked_by((id,))}
+
+    def behind(self) -> frozenset[str]:
+        """Return the present peers whose configuration ranks below this node's.
+
+        Peers that are merely slightly later in activating a revision are not included.
+        """
+        if self._config.revision and not self.mismatch_persists:
+            return frozenset()
+        return frozenset(filter(self.is_outdated, self.differing()))
+
+    def is_outdated(self, id: str) -> bool:
+        """Return whether a node's configuration is known to rank below this node's."""
+        return id != self._roster.me and (self.of(id) or self.own) < self.own
+
+    def outranked_by(self, ids: Iterable[str]) -> bool:
+        """Return whether the configuration of any of the nodes ranks above this node's."""
+        return any((self.of(id) or self.own) > self.own for id in ids)
+
+    def planning(self) -> bool:
+        """Return whether no present peer's configuration outranks this node's."""
+        if self._planning is None:
+            self._planning = not self.outranked_by(self.differing())
+        return self._planning
