@@ -19,6 +19,7 @@ from flip.membership.sync import TIME_LIMIT, Sync
 from flip.monitoring.problems import find_problems
 from flip.reconciler.alarms import ROLLOUT
 from flip.simulation import daemon
+from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_move import NOT_SERVED, START, UNKNOWN, CommandLineCase
@@ -63,6 +64,18 @@ class LaggingNodeTests(CommandLineCase):
             self.request("n0", "apply", file=file, timeout=120)
         self.fault("kill n2", 0)
         assert_that(self.request("n0", "apply", file=file, timeout=120), has_entries(refusals=[]))
+
+    def test_node_that_is_stopping_does_not_hold_up_a_change(self):
+        for fault, after in (("leave", 0), ("upgrade", 1.5 * TIME_LIMIT)):  # during the review
+            self.found()
+            hole = self.black_hole(total=True)
+            self.world["n2"].hook_time, now = Uniform(25, 25), self.world.now
+            schedule_faults(self.world, [read(f"{fault} n2@{now + after:.3f}-{now + 60:.3f}")])
+            self.world.run(0.1)
+            file = self.request("n0", "config")["file"] | {"ping_timeout": 1500}
+            review = self.request("n0", "apply", file=file, dry=True, timeout=120)
+            assert_that(review, has_entries(refusals=[]), fault)
+            hole.restore()
 
     def test_node_that_cannot_receive_a_change_can_be_removed(self):
         self.found()
