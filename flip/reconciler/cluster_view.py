@@ -388,7 +388,6 @@ class ClusterView:
         claims = self.claims(system, datum)
         if not claims:
             return self.obstacle_rivals(system, datum)
-        obstructed = self.obstacle(system, datum) is not None
         phases, is_outdated = set(claims.values()), self.ranks.is_outdated
         # Unsure and releasing claims are no reason to yield.
         served = not phases.isdisjoint(SERVING)
@@ -405,7 +404,8 @@ class ClusterView:
         rival = next(lasting, None)
         return RivalClaims(
             contested=True,
-            blocked=obstructed or phases != {Phase.TAKING},
+            # An obstacle may probe the network, where the current owner would answer.
+            blocked=phases != {Phase.TAKING} or self.obstacle(system, datum) is not None,
             served=served,
             outranked=served and self.ranks.outranked_by(serving),
             outranking=rival is None or all(map(is_outdated, chain((rival,), lasting))),
