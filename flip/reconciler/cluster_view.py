@@ -307,6 +307,16 @@ class ClusterView:
         states = {id: state_without_setting(self._roster[id].record, system) for id in peers}
         return frozenset(id for id, state in states.items() if state is EligibilityState.FIT)
 
+    def returned_stand_ins(self, system: str) -> frozenset[str]:
+        """Return the peers that serve although they wait for a failback, as stand-ins do (R7)."""
+        return frozenset(
+            id
+            for id, state in self.eligibility_states(system).items()
+            if state is EligibilityState.RETURNED
+            and id != self._roster.me
+            and Phase.HELD in (self._roster[id].claims or NO_CLAIMS).get(system, {}).values()
+        )
+
     def able_to_serve(self, system: str) -> frozenset[str]:
         """Return the nodes that are able to serve, including drained and returned ones."""
         states = self.eligibility_states(system).items()

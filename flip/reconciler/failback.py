@@ -105,7 +105,7 @@ class Peers(msgspec.Struct, frozen=True):
 
     :ivar failback: the seconds to wait: 0 for "auto", infinity for "manual".
     :ivar able: whether this node is known to be able to serve.
-    :ivar fit: the eligible peers whose penalty is not higher than this node's.
+    :ivar fit: the eligible peers and stand-ins whose penalty is not higher than this node's.
     :ivar serving: the peers that serve, or may.
     :ivar senior: the peers that were active before this run joined.
     """
@@ -401,7 +401,9 @@ class Failback:
         self, name: str, state: FailbackState, view: PeerKnowledge, eligibility: EligibilityState
     ) -> Peers:
         cluster = self._cluster_view
-        fit = (id for id in cluster.fit(name) if cluster.penalty(id, name) <= state.penalty)
+        stand_ins = cluster.returned_stand_ins(name)
+        able = cluster.fit(name) | stand_ins
+        fit = (id for id in able if cluster.penalty(id, name) <= state.penalty)
         return Peers(
             now=self._eligibility.clock.seconds(),
             failback=self._systems[name].failback,
@@ -411,7 +413,7 @@ class Failback:
             # A wait can last for months, and does not need this scan of all claims.
             serving=frozenset()
             if state.stage is FailbackStage.WAITING
-            else cluster.may_serve(name),
+            else cluster.may_serve(name) | stand_ins,
             senior=frozenset(self._senior),
         )
 

@@ -191,6 +191,15 @@ class LaggingNodeTests(CommandLineCase):
         self.during("freeze n0", 5)
         assert_that(holdings(self.world)["n2"], equal_to(START["n2"]))
 
+    def test_returned_node_waits_for_a_stand_in_that_has_returned_too(self):
+        for loss in ("drain n2", "leave n2", "kill n2", "fail-check n2"):
+            hole = self.lag((1, 10, 100), failback="manual")
+            self.during("kill n0", 5)
+            self.during("kill n1", 5)
+            self.fault(loss)
+            assert_that(holdings(self.world), has_entries(n0={*KEPT}), loss)
+            hole.restore()
+
     def disturb(self, random):
         kind = random.choice(("kill", "reboot", "leave", "fail-check", "freeze", "cut", "drain"))
         id = random.choice([*self.world.machines])
