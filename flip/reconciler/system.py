@@ -270,8 +270,12 @@ class SystemReconciler:
             for call, _ in table.verifications(datum, despite_pause=True)
             if not call.hook.provided
         ]
+        system = table.system
         for call in calls:
-            if isinstance(await attempt(self._verify_runner, call), HookFailed):
+            result = await attempt(self._verify_runner, call)
+            if table.system is not system:  # the calls are those of a replaced configuration
+                return await self.halted()
+            if isinstance(result, HookFailed):
                 return True
         return False
 

@@ -6,6 +6,8 @@ or a job dies. The `verify` hook detects this, and `alive` then runs again.
 
 from __future__ import annotations
 
+from collections import deque
+
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
@@ -180,18 +182,24 @@ class Verification:
             self._quarantine.lost(datum)
 
     async def _verify(self, datum: str, holding: Holding) -> bool | None:
-        """Return whether the resource is present, or None if that remains open."""
+        """Return whether the resource is present, or None if that remains open.
+
+        After a configuration change, the remaining calls do not run, and a failure does not count.
+        """
         holding.running, failure, repair = CHECK, None, ServiceRepair.NONE
-        cut_short = False
-        for call, repair in list(self._resource_table.verifications(datum)):  # noqa: B007
+        system, cut_short = self._resource_table.system, False
+        remaining = deque(self._resource_table.verifications(datum))
+        while remaining and failure is None and not cut_short:
+            call, repair = remaining.popleft()
             running = self._running[datum] = attempt(self._runner, call)
             result = await running
-            cut_short = self._running.pop(datum, None) is None
+            cancelled = self._running.pop(datum, None) is None
+            cut_short = cancelled or self._resource_table.system is not system
             failure = result if isinstance(result, HookFailed) else None
-            if cut_short or failure is not None:
-                break
         holding.running = None
         self._due.mark((datum,))
+        if failure is None and remaining:
+            return None
         if failure is None:
             holding.misses = 0
             holding.lost, holding.relapse = False, None

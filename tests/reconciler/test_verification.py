@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, has_length
+from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
@@ -114,6 +115,25 @@ class InterruptionTests(VerificationCase):
         assert_that(self.wait(), empty())
         self.hooks.succeed("a")
         assert_that(self.wait(), equal_to(["alive a"]))
+
+    def replace_settings(self) -> None:
+        after = config(system(data="abc", verify="verify", check_interval=EVERY, hook_timeout=9))
+        self.reconciler.switch(after, {"ip": self.hooks_of("ip")}, lambda: None)
+
+    def test_failure_under_replaced_settings_is_ignored(self) -> None:
+        self.replace_settings()
+        self.hooks.fail("a")
+        assert_that([self.wait(1), self.events()], equal_to([[], []]))
+
+    def test_paused_service_is_examined_again_under_new_settings(self) -> None:
+        self.hooks.succeed("a")
+        self.reconciler.systems["ip"].pause(True)
+        halted = Deferred.fromCoroutine(self.reconciler.systems["ip"].halted())
+        self.replace_settings()
+        self.hooks.fail("a")
+        self.assertNoResult(halted)
+        self.hooks.succeed("a")
+        assert_that(self.successResultOf(halted), equal_to(False))
 
     def test_unrelated_change_does_not_interrupt_a_verification(self) -> None:
         self.peers.publish("flip1", incarnation=2)
