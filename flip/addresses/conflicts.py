@@ -29,6 +29,7 @@ from flip.timers import Timers
 
 SUSPECTED = (State.PROBABLY_DOWN, State.DOWN)
 FRESH = 5.0  # seconds for which a probe result is valid
+EXPIRED = -FRESH  # the time of a result that has served its acquisition, and permits no other
 WAIT_INTERVAL = 1.0  # seconds between probes while waiting for a conflict to clear
 PROBE_DELAY = 3.0  # seconds between acquiring an address and probing it
 PAUSE, AT_ONCE = 0.2, 10  # seconds, and data points probed per pause
@@ -227,6 +228,7 @@ class ConflictDetector:
         """Schedule a probe of newly acquired data points, to detect duplicates."""
         for point in points:
             self._unprobed[point] = None
+            self._probed_at[point] = EXPIRED
             if self.ready and point in self.answered and point not in self._announced_at:
                 self._probe(point)  # the earlier reply may be from an owner that has released it
         if self._unprobed and self.ready:
@@ -295,7 +297,7 @@ class ConflictDetector:
             self._timers.start(PAUSE, self._probe_acquired)
 
     def _is_stale(self, point: Point) -> bool:
-        return self._clock.seconds() - self._probed_at.get(point, -FRESH) >= FRESH
+        return self._clock.seconds() - self._probed_at.get(point, EXPIRED) >= FRESH
 
     def _probe(self, point: Point) -> None:
         if point in self._probes:
@@ -326,7 +328,7 @@ class ConflictDetector:
         if probe.held and not self._held.holds(point):
             self._released(point)  # handed over, so the next owner may have replied
             return
-        self._probed_at[point] = self._clock.seconds()
+        self._probed_at[point] = EXPIRED if probe.held else self._clock.seconds()
         if probe.held:
             self._set_duplicate(point, probe.found)
         self._record(point, probe.found)

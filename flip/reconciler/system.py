@@ -292,7 +292,9 @@ class SystemReconciler:
         """Return whether this node should hold a data point but does not yet."""
         holding = self.holdings.get(datum)
         phase = None if holding is None else holding.phase
-        return datum in self.wanted and phase is not Phase.HELD
+        provisional = datum in self.placement.provisional
+        fills_in = provisional and not self._cluster_view.claims(self.system.name, datum)
+        return (datum in self.wanted or fills_in) and phase is not Phase.HELD
 
     def configured(self, datum: str) -> tuple[tuple[str, ...], str]:
         """Return a data point's members, and its hook config as JSON."""

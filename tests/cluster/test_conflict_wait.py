@@ -1,8 +1,11 @@
 """Planned handovers with ``"on_conflict": "wait"``, in the simulator."""
 
+from itertools import product
+
 from hamcrest import assert_that, empty, less_than
 
 from flip.addresses.conflicts import WAIT_INTERVAL
+from flip.kernel.interface import Address
 from flip.simulation.faults import read, schedule_faults
 from tests.cluster.test_peer_probes import VIP, PeerProbeCase, described
 
@@ -23,3 +26,27 @@ class HandoverTests(PeerProbeCase):
             schedule_faults(world, [read(f"{fault} n0@{world.now + 1:.3f}-{world.now + 15:.3f}")])
             self.check_handover("n0", "n1")
             self.check_handover("n1", "n0")
+
+    def test_each_handover_needs_a_new_probe(self):
+        for pause in (1, 4):  # before and after the probe that follows an acquisition
+            world = self.begin(described([VIP], on_conflict="wait"))
+            world.run(10)
+            back = world.now + 1 + pause
+            schedule_faults(world, [read(f"drain n0@{world.now + 1:.3f}-{back:.3f}")])
+            world.run_until(world["n1"].held, 5)
+            world.run_until(world["n0"].held, 5)
+            world["n2"].stack.configure(Address("eth0", VIP, 32))
+            schedule_faults(world, [read(f"drain n0@{world.now + 0.1:.3f}")])
+            world.run(3)
+            assert_that([*world["n0"].held(), *world["n1"].held()], empty(), pause)
+
+    def test_no_kind_of_handover_skips_the_probe(self):
+        for fault, delay in product(("drain", "leave", "reboot"), (0, 50, 2000)):
+            description = described([VIP], on_conflict="wait")
+            description["cluster"]["system"]["ip"]["delay"] = delay
+            world = self.begin(description)
+            world.run(10)
+            world["n2"].stack.configure(Address("eth0", VIP, 32))
+            schedule_faults(world, [read(f"{fault} n0@{world.now + 1:.3f}")])
+            world.run(8)
+            assert_that(world["n1"].held(), empty(), f"{fault} {delay}")
