@@ -223,11 +223,12 @@ class ConfigCommands:
         considered = [id for id, one in answers.items() if one.running or consensus.number]
         informed = {id for id, one in answers.items() if one.in_force >= consensus.number}
         behind = [id for id in consensus.behind() if id not in informed]
+        staying = [id for id in present if id in final.servers]
         refusals = [
             *complaints({id: answers[id] for id in considered}),
             *outages,
             *effects.partitions(change),
-            *effects.stragglers(change, _running(parts, present)),
+            *effects.stragglers(_running(parts, staying), answers, len(before.servers)),
             *effects.unfenced(wanted, answers),
             *effects.lockouts(now, wanted, behind),
         ]
@@ -269,7 +270,7 @@ class ConfigCommands:
         """Revoke every key except the current one, after a rotation has completed.
 
         :returns: the fields of `apply`, and `away`, the nodes that this may lock out.
-        :raises CannotAgree: `away` is not empty, and `force` is false.
+        :raises CannotAgree: without `force`, if `away` is not empty or a running node may miss it.
         """
         # Clients of earlier versions send no `force`; they check `away` themselves.
         dry, force = request.get("dry") is True, request.get("force") is not False
@@ -288,6 +289,8 @@ class ConfigCommands:
             return {"outcome": IN_FORCE, "revision": consensus.number, "away": []}
         if not reviewed.sealing:
             raise CannotAgree(f"The new key is not active on {', '.join(away)}; see the log there.")
+        if not (away or force):
+            await self._require_delivery(without_old_key(reviewed, encode(reviewed)))
         if dry:
             return {"outcome": NOT_ASKED, "revision": consensus.number, "away": away}
         if away and not force:
@@ -301,6 +304,14 @@ class ConfigCommands:
             return without_old_key(now, document)
 
         return self._decision_fields(await consensus.change(amend)) | {"away": away}
+
+    async def _require_delivery(self, revision: Revision) -> None:
+        """Refuse a revision that a running node may miss."""
+        parts = self._node.parts
+        answers = await _survey(parts, self.consensus, revision)
+        running = _running(parts, revision.wanted)
+        if reasons := [*effects.stragglers(running, answers, len(revision.members))]:
+            raise refusal(reasons)
 
     def _is_rotating(self) -> bool:
         """Return whether a present node does not encrypt with the newest key yet."""
@@ -410,15 +421,9 @@ def _is_awaited(roster: Roster, id: str) -> bool:
 
 
 def _running(parts: NodeParts, ids: Iterable[str]) -> list[str]:
-    """Return the peers that answer direct probes, and should therefore answer a survey too."""
-    membership, acks = parts.membership, parts.membership.quorum_tracker
-    return [
-        id
-        for id in ids
-        if membership.detector.expects_answer(id)
-        and acks.last_direct_ack.get(id) == acks.last_any_ack.get(id)
-        and _is_awaited(membership.roster, id)
-    ]
+    """Return the peers that answer probes, and should therefore answer a survey too."""
+    detector, roster = parts.membership.detector, parts.membership.roster
+    return [id for id in ids if detector.expects_answer(id) and _is_awaited(roster, id)]
 
 
 def _records_of(roster: Roster, ids: Iterable[str]) -> dict[str, Record]:

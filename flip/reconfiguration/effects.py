@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from ipaddress import ip_address, ip_network
 from itertools import product
 from types import MappingProxyType
@@ -208,17 +208,18 @@ def lockouts(before: Revision, after: Revision, behind: Collection[str]) -> Iter
         )
 
 
-def stragglers(change: Proposal, running: Collection[str]) -> Iterator[str]:
-    """Yield the reason why `running` nodes would miss the change, and so acquire nothing (R7).
+def stragglers(running: Iterable[str], answered: Collection[str], voters: int) -> Iterator[str]:
+    """Yield the reason why `running` nodes may miss the change, and so acquire nothing (R7).
 
-    If most nodes are silent, the commit itself fails, with a diagnosis for each of them.
+    If most voters are silent, the commit itself fails, with a diagnosis for each of them.
     """
-    silent = [id for id in running if id in change.final.servers and id not in change.answers]
-    if silent and len(change.answers) >= majority(len(change.before.servers)):
+    silent = [id for id in running if id not in answered]
+    if silent and len(answered) >= majority(voters):
         yield (
             f"servers: no answer over TCP from {few(silent, LISTED)}; a running node that misses a"
-            " change cannot take over. Check that firewalls allow TCP to the gossip port, and that"
-            " large packets pass (path MTU)"
+            " change keeps its old settings and may not take over. Use a node that reaches all"
+            " others, and check that firewalls allow TCP to the gossip port, and that large packets"
+            " pass (path MTU)"
         )
 
 

@@ -46,6 +46,7 @@ class CommandLineCase(ConsensusCase, CommandCase):
             raise ControlUnavailable("not running")
         further = {"move": node.move_command.commit, "move-progress": node.move_command.progress}
         further |= {"apply": node.config_commands.apply, "config": node.config_commands.config}
+        further["drop-key"] = node.config_commands.drop_key
         known = commands(node, node.file_watch.reload, further)
         maybeDeferred(known[command], request).addBoth(results.append)
         self.world.run_until(lambda: bool(results), timeout)
@@ -224,7 +225,8 @@ class MoveTests(CommandLineCase):
         self.patch(self.consensus(self.world, "n2")._host, "foresee", lambda _: Deferred())
         self.assertEqual(self.on("n0", "move d0 n1 --dry-run"), 1)
         self.assertIn("no answer over TCP from n2", self.err.getvalue())
-        self.fault("cut n0/n2")  # it is still alive, and can get the change from n1
+        detector = self.world["n0"].node.parts.membership.detector
+        self.patch(detector, "expects_answer", lambda id: id != "n2")  # it has missed a probe too
         self.on("n0", "move d0 n1 --dry-run")
         self.assertIn("ip: d0 (1): from n0 to n1", self.out.getvalue())
         self.assertNotIn("from n2", self.out.getvalue())

@@ -110,9 +110,7 @@ def add_answers(parser: argparse.ArgumentParser) -> None:
     """Add the options shared by all commands that change the configuration."""
     parser.add_argument("--dry-run", action="store_true", help="only show the changes")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
-    parser.add_argument(
-        "--force", action="store_true", help="commit even if the checks predict an outage"
-    )
+    parser.add_argument("--force", action="store_true", help="commit even if the checks object")
     parser.add_argument("--json", action="store_true", help="print JSON, without prompting")
 
 

@@ -143,7 +143,7 @@ def _rotate(args: argparse.Namespace) -> int:
 
 def _drop(args: argparse.Namespace) -> int:
     path = control_socket(args)
-    answer = client.request(path, "drop-key", dry=True, timeout=REQUEST_TIMEOUT)
+    answer = client.request(path, "drop-key", dry=True, force=args.force, timeout=REQUEST_TIMEOUT)
     away = ", ".join(answer["away"])
     if away and not args.force:
         print(

@@ -34,9 +34,7 @@ def add(subparsers: Any) -> None:
     add_node(parser)
     add_server(parser, known=True)
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
-    parser.add_argument(
-        "--force", action="store_true", help="commit even if the checks predict an outage"
-    )
+    parser.add_argument("--force", action="store_true", help="commit even if the checks object")
     parser.set_defaults(run=run, dry_run=False, json=False)
 
 
