@@ -307,15 +307,25 @@ class ClusterView:
         states = {id: state_without_setting(self._roster[id].record, system) for id in peers}
         return frozenset(id for id, state in states.items() if state is EligibilityState.FIT)
 
+    def returned(self, system: str) -> frozenset[str]:
+        """Return the peers that wait for a failback."""
+        states = self.eligibility_states(system).items()
+        waiting = frozenset(id for id, state in states if state is EligibilityState.RETURNED)
+        return waiting - {self._roster.me}
+
     def returned_stand_ins(self, system: str) -> frozenset[str]:
         """Return the peers that serve although they wait for a failback, as stand-ins do (R7)."""
         return frozenset(
             id
-            for id, state in self.eligibility_states(system).items()
-            if state is EligibilityState.RETURNED
-            and id != self._roster.me
-            and Phase.HELD in (self._roster[id].claims or NO_CLAIMS).get(system, {}).values()
+            for id in self.returned(system)
+            if Phase.HELD in (self._roster[id].claims or NO_CLAIMS).get(system, {}).values()
         )
+
+    def holds_alone(self, system: str) -> bool:
+        """Return whether this node holds a data point of a system that no present peer claims."""
+        own = (self._roster[self._roster.me].claims or NO_CLAIMS).get(system, {})
+        held = (datum for datum, phase in own.items() if phase is Phase.HELD)
+        return not all(self.present_claimants(system, datum) for datum in held)
 
     def able_to_serve(self, system: str) -> frozenset[str]:
         """Return the nodes that are able to serve, including drained and returned ones."""

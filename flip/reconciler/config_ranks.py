@@ -48,7 +48,7 @@ class ConfigRanks:
     def learn(self, change: Change) -> None:
         """Apply a membership change."""
         self._planning = self._differing = None
-        if change.state is State.DOWN:
+        if change.state is State.DOWN:  # a peer that has left holds nothing when it returns
             self._down.add(change.member)
         elif change.member in self._down:
             ahead = self.ahead()

@@ -108,6 +108,7 @@ class Peers(msgspec.Struct, frozen=True):
     :ivar fit: the eligible peers and stand-ins whose penalty is not higher than this node's.
     :ivar serving: the peers that serve, or may.
     :ivar senior: the peers that were active before this run joined.
+    :ivar equals: the returned peers, if this node is a stand-in: they may be waiting for it.
     """
 
     now: float
@@ -117,6 +118,7 @@ class Peers(msgspec.Struct, frozen=True):
     fit: frozenset[str]
     serving: frozenset[str]
     senior: frozenset[str]
+    equals: frozenset[str] = frozenset()
 
 
 Input = FailbackEvent | OwnHealth | Peers
@@ -159,6 +161,7 @@ def _after_health(state: FailbackState, health: OwnHealth) -> FailbackState:
 def _after_peers(state: FailbackState, peers: Peers) -> FailbackState:
     if state.stage not in PENDING or peers.view in (PeerKnowledge.STALE, PeerKnowledge.UNHEARD):
         return state
+    state = replace(state, incumbents=state.incumbents - peers.equals)
     # Only the prevailing configuration can tell that there is nothing to wait for.
     decided = state.at(FailbackStage.ELIGIBLE) if peers.view is PeerKnowledge.CURRENT else state
     if state.stage is FailbackStage.WAITING:
@@ -167,7 +170,7 @@ def _after_peers(state: FailbackState, peers: Peers) -> FailbackState:
         return decided if peers.now >= state.since + peers.failback - EARLY else state
     if not peers.able:
         return state
-    incumbents = peers.serving & peers.fit
+    incumbents = (peers.serving & peers.fit) - peers.equals
     if state.stage is FailbackStage.STARTING:
         incumbents &= peers.senior
     if not incumbents or (not peers.failback and peers.view is PeerKnowledge.CURRENT):
@@ -401,9 +404,13 @@ class Failback:
         self, name: str, state: FailbackState, view: PeerKnowledge, eligibility: EligibilityState
     ) -> Peers:
         cluster = self._cluster_view
-        stand_ins = cluster.returned_stand_ins(name)
+        returned, stand_ins = cluster.returned(name), cluster.returned_stand_ins(name)
         able = cluster.fit(name) | stand_ins
         fit = (id for id in able if cluster.penalty(id, name) <= state.penalty)
+        waiting = state.stage is FailbackStage.WAITING
+        # A waiting candidate has only just acquired something, after its eligible peers were lost.
+        inherits = waiting and self._me in cluster.candidates(name).servers
+        serves = bool(returned) and not inherits and cluster.holds_alone(name)
         return Peers(
             now=self._eligibility.clock.seconds(),
             failback=self._systems[name].failback,
@@ -411,10 +418,9 @@ class Failback:
             able=eligibility < EligibilityState.FAILING,
             fit=frozenset(fit),
             # A wait can last for months, and does not need this scan of all claims.
-            serving=frozenset()
-            if state.stage is FailbackStage.WAITING
-            else cluster.may_serve(name) | stand_ins,
+            serving=frozenset() if waiting else cluster.may_serve(name) | stand_ins,
             senior=frozenset(self._senior),
+            equals=returned if serves else frozenset(),
         )
 
     def _impose(self) -> None:

@@ -65,6 +65,24 @@ class LaggingNodeTests(CommandLineCase):
         self.fault("kill n2", 0)
         assert_that(self.request("n0", "apply", file=file, timeout=120), has_entries(refusals=[]))
 
+    def test_change_needs_force_if_the_node_is_reached_only_through_a_peer(self):
+        self.found()
+        self.black_hole(total=True)
+        self.fault("cut n0/n2")
+        file = with_data(self.request("n0", "config")["file"], *KEPT)
+        with self.assertRaisesRegex(RequestRefused, "over TCP from n2"):
+            self.request("n0", "apply", file=file, timeout=120)
+
+    def test_revocation_that_a_running_node_would_miss_needs_force(self):
+        self.found()
+        self.commit(self.request("n0", "config")["file"] | {"key": "another key"})
+        self.black_hole(total=True)
+        for dry in (True, False):
+            with self.assertRaisesRegex(RequestRefused, "over TCP from n2"):
+                self.request("n0", "drop-key", dry=dry, force=False, timeout=120)
+        dropped = self.request("n0", "drop-key", force=True, timeout=120)
+        assert_that(dropped, has_entries(outcome="decided"))
+
     def test_node_that_is_stopping_does_not_hold_up_a_change(self):
         for fault, after in (("leave", 0), ("upgrade", 1.5 * TIME_LIMIT)):  # during the review
             self.found()
@@ -192,13 +210,38 @@ class LaggingNodeTests(CommandLineCase):
         assert_that(holdings(self.world)["n2"], equal_to(START["n2"]))
 
     def test_returned_node_waits_for_a_stand_in_that_has_returned_too(self):
-        for loss in ("drain n2", "leave n2", "kill n2", "fail-check n2"):
+        losses = ("drain n2", "leave n2", "kill n2", "fail-check n2")
+        for absence, loss in [*product(["kill n1"], losses), ("freeze n1", "kill n2")]:
             hole = self.lag((1, 10, 100), failback="manual")
             self.during("kill n0", 5)
-            self.during("kill n1", 5)
+            self.during(absence, 5)
             self.fault(loss)
             assert_that(holdings(self.world), has_entries(n0={*KEPT}), loss)
             hole.restore()
+
+    def test_wait_goes_on_if_the_stand_in_notices_a_loss_later(self):
+        self.lag((1, 10, 100), failback="manual")
+        self.during("kill n0", 5)
+        self.during("kill n1", 5)
+        self.during("freeze n0", 1, after=-0.9)
+        self.fault("leave n2")
+        assert_that(holdings(self.world), has_entries(n0={*KEPT}))
+
+    @sampled(range(16), small=range(1, 3))
+    def test_return_moves_nothing_whichever_stand_ins_had_returned_before(self, seeds):
+        for seed in seeds:
+            random = Random(seed)
+            hole = self.lag((*random.choice(((1, 1), (1, 10))), 100), failback="manual")
+            for id in ("n0", "n1", "n0", "n1")[seed % 2 :]:
+                kind, seconds = random.choice((("kill", 0.3),) * 3 + (("kill", 5), ("freeze", 5)))
+                self.during(f"{kind} {id}", seconds, 15)
+            self.world["n2"].reboot()
+            hole.restore()
+            self.world.run(15)
+            before = holdings(self.world)
+            self.world.start("n2")
+            self.world.run(15)
+            assert_that(holdings(self.world), equal_to(before), f"seed {seed}")
 
     def disturb(self, random):
         kind = random.choice(("kill", "reboot", "leave", "fail-check", "freeze", "cut", "drain"))

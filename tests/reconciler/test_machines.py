@@ -150,6 +150,12 @@ class FailbackTests(MachineCase):
             elif health.eligibility is not EligibilityState.UNKNOWN:
                 self.holds(after.stage is Stage.ABSENT, "a failure is an absence")
 
+    def test_node_never_waits_for_its_equals(self):
+        view = failback.PeerKnowledge.CURRENT
+        inputs = [failback.Peers(12.0, one, view, True, *[PEER] * 4) for one in self.SETTINGS]
+        for _, _, after in self.transitions(inputs):
+            self.holds(after.stage is not failback.FailbackStage.WAITING, "no mutual wait")
+
     def test_wait_follows_current_peers_and_settings(self):
         Stage, View = failback.FailbackStage, failback.PeerKnowledge
         inputs = [
