@@ -321,12 +321,6 @@ class ClusterView:
             if Phase.HELD in (self._roster[id].claims or NO_CLAIMS).get(system, {}).values()
         )
 
-    def holds_alone(self, system: str) -> bool:
-        """Return whether this node holds a data point of a system that no present peer claims."""
-        own = (self._roster[self._roster.me].claims or NO_CLAIMS).get(system, {})
-        held = (datum for datum, phase in own.items() if phase is Phase.HELD)
-        return not all(self.present_claimants(system, datum) for datum in held)
-
     def able_to_serve(self, system: str) -> frozenset[str]:
         """Return the nodes that are able to serve, including drained and returned ones."""
         states = self.eligibility_states(system).items()

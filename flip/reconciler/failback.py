@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import enum
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
 from msgspec import field
@@ -37,6 +37,7 @@ from flip.reconciler.cluster_view import SERVING, ClusterView
 from flip.reconciler.drains import Drains
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.membership import ClusterMembership
+from flip.wire.claims import Phase
 from flip.wire.eligibility import SETTING_PENALTY, EligibilityState, ExclusionCause
 from flip.wire.messages import Status
 
@@ -214,6 +215,7 @@ class Failback:
 
     :param systems: all systems configured for this node.
     :param eligibility: receives the resulting exclusions.
+    :param claims: returns this node's claims in a system, which it may not have published yet.
     :ivar states: the failback state of each system.
     """
 
@@ -225,6 +227,7 @@ class Failback:
         cluster_view: ClusterView,
         journal: Journal,
         membership: ClusterMembership,
+        claims: Callable[[str], Mapping[str, Phase]] = lambda system: {},
     ) -> None:
         self._me, self._revision = config.id, config.revision
         self._systems = {name: config.systems[name] for name in systems}
@@ -232,6 +235,7 @@ class Failback:
         self._cluster_view = cluster_view
         self._journal = journal
         self._membership = membership
+        self._claims = claims
         self.drains = Drains(config.id, eligibility, journal)
         self.states = dict.fromkeys(self._systems, FailbackState(FailbackStage.STARTING))
         self._node = FailbackStage.STARTING  # the stage in which an added system begins
@@ -408,9 +412,6 @@ class Failback:
         able = cluster.fit(name) | stand_ins
         fit = (id for id in able if cluster.penalty(id, name) <= state.penalty)
         waiting = state.stage is FailbackStage.WAITING
-        # A waiting candidate has only just acquired something, after its eligible peers were lost.
-        inherits = waiting and self._me in cluster.candidates(name).servers
-        serves = bool(returned) and not inherits and cluster.holds_alone(name)
         return Peers(
             now=self._eligibility.clock.seconds(),
             failback=self._systems[name].failback,
@@ -420,8 +421,16 @@ class Failback:
             # A wait can last for months, and does not need this scan of all claims.
             serving=frozenset() if waiting else cluster.may_serve(name) | stand_ins,
             senior=frozenset(self._senior),
-            equals=returned if serves else frozenset(),
+            equals=returned if returned and self._stands_in(name, waiting) else frozenset(),
         )
+
+    def _stands_in(self, name: str, waiting: bool) -> bool:
+        """Return whether this node serves a data point that no present peer claims."""
+        cluster = self._cluster_view
+        if waiting and self._me in cluster.candidates(name).servers:
+            return False  # a last resort only until the awaited peers notice the same loss
+        held = (datum for datum, phase in self._claims(name).items() if phase is Phase.HELD)
+        return not all(cluster.present_claimants(name, datum) for datum in held)
 
     def _impose(self) -> None:
         """Derive the exclusions from the states and the present settings."""

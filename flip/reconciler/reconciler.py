@@ -115,7 +115,7 @@ class Reconciler:
             new=not journal.clean or {one.phase for one in journal.held()} == {Phase.UNSURE},
         )
         self.failback = Failback(
-            config, hooks, self.eligibility, self.cluster_view, journal, membership
+            config, hooks, self.eligibility, self.cluster_view, journal, membership, self._claims_in
         )
         self.roles = Roles(
             config, self.eligibility, self.cluster_view, journal, membership, self._claims_in

@@ -21,6 +21,7 @@ from flip.reconciler.alarms import ROLLOUT
 from flip.simulation import daemon
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
+from flip.wire.eligibility import EligibilityState
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_move import NOT_SERVED, START, UNKNOWN, CommandLineCase
 from tests.cluster.test_stand_ins import CHECK
@@ -161,6 +162,10 @@ class LaggingNodeTests(CommandLineCase):
         self.world.run(seconds)
         return hole
 
+    def set_hook_time(self, seconds):
+        for machine in self.world.machines.values():
+            machine.hook_time = Uniform(seconds, seconds)
+
     def owners(self, datum):
         return [id for id, data in holdings(self.world).items() if datum in data]
 
@@ -220,24 +225,46 @@ class LaggingNodeTests(CommandLineCase):
             hole.restore()
 
     def test_wait_goes_on_if_the_stand_in_notices_a_loss_later(self):
+        """Until then, the waiting node is a last resort, and acquires the lost data point."""
         self.lag((1, 10, 100), failback="manual")
         self.during("kill n0", 5)
         self.during("kill n1", 5)
-        self.during("freeze n0", 1, after=-0.9)
-        self.fault("leave n2")
+        reconciler = self.world["n0"].node.parts.reconciler
+        busy = self.patch(reconciler._scheduler, "ask", lambda: None)
+        self.world["n2"].reboot()
+        self.world.await_served("n1", {"d2"}, 10)
+        self.world.run(0.1)
+        busy.restore()
+        reconciler._scheduler.ask()
+        self.world.run(15)
         assert_that(holdings(self.world), has_entries(n0={*KEPT}))
 
+    def test_stand_in_that_acquired_last_does_not_wait_for_the_other(self):
+        self.lag(failback="manual")
+        self.set_hook_time(0)
+        self.during("kill n0", 0.3, 6)
+        self.during("kill n1", 0.3, 6)
+        self.during("freeze n0", 1, after=-0.9)
+        self.fault("drain n2")
+        assert_that(holdings(self.world), has_entries(n0={"d0", "d2", "d4"}, n1={"d1", "d3"}))
+
     @sampled(range(16), small=range(1, 3))
-    def test_return_moves_nothing_whichever_stand_ins_had_returned_before(self, seeds):
+    def test_stand_ins_keep_serving_whichever_of_them_had_returned_before(self, seeds):
+        """Neither the loss nor the return of the lagging node takes their place."""
         for seed in seeds:
             random = Random(seed)
             hole = self.lag((*random.choice(((1, 1), (1, 10))), 100), failback="manual")
+            self.set_hook_time(random.choice((0, 0.02)))
             for id in ("n0", "n1", "n0", "n1")[seed % 2 :]:
                 kind, seconds = random.choice((("kill", 0.3),) * 3 + (("kill", 5), ("freeze", 5)))
                 self.during(f"{kind} {id}", seconds, 15)
+            stand_ins = [id for id in ("n0", "n1") if holdings(self.world)[id]]
             self.world["n2"].reboot()
             hole.restore()
             self.world.run(15)
+            for id in stand_ins:
+                state = self.world[id].node.parts.reconciler.eligibility.state("ip")
+                assert_that(state, equal_to(EligibilityState.FIT), f"seed {seed}")
             before = holdings(self.world)
             self.world.start("n2")
             self.world.run(15)
