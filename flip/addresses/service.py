@@ -239,6 +239,10 @@ class AddressService:
             stray=self._unmanaged.points,
         )
 
+    def blocked(self) -> list[Point]:
+        """Return the data points that must not be acquired while another host answers for them."""
+        return [point for point in self._conflicts.answered if self._conflicts.concerns(point[0])]
+
     def status(self, system: str, datum: str) -> dict[str, Any] | None:
         """Return a data point's address status, or None if it is neither held nor in conflict."""
         point, now = (system, datum), self._clock.seconds()

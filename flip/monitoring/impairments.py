@@ -41,11 +41,15 @@ def impairments(node: NodeParts) -> Impairments:
 
 def _defects(node: NodeParts) -> Defects:
     addresses = Defects() if node.addresses is None else node.addresses.defects()
-    missing: set[Point] = set()
+    blocked = () if node.addresses is None else node.addresses.blocked()
+    systems = node.reconciler.systems
+    missing = {
+        (name, one) for name, one in blocked if name in systems and systems[name].pending(one)
+    }
     failing: set[Point] = set()
     leftover: set[Point] = set()
     claimants = node.reconciler.cluster_view.present_claimants
-    for name, system in node.reconciler.systems.items():
+    for name, system in systems.items():
         for datum, one in system.holdings.items():
             if one.error is not None:
                 failing.add((name, datum))

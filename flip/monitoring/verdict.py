@@ -287,7 +287,7 @@ def _moving(
     """Return the data points without an owner whose handover can be expected to complete."""
     planned = transitions.moving.keys() & gaps
     for host in cluster.hosts.values() if planned else ():
-        planned -= _of(system, host.impairments.defects.missing)  # it had arrived
+        planned -= _of(system, host.impairments.defects.missing)  # it had arrived, or cannot
     if not planned or cluster.obstacle(system) is not None:
         return set()
     return {

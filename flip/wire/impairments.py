@@ -21,7 +21,7 @@ _HEADER, _ENTRY = 2, 4  # bytes
 class Defects(NamedTuple):
     """The data points whose state on a member differs from what its claims show.
 
-    :ivar missing: held, but the resource is gone and not restored yet.
+    :ivar missing: held, but the resource is gone; or wanted, but an address conflict blocks it.
     :ivar failing: the last hook has failed.
     :ivar contested: held, and a different host also answers for the VIP.
     :ivar stray: the host answers for the VIP, although flip has not added it.

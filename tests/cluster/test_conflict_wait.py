@@ -2,10 +2,13 @@
 
 from itertools import product
 
-from hamcrest import assert_that, empty, less_than
+from hamcrest import assert_that, empty, has_item, less_than
 
 from flip.addresses.conflicts import WAIT_INTERVAL
 from flip.kernel.interface import Address
+from flip.monitoring.impairments import PERIOD
+from flip.monitoring.problems import find_problems
+from flip.monitoring.status import status
 from flip.simulation.faults import read, schedule_faults
 from tests.cluster.test_peer_probes import VIP, PeerProbeCase, described
 
@@ -50,3 +53,15 @@ class HandoverTests(PeerProbeCase):
             schedule_faults(world, [read(f"{fault} n0@{world.now + 1:.3f}")])
             world.run(8)
             assert_that(world["n1"].held(), empty(), f"{fault} {delay}")
+
+    def test_every_node_reports_a_blocked_handover_as_an_outage(self):
+        for fault in ("drain", "leave"):
+            world = self.begin(described([VIP], on_conflict="wait"))
+            world.run(10)
+            stack, copy = world["n2"].stack, Address("eth0", VIP, 32)
+            stack.configure(copy)
+            schedule_faults(world, [read(f"{fault} n0@{world.now + 1:.3f}")])
+            world.run(2 + PERIOD)
+            for machine in filter(lambda one: one.node, world.machines.values()):
+                codes = [one.code for one in find_problems(status(machine.node.parts))]
+                assert_that(codes, has_item("unserved"), f"{fault} {machine.id}")
