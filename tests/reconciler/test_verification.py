@@ -9,7 +9,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
+from flip.config import Config
+from flip.config.values import Check
 from flip.journal.journal import Held
+from flip.programs.call import UNITS_PROGRAM, VERIFY_SERVICE
 from flip.programs.hooks import Hook
 from flip.reconciler.verification import CONCURRENCY
 from flip.wire.claims import Phase
@@ -228,3 +231,35 @@ class RecoveryTests(VerificationCase):
         )
         self.start()
         assert_that(self.hooks.take_started(), equal_to(["alive a"]))
+
+
+class PartialVerificationTests(VerificationCase):
+    """A service has two verifications: that of its units, and then its own check."""
+
+    UNITS = ("a.service",)
+
+    def hooks_of(self, name: str) -> dict[str, Hook]:
+        hooks = {event: Hook(event, (UNITS_PROGRAM,), self.UNITS) for event in ("alive", "down")}
+        return hooks | {VERIFY_SERVICE: Hook("verify", ("/hooks/verify",))}
+
+    def described(self, **settings: Any) -> Config:
+        check = Check("run", "verify", 0, interval=EVERY, timeout=1, rise=1, fall=2)
+        settings |= {"check_interval": EVERY, "remove_on_start": False, "verify_check": check}
+        return config(system(data="abc", units=self.UNITS, **settings))
+
+    def fail_round(self) -> None:
+        self.next_round()
+        self.hooks.succeed("a")
+        self.hooks.fail("a")
+
+    def test_verification_that_is_cut_short_does_not_reset_the_failure_count(self) -> None:
+        self.build(self.described())
+        self.hold_own()
+        self.fail_round()
+        self.next_round()
+        after = self.described(hook_timeout=9)
+        self.reconciler.switch(after, {"ip": self.hooks_of("ip")}, lambda: None)
+        self.hooks.succeed("a")
+        assert_that(self.events(), empty())
+        self.fail_round()
+        assert_that(self.events(), has_length(1))
