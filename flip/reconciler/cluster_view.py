@@ -314,11 +314,15 @@ class ClusterView:
         return waiting - {self._roster.me}
 
     def returned_stand_ins(self, system: str) -> frozenset[str]:
-        """Return the peers that serve although they wait for a failback, as stand-ins do (R7)."""
+        """Return the peers that serve although they wait for a failback, as stand-ins do (R7).
+
+        An outdated node assumes this of the peers ahead of it whose claims it cannot read.
+        """
         return frozenset(
             id
             for id in self.returned(system)
             if Phase.HELD in (self._roster[id].claims or NO_CLAIMS).get(system, {}).values()
+            or (id in self._unknown and id in self.ranks.ahead())
         )
 
     def able_to_serve(self, system: str) -> frozenset[str]:

@@ -248,6 +248,17 @@ class LaggingNodeTests(CommandLineCase):
         self.fault("drain n2")
         assert_that(holdings(self.world), has_entries(n0={"d0", "d2", "d4"}, n1={"d1", "d3"}))
 
+    def test_lagging_node_waits_for_a_stand_in_whose_claims_it_cannot_read(self):
+        hole = self.lag(failback="manual")
+        self.during("kill n0", 5)
+        self.during("kill n1", 0.3, 15)
+        self.during("freeze n1", 1, after=-0.95)  # so it still counts as returned
+        self.during("kill n2", 0.3)
+        self.during("kill n0", 5)
+        hole.restore()
+        self.world.run(30)
+        assert_that(holdings(self.world), has_entries(n1={*KEPT}))
+
     @sampled(range(16), small=range(1, 3))
     def test_stand_ins_keep_serving_whichever_of_them_had_returned_before(self, seeds):
         """Neither the loss nor the return of the lagging node takes their place."""
