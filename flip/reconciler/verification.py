@@ -11,11 +11,12 @@ from collections import deque
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
+from flip.config import System
 from flip.errors import HookFailed
 from flip.journal.journal import EventDetails, Journal
 from flip.log import LISTED, Logger
 from flip.membership.repeat import repeating
-from flip.programs.call import VERIFY_SERVICE, HookResult
+from flip.programs.call import VERIFY_SERVICE, HookCall, HookResult
 from flip.programs.runner import Provider, Runner
 from flip.reconciler.attempts import AttemptResult, attempt
 from flip.reconciler.hook_queue import (
@@ -184,17 +185,20 @@ class Verification:
     async def _verify(self, datum: str, holding: Holding) -> bool | None:
         """Return whether the resource is present, or None if that remains open.
 
-        After a configuration change, the remaining calls do not run, and a failure does not count.
+        If the calls change meanwhile, the remaining ones do not run, and a failure does not count.
         """
         holding.running, failure, repair = CHECK, None, ServiceRepair.NONE
-        system, cut_short = self._resource_table.system, False
-        remaining = deque(self._resource_table.verifications(datum))
+        table, cut_short = self._resource_table, False
+        system, calls = table.system, list(table.verifications(datum))
+        remaining = deque(calls)
         while remaining and failure is None and not cut_short:
             call, repair = remaining.popleft()
             running = self._running[datum] = attempt(self._runner, call)
             result = await running
             cancelled = self._running.pop(datum, None) is None
-            cut_short = cancelled or self._resource_table.system is not system
+            cut_short = cancelled or (
+                table.system is not system and self._differ(datum, system, calls)
+            )
             failure = result if isinstance(result, HookFailed) else None
         holding.running = None
         self._due.mark((datum,))
@@ -212,6 +216,15 @@ class Verification:
             holding.lost, holding.relapse = True, failure.details if holding.lost else None
         self._report_missing(datum, failure.details, repair)
         return False
+
+    def _differ(
+        self, datum: str, before: System, calls: list[tuple[HookCall, ServiceRepair]]
+    ) -> bool:
+        """Return whether the present configuration verifies a data point in a different way."""
+        table = self._resource_table
+        if table.system.verify_check != before.verify_check or datum not in table.system.points:
+            return True
+        return list(table.verifications(datum)) != calls
 
     def _tolerates(self, holding: Holding, repair: ServiceRepair) -> bool:
         """Count a failure of a `verify` check; return whether it has failed too few times yet."""
