@@ -23,7 +23,7 @@ from flip.errors import HookFailed
 from flip.guard.interface import Point
 from flip.kernel.interface import Address
 from flip.log import Logger, few
-from flip.membership.roster import Change, Roster, State
+from flip.membership.roster import NO_CLAIMS, Change, Roster, State
 from flip.process.memories import Memory
 from flip.timers import Timers
 
@@ -180,6 +180,8 @@ class ConflictDetector:
         member = change.member
         if member == self._roster.me or not self.ready:
             return
+        if self._waiting_systems and change.claims is not change.claims_before:
+            self._forget_released(change)
         suspected = change.state in SUSPECTED
         if suspected and change.state_before not in SUSPECTED:
             for name in self._systems:
@@ -198,6 +200,16 @@ class ConflictDetector:
                     del self._owners[point]
                 else:
                     self._forget(point)
+
+    def _forget_released(self, change: Change) -> None:
+        """Discard the probes that a peer may have answered before it released a data point."""
+        before, after = change.claims_before or NO_CLAIMS, change.claims or NO_CLAIMS
+        for point in [*self.answered, *self._probes]:
+            name, datum = point
+            released = datum in before.get(name, ()) and datum not in after.get(name, ())
+            if released and name in self._waiting_systems and not self._held.holds(point):
+                self._forget(point)
+                self._wanted.mark(name, datum)
 
     @property
     def duplicates(self) -> Collection[Point]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from flip.alarms import AlarmCode
 from flip.membership.detector import rotation
 from flip.membership.roster import Change
@@ -41,15 +43,11 @@ def impairments(node: NodeParts) -> Impairments:
 
 def _defects(node: NodeParts) -> Defects:
     addresses = Defects() if node.addresses is None else node.addresses.defects()
-    blocked = () if node.addresses is None else node.addresses.blocked()
-    systems = node.reconciler.systems
-    missing = {
-        (name, one) for name, one in blocked if name in systems and systems[name].pending(one)
-    }
+    missing = set(_blocked(node))
     failing: set[Point] = set()
     leftover: set[Point] = set()
     claimants = node.reconciler.cluster_view.present_claimants
-    for name, system in systems.items():
+    for name, system in node.reconciler.systems.items():
         for datum, one in system.holdings.items():
             if one.error is not None:
                 failing.add((name, datum))
@@ -66,6 +64,14 @@ def _defects(node: NodeParts) -> Defects:
         leftover=frozenset(leftover),
         stray_units=frozenset(() if node.units is None else node.units.stray_points()),
     )
+
+
+def _blocked(node: NodeParts) -> Iterator[Point]:
+    """Yield the data points that only an address conflict keeps this node from acquiring."""
+    systems, claimants = node.reconciler.systems, node.reconciler.cluster_view.present_claimants
+    for name, datum in () if node.addresses is None else node.addresses.blocked():
+        if name in systems and systems[name].pending(datum) and not claimants(name, datum):
+            yield name, datum
 
 
 class ImpairmentReporter:

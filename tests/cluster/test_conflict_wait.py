@@ -2,7 +2,7 @@
 
 from itertools import product
 
-from hamcrest import assert_that, empty, has_item, less_than
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, less_than
 
 from flip.addresses.conflicts import WAIT_INTERVAL
 from flip.kernel.interface import Address
@@ -10,6 +10,8 @@ from flip.monitoring.impairments import PERIOD
 from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
 from flip.simulation.faults import read, schedule_faults
+from flip.simulation.faults.links import FOREIGN_MAC
+from tests.cluster.test_move import NOT_SERVED, CommandLineCase
 from tests.cluster.test_peer_probes import VIP, PeerProbeCase, described
 
 
@@ -29,6 +31,19 @@ class HandoverTests(PeerProbeCase):
             schedule_faults(world, [read(f"{fault} n0@{world.now + 1:.3f}-{world.now + 15:.3f}")])
             self.check_handover("n0", "n1")
             self.check_handover("n1", "n0")
+
+    def test_answer_from_before_the_release_delays_nothing(self):
+        """A node that was cut off holds a duplicate, and finds the new owner when it returns."""
+        for fault, exclusive in product(("freeze", "cut"), (False, True)):
+            description = described([VIP], on_conflict="wait")
+            description["cluster"]["system"]["ip"]["exclusive"] = exclusive
+            world = self.begin(description)
+            world.run(30)
+            schedule_faults(world, [read(f"{fault} n0@{world.now + 1:.3f}-{world.now + 21:.3f}")])
+            world.run(21)
+            world.run_until(lambda world=world: not world["n1"].held(), 30)
+            gap = world.run_until(world["n0"].held, 5)
+            assert_that(gap, less_than(WAIT_INTERVAL / 2), f"{fault} {exclusive}")
 
     def test_each_handover_needs_a_new_probe(self):
         for pause in (1, 4):  # before and after the probe that follows an acquisition
@@ -58,10 +73,18 @@ class HandoverTests(PeerProbeCase):
         for fault in ("drain", "leave"):
             world = self.begin(described([VIP], on_conflict="wait"))
             world.run(10)
-            stack, copy = world["n2"].stack, Address("eth0", VIP, 32)
-            stack.configure(copy)
+            world["n2"].stack.configure(Address("eth0", VIP, 32))
             schedule_faults(world, [read(f"{fault} n0@{world.now + 1:.3f}")])
             world.run(2 + PERIOD)
             for machine in filter(lambda one: one.node, world.machines.values()):
                 codes = [one.code for one in find_problems(status(machine.node.parts))]
                 assert_that(codes, has_item("unserved"), f"{fault} {machine.id}")
+
+
+class MoveTests(CommandLineCase):
+    def test_move_fails_if_a_conflict_blocks_it(self):
+        self.launch(described([VIP], on_conflict="wait"))
+        self.world.run(10)
+        self.world.foreign_hosts[VIP] = FOREIGN_MAC
+        assert_that(self.on("n0", f"move {VIP} n1"), equal_to(NOT_SERVED))
+        assert_that(self.err.getvalue(), contains_string("A different host answers"))
