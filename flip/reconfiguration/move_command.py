@@ -239,10 +239,7 @@ def progress(
     claims = _claims(node, what, target)
     defects = server_view(node, node.membership.roster[target]).impairments.defects
     if any((name, one) in defects.missing for one in what.data if one not in claims):
-        return (
-            FAILED,
-            f"A different host answers for it, so {target} waits; see 'flip status' there.",
-        )
+        return FAILED, f"A different host answers for it; see 'flip status' on {target}."
     if points & (defects.failing | defects.missing):
         return MOVING, f"{target} has failed to start it, and is retrying"
     if all(claims.get(datum) is Phase.HELD for datum in what.data):

@@ -120,8 +120,8 @@ class InterruptionTests(VerificationCase):
         assert_that(self.wait(), equal_to(["alive a"]))
 
     def replace_settings(self, **settings: Any) -> None:
-        settings = settings or {"hook_timeout": 9}
-        after = config(system(data="abc", verify="verify", check_interval=EVERY, **settings))
+        settings = {"data": "abc"} | (settings or {"hook_timeout": 9})
+        after = config(system(verify="verify", check_interval=EVERY, **settings))
         self.reconciler.switch(after, {"ip": self.hooks_of("ip")}, lambda: None)
 
     def test_failure_under_replaced_settings_is_ignored(self) -> None:
@@ -133,6 +133,11 @@ class InterruptionTests(VerificationCase):
         self.replace_settings(delay=0.06)
         self.hooks.fail("a")
         assert_that(self.wait(1), equal_to(["alive a"]))
+
+    def test_failure_of_a_data_point_that_was_just_removed_is_ignored(self) -> None:
+        self.replace_settings(data="bc")
+        self.hooks.fail("a")
+        assert_that(self.events(), empty())
 
     def test_paused_service_is_examined_again_under_new_settings(self) -> None:
         self.hooks.succeed("a")
@@ -248,8 +253,8 @@ class PartialVerificationTests(VerificationCase):
         hooks = {event: Hook(event, (UNITS_PROGRAM,), self.UNITS) for event in ("alive", "down")}
         return hooks | {VERIFY_SERVICE: Hook("verify", ("/hooks/verify",))}
 
-    def described(self, timeout: float = 1) -> Config:
-        check = Check("run", "verify", 0, interval=EVERY, timeout=timeout, rise=1, fall=2)
+    def described(self, target: str = "localhost:1") -> Config:
+        check = Check("tcp", target, 0, interval=EVERY, timeout=1, rise=1, fall=2)
         settings = {"check_interval": EVERY, "remove_on_start": False, "verify_check": check}
         return config(system(data="abc", units=self.UNITS, **settings))
 
@@ -263,7 +268,7 @@ class PartialVerificationTests(VerificationCase):
         self.hold_own()
         self.fail_round()
         self.next_round()
-        after = self.described(timeout=2)
+        after = self.described("localhost:2")
         self.reconciler.switch(after, {"ip": self.hooks_of("ip")}, lambda: None)
         self.hooks.succeed("a")
         assert_that(self.events(), empty())
