@@ -2,11 +2,20 @@
 
 from itertools import product
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_item, less_than
+from hamcrest import (
+    all_of,
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_item,
+    less_than,
+    not_,
+)
 
 from flip.addresses.conflicts import WAIT_INTERVAL
 from flip.kernel.interface import Address
-from flip.monitoring.impairments import PERIOD
+from flip.monitoring.impairments import PERIOD, impairments
 from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
 from flip.simulation.faults import read, schedule_faults
@@ -32,6 +41,30 @@ class HandoverTests(PeerProbeCase):
             self.check_handover("n0", "n1")
             self.check_handover("n1", "n0")
 
+    def has_released(self):
+        """Return whether n1 has released; until then, its answers must not count as a conflict."""
+        parts = self.world["n0"].node.parts
+        assert_that(impairments(parts).defects.missing, empty())
+        return not self.world["n1"].held()
+
+    def problems(self, id):
+        return [one.code for one in find_problems(status(self.world[id].node.parts))]
+
+    def test_owner_keeps_reporting_a_conflict_when_a_peer_cleans_up(self):
+        world = self.begin(described([VIP], on_conflict="wait"))
+        world.run(1)
+        world.foreign_hosts[VIP] = FOREIGN_MAC
+        world.run(10)
+        world["n1"].kill()
+        world["n1"].lose_disk()
+        world.start("n1")
+        for _ in range(40):
+            world.run(0.1)
+            assert_that(
+                self.problems("n0"),
+                all_of(has_item("address-conflict"), not_(has_item("unserved"))),
+            )
+
     def test_answer_from_before_the_release_delays_nothing(self):
         """A node that was cut off holds a duplicate, and finds the new owner when it returns."""
         for fault, exclusive in product(("freeze", "cut"), (False, True)):
@@ -41,7 +74,7 @@ class HandoverTests(PeerProbeCase):
             world.run(30)
             schedule_faults(world, [read(f"{fault} n0@{world.now + 1:.3f}-{world.now + 21:.3f}")])
             world.run(21)
-            world.run_until(lambda world=world: not world["n1"].held(), 30)
+            world.run_until(self.has_released, 30)
             gap = world.run_until(world["n0"].held, 5)
             assert_that(gap, less_than(WAIT_INTERVAL / 2), f"{fault} {exclusive}")
 
@@ -76,9 +109,8 @@ class HandoverTests(PeerProbeCase):
             world["n2"].stack.configure(Address("eth0", VIP, 32))
             schedule_faults(world, [read(f"{fault} n0@{world.now + 1:.3f}")])
             world.run(2 + PERIOD)
-            for machine in filter(lambda one: one.node, world.machines.values()):
-                codes = [one.code for one in find_problems(status(machine.node.parts))]
-                assert_that(codes, has_item("unserved"), f"{fault} {machine.id}")
+            for id in (id for id, machine in world.machines.items() if machine.node):
+                assert_that(self.problems(id), has_item("unserved"), f"{fault} {id}")
 
 
 class MoveTests(CommandLineCase):

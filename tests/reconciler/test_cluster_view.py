@@ -360,3 +360,20 @@ class ObstacleTests(ClusterViewTestCase):
         assert_that(self.hindered("replicate", always=False), equal_to([None, False, False]))
         found = self.hindered("replicate", always=True)
         assert_that(found, equal_to(["ip a is not free", True, True]))
+
+
+class StandInTests(ClusterViewTestCase):
+    def test_unreadable_claims_make_a_stand_in_only_of_a_peer_that_is_ahead(self) -> None:
+        """Otherwise two returned nodes that cannot read each other's claims wait for each other."""
+        self.build(config_version=1)
+        for member, version in (("flip1", 0), ("flip2", 2)):
+            self.peers.publish(
+                member,
+                {"ip": {"a": Phase.HELD}},
+                ineligible=("ip",),
+                state=EligibilityState.RETURNED,
+                digest=OTHER,
+                config_version=version,
+                hidden=True,
+            )
+        assert_that(self.cluster_view.returned_stand_ins("ip"), equal_to({"flip2"}))
