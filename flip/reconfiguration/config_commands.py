@@ -353,7 +353,7 @@ class ConfigCommands:
 
 def refusal(reasons: list[str]) -> CannotAgree:
     """Return the error for a change that needs to be forced."""
-    advice = "Correct the change, or force it with --force (for a file: 'flip apply FILE --force')."
+    advice = "Correct the change, or add --force; in place of a reload, 'flip apply FILE --force'."
     return CannotAgree("\n".join(("It is unsafe:", *(f"  {one}" for one in reasons), advice)))
 
 
