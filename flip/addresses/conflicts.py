@@ -181,7 +181,7 @@ class ConflictDetector:
         if member == self._roster.me or not self.ready:
             return
         if self._waiting_systems and change.claims is not change.claims_before:
-            self._forget_released(change)
+            self._forget_outdated(change)
         suspected = change.state in SUSPECTED
         if suspected and change.state_before not in SUSPECTED:
             for name in self._systems:
@@ -201,13 +201,13 @@ class ConflictDetector:
                 else:
                     self._forget(point)
 
-    def _forget_released(self, change: Change) -> None:
-        """Discard the probes that a peer may have answered before it released a data point."""
+    def _forget_outdated(self, change: Change) -> None:
+        """Discard the probes that a peer may have answered, once its claim begins or ends."""
         before, after = change.claims_before or NO_CLAIMS, change.claims or NO_CLAIMS
         for point in [*self.answered, *self._probes]:
             name, datum = point
-            released = datum in before.get(name, ()) and datum not in after.get(name, ())
-            if released and name in self._waiting_systems and not self._held.holds(point):
+            changed = (datum in before.get(name, ())) != (datum in after.get(name, ()))
+            if changed and name in self._waiting_systems and not self._held.holds(point):
                 self._forget(point)
                 self._wanted.mark(name, datum)
 

@@ -305,6 +305,14 @@ class WaitTests(ConflictsCase):
         self.clock.advance(0.2)
         assert_that(self.obstacle(), empty())
 
+    def test_peer_that_acquires_the_address_during_a_probe_is_no_conflict(self) -> None:
+        self.wanted.add("10.0.0.3")
+        self.kernel.neighbours["10.0.0.3"] = "02:00:00:00:00:99"
+        self.conflicts.obstacle("ip", "10.0.0.3")
+        self.claim("flip2", "10.0.0.3")
+        self.clock.pump([0.1, REPORT_DELAY])
+        assert_that(self.notes, empty())
+
     def test_probing_ends_when_the_address_is_assigned_elsewhere(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
         self.wanted.add("10.0.0.1")
