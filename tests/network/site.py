@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import signal
 import subprocess
 from contextlib import ExitStack, suppress
@@ -23,6 +22,7 @@ class Site(ExitStack):
         self.hosts, self.directory = dict(zip(ids, hosts, strict=True)), directory
         self.commands: dict[str, list[str]] = {}
         self._running: dict[str, Process] = {}
+        self._at_start: dict[str, list[list[str]]] = {}
         for id in ids:
             self.add_link(id, "svc")
 
@@ -50,6 +50,7 @@ class Site(ExitStack):
         else:
             host = self.hosts[id]
             log = self.directory / f"{host.namespace}.log"
+            self._at_start[id] = self.addresses(id)
             self._running[id] = Process(host.command(*self.commands[id]), log, group=True)
             self.callback(self._running[id].close)
 
@@ -61,7 +62,7 @@ class Site(ExitStack):
         for path in self.directory.glob(f"{id}.*pid"):
             path.unlink()
         for interface, address in self.addresses(id):
-            if re.search(r"[.:]1\d\d/", address):
+            if [interface, address] not in self._at_start[id] and not address.startswith("fe80:"):
                 with suppress(subprocess.CalledProcessError):  # its lease may have ended
                     self.ip(id, f"address del {address} dev {interface}")
         for line in self.ip(id, "link show type macvlan").splitlines():
