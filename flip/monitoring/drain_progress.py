@@ -154,7 +154,7 @@ def _awaited(
     if own:
         yield f"this node to release {few(own, NAMED)}"
     if vacant:
-        yield f"other nodes to serve {few(vacant, NAMED)}"
+        yield "; ".join((f"other nodes to serve {few(vacant, NAMED)}", *_conflicts(node, names)))
     # These programs often stop the service that belongs to a VIP.
     for alarm in node.alarms.active():
         if alarm.code in PROGRAM_ALARMS and alarm.subject in names:
@@ -170,3 +170,12 @@ def _awaited(
             yield f"other nodes to serve {few(wrong, NAMED)}"
         elif wrong := verdict[name]["twice"]:
             yield f"the split brain of {few(wrong, NAMED)} to end"
+
+
+def _conflicts(node: NodeParts, names: Sequence[str]) -> Iterator[str]:
+    """Yield the address conflicts that keep peers from acquiring; they may end by themselves."""
+    roster = node.membership.roster
+    for id in roster.others:
+        blocked = server_view(node, roster[id]).impairments.defects.blocked
+        if data := sorted(datum for name, datum in blocked if name in names):
+            yield f"a different host answers for {few(data, NAMED)} (see 'flip status' on {id})"

@@ -43,7 +43,7 @@ def impairments(node: NodeParts) -> Impairments:
 
 def _defects(node: NodeParts) -> Defects:
     addresses = Defects() if node.addresses is None else node.addresses.defects()
-    missing = set(_blocked(node))
+    missing: set[Point] = set()
     failing: set[Point] = set()
     leftover: set[Point] = set()
     claimants = node.reconciler.cluster_view.present_claimants
@@ -63,6 +63,7 @@ def _defects(node: NodeParts) -> Defects:
         failing=frozenset(failing),
         leftover=frozenset(leftover),
         stray_units=frozenset(() if node.units is None else node.units.stray_points()),
+        blocked=frozenset(_blocked(node)),
     )
 
 

@@ -13,7 +13,7 @@ from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode, AlarmFields, Severity, with_remedy
 from flip.config.quorum import OPERATOR
 from flip.monitoring.check_status import checks_of, title
-from flip.monitoring.status_types import NodeStatus, TroubleFields, legacy_alarms
+from flip.monitoring.status_types import DataStatus, NodeStatus, TroubleFields, legacy_alarms
 from flip.plurals import all_of, portion
 
 NAMED = 5  # data points or nodes that a message lists
@@ -227,7 +227,7 @@ def _data_problems(status: NodeStatus) -> Iterator[Alarm]:
             doubt = f"any node serves {few(system['unserved'], NAMED)}"
             yield _unconfirmed(AlarmCode.UNSERVED, name, doubt, ahead[0])
         elif system["unserved"] and status["in_touch"]:
-            yield _unserved(name, system["unserved"], system.get("hindered", {}))
+            yield _unserved(name, system)
         elif system["unserved"]:
             text = f"{name}: no reachable node serves {few(system['unserved'], NAMED)}"
             yield Alarm(AlarmCode.UNSERVED, text, name, name, "Restore quorum")
@@ -254,8 +254,10 @@ def _unconfirmed(code: AlarmCode, name: str, doubt: str, peer: str) -> Alarm:
     return Alarm(code, text, name, name, f"Run 'flip health' on {peer}")
 
 
-def _unserved(name: str, unserved: list[str], hindered: dict[str, list[str]]) -> Alarm:
+def _unserved(name: str, system: DataStatus) -> Alarm:
     """Return the alarm for unserved data points; a host setting may spare some that are held."""
+    unserved, hindered = system["unserved"], system.get("hindered", {})
+    blocked = system.get("blocked", {})
     held = {id: some for id, data in hindered.items() if (some := sorted({*data} & {*unserved}))}
     spared = {datum for data in held.values() for datum in data}
     vacant = [datum for datum in unserved if datum not in spared]
@@ -264,7 +266,13 @@ def _unserved(name: str, unserved: list[str], hindered: dict[str, list[str]]) ->
         f"{id} holds {few(data, NAMED)}, but a host setting there may keep them from answering"
         for id, data in held.items()
     )
+    parts += (
+        f"{id} waits because a different host answers for {few(data, NAMED)}"
+        for id, data in blocked.items()
+    )
     alarm = Alarm(AlarmCode.UNSERVED, f"{name}: {'; '.join(parts)}", name, name)
+    if blocked:
+        return alarm._replace(action=f"'flip status' on {min(blocked)} has that host's MAC address")
     action = f"Change the sysctl or flag that 'flip status' names on {few(list(held), NAMED)}"
     return alarm._replace(action=action) if held else alarm
 

@@ -214,6 +214,7 @@ class DataStatus(TypedDict):
     moving: NotRequired[list[str]]  # between two owners, in a planned move that is on schedule
     incomplete: NotRequired[dict[str, list[str]]]  # by node: the replicas that it is missing
     hindered: NotRequired[dict[str, list[str]]]  # by node: `unserved` only for its host setting
+    blocked: NotRequired[dict[str, list[str]]]  # by node: `unserved` for an address conflict
 
 
 class TroubleFields(TypedDict):

@@ -187,7 +187,8 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
         for id in replicas:
             lacking = [one for one in system.data if one in anywhere and one not in served[id]]
             if transitions.reconfigured or id in transitions.arriving:
-                lost = _of(system, cluster.hosts[id].impairments.defects.missing)
+                defects = cluster.hosts[id].impairments.defects
+                lost = _of(system, defects.missing | defects.blocked)
                 lacking = [one for one in lacking if one in lost]
             if lacking:
                 incomplete[id] = lacking
@@ -199,6 +200,11 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
         "moving": [datum for datum in gaps if datum in moving],
         "incomplete": incomplete,
         "hindered": {id: [one for one in gaps if one in held[id]] for id in hindered if held[id]},
+        "blocked": {
+            id: blocked
+            for id, host in cluster.hosts.items()
+            if (blocked := sorted(_of(system, host.impairments.defects.blocked) - anywhere))
+        },
     }
 
 
@@ -287,7 +293,8 @@ def _moving(
     """Return the data points without an owner whose handover can be expected to complete."""
     planned = transitions.moving.keys() & gaps
     for host in cluster.hosts.values() if planned else ():
-        planned -= _of(system, host.impairments.defects.missing)  # it had arrived, or cannot
+        defects = host.impairments.defects
+        planned -= _of(system, defects.missing | defects.blocked)  # it had arrived, or cannot
     if not planned or cluster.obstacle(system) is not None:
         return set()
     return {

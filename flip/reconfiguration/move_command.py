@@ -238,8 +238,9 @@ def progress(
             return MOVING, f"waiting for {id} to release it"
     claims = _claims(node, what, target)
     defects = server_view(node, node.membership.roster[target]).impairments.defects
-    if any((name, one) in defects.missing for one in what.data if one not in claims):
-        return FAILED, f"A different host answers for it; see 'flip status' on {target}."
+    if blocked := sorted(datum for _, datum in points & defects.blocked if datum not in claims):
+        text = f"A different host answers for {few(blocked)}; see 'flip status' on {target}."
+        return FAILED, text
     if points & (defects.failing | defects.missing):
         return MOVING, f"{target} has failed to start it, and is retrying"
     if all(claims.get(datum) is Phase.HELD for datum in what.data):

@@ -21,13 +21,14 @@ _HEADER, _ENTRY = 2, 4  # bytes
 class Defects(NamedTuple):
     """The data points whose state on a member differs from what its claims show.
 
-    :ivar missing: held, but the resource is gone; or wanted, but an address conflict blocks it.
+    :ivar missing: held, but the resource is gone.
     :ivar failing: the last hook has failed.
     :ivar contested: held, and a different host also answers for the VIP.
     :ivar stray: the host answers for the VIP, although flip has not added it.
     :ivar leftover: it had the resource and has yet to release it, but a peer holds it already.
     :ivar unanswered: held, but a peer gets no answer for the VIP although the host answers.
     :ivar stray_units: a unit runs, although no node on the host claims its data point.
+    :ivar blocked: wanted, but not acquired because a different host answers for the VIP.
     """
 
     missing: frozenset[Point] = frozenset()
@@ -37,6 +38,7 @@ class Defects(NamedTuple):
     leftover: frozenset[Point] = frozenset()
     unanswered: frozenset[Point] = frozenset()
     stray_units: frozenset[Point] = frozenset()
+    blocked: frozenset[Point] = frozenset()
 
 
 class Impairments(NamedTuple):

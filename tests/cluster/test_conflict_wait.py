@@ -5,6 +5,7 @@ from itertools import product
 from hamcrest import (
     all_of,
     assert_that,
+    contains_exactly,
     contains_string,
     empty,
     equal_to,
@@ -44,7 +45,7 @@ class HandoverTests(PeerProbeCase):
     def has_released(self):
         """Return whether n1 has released; until then, its answers must not count as a conflict."""
         parts = self.world["n0"].node.parts
-        assert_that(impairments(parts).defects.missing, empty())
+        assert_that(impairments(parts).defects.blocked, empty())
         return not self.world["n1"].held()
 
     def problems(self, id):
@@ -110,13 +111,18 @@ class HandoverTests(PeerProbeCase):
             schedule_faults(world, [read(f"{fault} n0@{world.now + 1:.3f}")])
             world.run(2 + PERIOD)
             for id in (id for id, machine in world.machines.items() if machine.node):
-                assert_that(self.problems(id), has_item("unserved"), f"{fault} {id}")
+                found = find_problems(status(world[id].node.parts))
+                texts = [one.text for one in found if one.code == "unserved"]
+                cause = f"n1 waits because a different host answers for {VIP}"
+                assert_that(texts, contains_exactly(contains_string(cause)), f"{fault} {id}")
 
 
-class MoveTests(CommandLineCase):
-    def test_move_fails_if_a_conflict_blocks_it(self):
-        self.launch(described([VIP], on_conflict="wait"))
-        self.world.run(10)
-        self.world.foreign_hosts[VIP] = FOREIGN_MAC
-        assert_that(self.on("n0", f"move {VIP} n1"), equal_to(NOT_SERVED))
-        assert_that(self.err.getvalue(), contains_string("A different host answers"))
+class CommandTests(CommandLineCase):
+    def test_waiting_commands_fail_if_a_conflict_blocks_the_handover(self):
+        for line in (f"move {VIP} n1", "drain --wait"):
+            self.launch(described([VIP], on_conflict="wait"))
+            self.world.run(10)
+            self.world.foreign_hosts[VIP] = FOREIGN_MAC
+            assert_that(self.on("n0", line), equal_to(NOT_SERVED))
+            cause = f"different host answers for {VIP}"
+            assert_that(self.err.getvalue().splitlines()[-2:], has_item(contains_string(cause)))

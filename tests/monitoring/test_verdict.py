@@ -67,8 +67,8 @@ class VerdictTests(SynchronousTestCase):
             claims = {"ip": {"10.0.0.9": Phase.HELD}}
             owner = ServerView(record=excluded("n0", ExclusionCause[name]), claims=claims)
             assert_that(judge(owner, system=system)[0]["unserved"], equal_to(dead), name)
-        hindered = judge(owner, system=system)[0]["hindered"]
-        alarm = _unserved("ip", ["10.0.0.8", "10.0.0.9"], hindered)
+        data = judge(owner, system=system)[0] | {"unserved": ["10.0.0.8", "10.0.0.9"]}
+        alarm = _unserved("ip", data)
         expected = "ip: no node serves 10.0.0.8; n0 holds 10.0.0.9, but a host setting there"
         assert_that(alarm.message[: len(expected)], equal_to(expected))
 

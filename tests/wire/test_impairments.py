@@ -26,7 +26,7 @@ class ImpairmentTests(SynchronousTestCase):
             st.booleans(),
             st.frozensets(st.sampled_from(SERVERS)),
             st.booleans(),
-            st.builds(Defects, *[st.frozensets(st.sampled_from(POINTS), max_size=NAMED)] * 7),
+            st.builds(Defects, *[st.frozensets(st.sampled_from(POINTS), max_size=NAMED)] * 8),
         )
     )
     def test_round_trip_is_independent_of_server_and_data_point_order(self, given):
@@ -40,8 +40,8 @@ class ImpairmentTests(SynchronousTestCase):
         assert_that(given.encode("cba"), equal_to(b"\x02\x01\x03" + tag + b"\x02"))
 
     def test_size_is_bounded(self):
-        encoded = Impairments(defects=Defects(*[frozenset(POINTS)] * 7)).encode(SERVERS)
-        assert_that(len(encoded), equal_to(114))
+        encoded = Impairments(defects=Defects(*[frozenset(POINTS)] * 8)).encode(SERVERS)
+        assert_that(len(encoded), equal_to(130))
         assert_that(len(reported(record(encoded), (), POINTS).defects.missing), equal_to(NAMED))
 
     def test_unknown_parts_are_ignored(self):
