@@ -169,6 +169,7 @@ class Node(OrderedService):
         maintenance = repeating(self.reactor, self._maintain, "periodic maintenance")
         local_moves = LocalMoves(config.id, self.reactor, self.journal, reconciler, parts.moves)
         reporter = ImpairmentReporter(parts)
+        self._addresses.conflicts_changed = reporter.soon
         units = UnitWatch(self._config, self.reactor, reconciler, self._surveyor, self._is_local)
         parts.units = units
         ticket = self._ticket or RestartTicket(deadline=0.0)

@@ -172,7 +172,7 @@ class ConflictDetector:
         }
 
     def on_duplicates(self, observer: Callable[[Duplicates], None]) -> None:
-        """Call `observer` with the held IPs that other hosts answer for, when they have changed."""
+        """Call `observer` with the held IPs that other hosts answer for, after each report."""
         self._observers.append(observer)
 
     def learn(self, change: Change) -> None:

@@ -50,6 +50,7 @@ class OnDemandAddresses:
     :param processes: runs the hooks that are programs.
     :ivar dispatcher: runs all hooks, for the reconciler.
     :ivar service: None until a configuration has needed the provider.
+    :ivar conflicts_changed: called shortly after a probe has found an address conflict.
     """
 
     def __init__(
@@ -65,6 +66,7 @@ class OnDemandAddresses:
     ) -> None:
         self.dispatcher = HookDispatcher(processes)
         self.service: AddressService | None = None
+        self.conflicts_changed: Callable[[], None] = lambda: None
         self._clock = clock
         self._kernel = kernel
         self._rng = rng
@@ -126,6 +128,7 @@ class OnDemandAddresses:
             alarm=self._alarm,
             configs=self._configs,
         )
+        self.service.on_conflicts(self.conflicts_changed)
         self.service.resume(anchors, muted)
         self.service.start()
 

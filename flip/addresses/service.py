@@ -239,6 +239,10 @@ class AddressService:
             stray=self._unmanaged.points,
         )
 
+    def on_conflicts(self, observer: Callable[[], None]) -> None:
+        """Call `observer` whenever address conflicts are reported."""
+        self._conflicts.on_duplicates(lambda _: observer())
+
     def blocked(self) -> list[Point]:
         """Return the data points that must not be acquired while another host answers for them."""
         return [point for point in self._conflicts.answered if self._conflicts.concerns(point[0])]

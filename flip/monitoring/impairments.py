@@ -85,7 +85,7 @@ class ImpairmentReporter:
     def start(self) -> None:
         """Publish the impairments, and keep them up to date."""
         self._node.membership.roster.subscribe(self._changed)
-        self._node.reconciler.pauses.on_change(self._soon)
+        self._node.reconciler.pauses.on_change(self.soon)
         self.run()
 
     def run(self) -> None:
@@ -102,12 +102,13 @@ class ImpairmentReporter:
         """Cancel the timer."""
         self._timers.clear()
 
+    def soon(self) -> None:
+        """Bring the next update forward."""
+        if self._timers.pending(self.run):
+            self._timers.by(self._node.clock.seconds() + RECHECK, self.run)
+
     def _changed(self, change: Change) -> None:
         node = self._node
         own = change.member == node.config.id and change.claims is not change.claims_before
         if own:
-            self._soon()
-
-    def _soon(self) -> None:
-        if self._timers.pending(self.run):
-            self._timers.by(self._node.clock.seconds() + RECHECK, self.run)
+            self.soon()

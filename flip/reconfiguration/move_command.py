@@ -31,6 +31,7 @@ from flip.wire.messages import Record
 from flip.wire.roles import role_report
 
 ATTEMPTS = 3  # while concurrent changes come first
+CONFLICT_GRACE = 5.0  # seconds for the target to probe again, and to report that a conflict is over
 SERVED, MOVING, FAILED, UNKNOWN = "served", "moving", "failed", "unknown"
 REMEDIES = {
     ExclusionCause.RETURNED: "it waits for failback. Run 'flip undrain {system}' there first",
@@ -238,9 +239,10 @@ def progress(
             return MOVING, f"waiting for {id} to release it"
     claims = _claims(node, what, target)
     defects = server_view(node, node.membership.roster[target]).impairments.defects
-    if blocked := sorted(datum for _, datum in points & defects.blocked if datum not in claims):
-        text = f"A different host answers for {few(blocked)}; see 'flip status' on {target}."
-        return FAILED, text
+    if blocked := few(sorted(datum for _, datum in points & defects.blocked)):
+        if waited <= CONFLICT_GRACE:
+            return MOVING, f"a different host answers for {blocked}"
+        return FAILED, f"A different host answers for {blocked}; see 'flip status' on {target}."
     if points & (defects.failing | defects.missing):
         return MOVING, f"{target} has failed to start it, and is retrying"
     if all(claims.get(datum) is Phase.HELD for datum in what.data):

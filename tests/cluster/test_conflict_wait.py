@@ -15,6 +15,7 @@ from hamcrest import (
 )
 
 from flip.addresses.conflicts import WAIT_INTERVAL
+from flip.control import client
 from flip.kernel.interface import Address
 from flip.monitoring.impairments import PERIOD, impairments
 from flip.monitoring.problems import find_problems
@@ -104,12 +105,13 @@ class HandoverTests(PeerProbeCase):
             assert_that(world["n1"].held(), empty(), f"{fault} {delay}")
 
     def test_every_node_reports_a_blocked_handover_as_an_outage(self):
-        for fault in ("drain", "leave"):
+        for fault, offset in product(("drain", "leave"), range(int(PERIOD))):
             world = self.begin(described([VIP], on_conflict="wait"))
-            world.run(10)
+            world.run(10 + offset)
             world["n2"].stack.configure(Address("eth0", VIP, 32))
             schedule_faults(world, [read(f"{fault} n0@{world.now + 1:.3f}")])
-            world.run(2 + PERIOD)
+            world.run_until(lambda world=world: not world["n0"].held(), 5)
+            world.run(PERIOD / 2)
             for id in (id for id, machine in world.machines.items() if machine.node):
                 found = find_problems(status(world[id].node.parts))
                 texts = [one.text for one in found if one.code == "unserved"]
@@ -118,11 +120,30 @@ class HandoverTests(PeerProbeCase):
 
 
 class CommandTests(CommandLineCase):
-    def test_waiting_commands_fail_if_a_conflict_blocks_the_handover(self):
-        for line in (f"move {VIP} n1", "drain --wait"):
-            self.launch(described([VIP], on_conflict="wait"))
-            self.world.run(10)
+    def setUp(self):
+        super().setUp()
+        self.launch(described([VIP], on_conflict="wait"))
+        self.world.run(10)
+
+    def check_blocked(self, id, line):
+        assert_that(self.on(id, line), equal_to(NOT_SERVED))
+        cause = f"different host answers for {VIP}"
+        assert_that(self.err.getvalue().splitlines()[-2], contains_string(cause))
+
+    def test_drain_names_the_conflict(self):
+        self.world.foreign_hosts[VIP] = FOREIGN_MAC
+        self.check_blocked("n0", "drain --wait")
+
+    def test_move_fails_while_a_conflict_lasts_and_succeeds_as_soon_as_it_ends(self):
+        """The target may or may not claim the VIP before it learns of the conflict."""
+
+        def request(path, command, **fields):
+            assert_that(fields.get("waited", 0), less_than(30), "the command hangs")
+            return self.request(path, command, **fields)
+
+        self.patch(client, "request", request)
+        for id, target in product(("n0", "n1", "n2"), ("n1", "n0")):
             self.world.foreign_hosts[VIP] = FOREIGN_MAC
-            assert_that(self.on("n0", line), equal_to(NOT_SERVED))
-            cause = f"different host answers for {VIP}"
-            assert_that(self.err.getvalue().splitlines()[-2:], has_item(contains_string(cause)))
+            self.check_blocked(id, f"move {VIP} {target}")
+            del self.world.foreign_hosts[VIP]
+            assert_that(self.on(id, f"move {VIP} {target}"), equal_to(0))
