@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable
+from typing import Any
 
 from flip.errors import ControlUnavailable
 from flip.escaping import escape_line
@@ -13,7 +15,9 @@ POLL = 0.1  # seconds between requests for the progress
 REMINDER = 10.0  # seconds after which an unchanged progress is printed again
 PATIENCE = 30.0  # seconds for which the node may be silent or without quorum, as in a restart
 
-Progress = dict[str, str]  # a `text`, and a `state`: "moving", or a key of `EXIT_STATUSES`
+# A `text`, and a `state`: "moving", or a key of `EXIT_STATUSES`. A move may also have the number of
+# `steps` that remain, and the `allowance` in seconds for one of them.
+Progress = dict[str, Any]
 
 
 def follow(name: str, ask: Callable[[float], Progress], *, quiet: bool = False) -> Progress:
@@ -22,10 +26,11 @@ def follow(name: str, ask: Callable[[float], Progress], *, quiet: bool = False) 
     :param ask: requests the progress, given the seconds since the wait began.
     """
     began = known = printed = time.monotonic()
-    last = None
+    last, stall = None, _Stall()
     while True:
         try:
-            now = ask(time.monotonic() - began)
+            waited = time.monotonic() - began
+            now = stall.check(ask(waited), waited)
             text = now["text"]
         except ControlUnavailable as error:
             now, text = {"state": "unknown", "text": str(error)}, "this node does not respond"
@@ -39,3 +44,21 @@ def follow(name: str, ask: Callable[[float], Progress], *, quiet: bool = False) 
         if now["state"] == "served":
             return now
         time.sleep(POLL)
+
+
+class _Stall:
+    """Fails a move that comes no closer to its end, whatever the cause."""
+
+    def __init__(self) -> None:
+        self._fewest = math.inf  # steps left; only a new minimum counts, so flapping also ends
+        self._advanced = 0.0
+
+    def check(self, now: Progress, waited: float) -> Progress:
+        """Return the progress after `waited` seconds, or a failure instead."""
+        if now["state"] != "moving" or "steps" not in now:
+            return now
+        if now["steps"] < self._fewest:
+            self._fewest, self._advanced = now["steps"], waited
+        if (stalled := waited - self._advanced) > now["allowance"] + PATIENCE:
+            return {"state": "failed", "text": f"{stalled:.0f} s without progress; {now['text']}"}
+        return now

@@ -14,6 +14,7 @@ from flip.consensus.proposer import Outcome
 from flip.consensus.revision import Revision
 from flip.errors import BadRequest, CannotMove
 from flip.log import few
+from flip.monitoring.handovers import allowance
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.monitoring.status import pause_caveat, server_view
 from flip.reconciler.alarms import ROLLOUT
@@ -132,7 +133,7 @@ class MoveCommand:
             )
 
     def progress(self, request: Mapping[str, Any]) -> Answer:
-        """Return the `state` of the move of `data` in `system` to `target`, and a `text`.
+        """Return the `flip.cli.progress.Progress` of the move of `data` in `system` to `target`.
 
         The request's `revision` is the one that has committed the move, `waited` seconds ago.
         """
@@ -144,8 +145,15 @@ class MoveCommand:
         if not isinstance(waited := request.get("waited", 0), int | float):
             raise BadRequest(f"waited must be a number, not {waited!r}.")
         what = Selection(_text(request, "system"), tuple(data))
-        state, text = progress(self._node.parts, what, _text(request, "target"), revision, waited)
-        return {"state": state, "text": text}
+        node, target = self._node.parts, _text(request, "target")
+        state, text = progress(node, what, target, revision, waited)
+        system = node.config.systems.get(what.system)
+        return {
+            "state": state,
+            "text": text,
+            "steps": _steps(node, what, target),
+            "allowance": 0.0 if system is None else allowance(system),
+        }
 
 
 def _selected(now: Revision, name: str, within: str | None) -> Selection:
@@ -248,6 +256,15 @@ def progress(
     if all(claims.get(datum) is Phase.HELD for datum in what.data):
         return SERVED, f"served by {target}{pause_caveat(node, [target])}"
     return MOVING, f"{target} is acquiring it" if claims else f"waiting for {target} to claim it"
+
+
+def _steps(node: NodeParts, what: Selection, target: str) -> int:
+    """Return the number of releases and acquisitions that remain."""
+    steps = len(what.data)
+    for member in node.membership.roster:
+        phases = [*_claims(node, what, member.id).values()]
+        steps += -phases.count(Phase.HELD) if member.id == target else len(phases)
+    return steps
 
 
 def _claims(node: NodeParts, what: Selection, id: str) -> dict[str, Phase]:

@@ -22,7 +22,6 @@ class DrainWaitTests(CommandLineCase):
         actions = [during] if during else []
 
         def request(path, command, **fields):
-            self.assertLess(fields.get("waited", 0), 300, "the command hangs")
             if actions and fields.get("waited", 0) > 1:
                 actions.pop()()
             return self.request(path, command, **fields)
@@ -112,7 +111,7 @@ class DrainWaitTests(CommandLineCase):
     def test_resources_that_no_node_serves_end_the_wait(self):
         self.start(check={"run": "a"}, all_unfit="release")
         self.fault("fail-check n0,n1,n2", 15)
-        self.drain(NOT_SERVED, "no progress")
+        self.drain(NOT_SERVED, "without progress")
 
     def test_replicas_that_are_held_but_missing_do_not_count(self):
         self.start(type="replicate")

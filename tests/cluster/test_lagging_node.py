@@ -336,7 +336,7 @@ class LaggingNodeTests(CommandLineCase):
     def expect_blocked(self, id, reason):
         self.assertEqual(self.on(id, "drain --wait"), NOT_SERVED)
         self.assertIn(reason, self.err.getvalue().splitlines()[-2])
-        self.assertNotIn("no progress", self.err.getvalue())
+        self.assertNotIn("without progress", self.err.getvalue())
 
     def test_failing_transfer_is_reported_until_it_succeeds(self):
         for file in (with_data(larger(3, 6), *KEPT), larger(3, 6)):

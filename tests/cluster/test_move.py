@@ -38,7 +38,11 @@ class CommandLineCase(ConsensusCase, CommandCase):
     def launch(self, description):
         self.world = world = self.running(description)
         self.patch(client, "request", self.request)
-        self.patch(progress, "time", SimpleNamespace(sleep=world.run, monotonic=lambda: world.now))
+        self.patch(progress, "time", SimpleNamespace(sleep=self.sleep, monotonic=lambda: world.now))
+
+    def sleep(self, seconds):
+        assert_that(self.world.now, less_than(600), "the command hangs")
+        self.world.run(seconds)
 
     def request(self, path, command, *, timeout=5, **request):
         node, results = self.world[str(path)].node, []
@@ -245,6 +249,19 @@ class MoveTests(CommandLineCase):
         self.world["n0"].failing.add(("down", "d0"))
         assert_that(self.on("n2", "move d0 n1"), equal_to(NOT_SERVED))
         assert_that(self.err.getvalue(), contains_string("release is failing on n0"))
+
+    def test_move_that_makes_no_progress_fails(self):
+        self.start(data=1, verify="test", check_interval=500, alive_attempts=100)
+        self.fault("fail-hook n0/alive", 0)
+        self.fault("vanish n0", 2)
+        assert_that(self.on("n2", "move d0 n0"), equal_to(NOT_SERVED))
+        assert_that(self.err.getvalue(), contains_string(" s without progress; "))
+
+    def test_long_move_that_advances_is_awaited(self):
+        self.start(type="failover", hook_concurrency=1)
+        self.fault("slow-hook n0/down", 0)
+        self.fault("slow-hook n1/alive", 0)
+        assert_that(self.on("n2", "move ip n1"), equal_to(0))
 
     def test_later_move_ends_the_wait(self):
         self.start(data=1, type="failover")

@@ -103,4 +103,4 @@ def _wait(args: argparse.Namespace, path: Path, answer: dict[str, Any]) -> dict[
         text = f"flip move: {args.name} is not served by {args.target}. {end['text']}"
         print(escape_line(text), file=sys.stderr)
         print("The move was committed, and this command has not undone it.", file=sys.stderr)
-    return end
+    return {"state": end["state"], "text": end["text"]}

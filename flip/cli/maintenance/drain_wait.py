@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import math
 import sys
 from pathlib import Path
 
-from flip.cli.progress import EXIT_STATUSES, PATIENCE, Progress, follow
+from flip.cli.progress import EXIT_STATUSES, Progress, follow
 from flip.control import client
 from flip.errors import RequestRefused
 from flip.escaping import escape_line, escape_text
@@ -17,7 +16,7 @@ GRACE = 5.0  # seconds for an obstacle to clear by a retry, or by news of a peer
 def wait_for_drain(path: Path, system: str | None) -> int:
     """Print the progress of a drain until it has ended, and return the exit status."""
     try:
-        end = follow("drain", _Deadlines(path, system).ask)
+        end = follow("drain", _Drain(path, system).ask)
     except RequestRefused as error:  # by an older version, or because the system is gone
         end = {"state": "unknown", "text": str(error)}
     if end["state"] == "failed":
@@ -29,25 +28,18 @@ def wait_for_drain(path: Path, system: str | None) -> int:
     return EXIT_STATUSES[end["state"]]
 
 
-class _Deadlines:
-    """Fails a drain that stays blocked, or that comes no closer to its end."""
+class _Drain:
+    """Fails a drain that stays blocked."""
 
     def __init__(self, path: Path, system: str | None) -> None:
         self._path = path
         self._system = system
-        self._fewest = math.inf  # steps left; only a new minimum counts, so flapping also ends
-        self._advanced = self._unblocked = 0.0
+        self._unblocked = 0.0
 
     def ask(self, waited: float) -> Progress:
         """Request the progress, `waited` seconds after the drain."""
         now = client.request(self._path, "drain-progress", system=self._system, waited=waited)
-        state, text = now["state"], now["text"]
-        if state != "blocked":
+        if now["state"] != "blocked":
             self._unblocked = waited
-        if state in ("served", "unknown"):
-            return {"state": state, "text": text}
-        if now["steps"] < self._fewest:
-            self._fewest, self._advanced = now["steps"], waited
-        if (stalled := waited - self._advanced) > now["allowance"] + PATIENCE:
-            return {"state": "failed", "text": f"no progress for {stalled:.0f} s; {text}"}
-        return {"state": "failed" if waited - self._unblocked > GRACE else "moving", "text": text}
+            return {**now}
+        return {**now, "state": "failed" if waited - self._unblocked > GRACE else "moving"}
