@@ -187,8 +187,7 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
         for id in replicas:
             lacking = [one for one in system.data if one in anywhere and one not in served[id]]
             if transitions.reconfigured or id in transitions.arriving:
-                defects = cluster.hosts[id].impairments.defects
-                lost = _of(system, defects.missing | defects.blocked)
+                lost = _of(system, cluster.hosts[id].impairments.defects.missing)
                 lacking = [one for one in lacking if one in lost]
             if lacking:
                 incomplete[id] = lacking

@@ -109,9 +109,9 @@ class MoveTests(CommandLineCase):
 
     def test_command_waits_for_a_slow_start(self):
         self.start(data=2, type="failover", hook_timeout=60_000)
-        self.world["n1"].hook_time, began = Uniform(25, 25), self.world.now
+        self.world["n1"].hook_time, began = Uniform(45, 45), self.world.now
         assert_that(self.on("n0", "move ip n1 --json"), equal_to(0))
-        assert_that(self.world.now - began, greater_than(25))
+        assert_that(self.world.now - began, greater_than(45))
         assert_that(json.loads(self.out.getvalue())["state"], equal_to("served"))
 
     def test_command_outlasts_a_restart_of_the_target(self):
