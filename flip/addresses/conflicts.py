@@ -31,6 +31,7 @@ SUSPECTED = (State.PROBABLY_DOWN, State.DOWN)
 FRESH = 5.0  # seconds for which a probe result is valid
 EXPIRED = -FRESH  # the time of a result that has served its acquisition, and permits no other
 WAIT_INTERVAL = 1.0  # seconds between probes while waiting for a conflict to clear
+SILENT_PROBES = 4  # in a row end that wait, because a probe or its reply can be lost
 PROBE_DELAY = 3.0  # seconds between acquiring an address and probing it
 PAUSE, AT_ONCE = 0.2, 10  # seconds, and data points probed per pause
 HELD_INTERVAL = 3.0  # minimum seconds between probes of a held address that has a conflict
@@ -70,10 +71,12 @@ class _Probe:
 
     :ivar left: how many probes have not completed yet.
     :ivar held: whether this node held the data point when they were sent.
+    :ivar attempt: one more than the number of unanswered probes right before it.
     """
 
     left: int
     held: bool
+    attempt: int = 1
     found: tuple[Address, str] | None = None
 
 
@@ -311,7 +314,7 @@ class ConflictDetector:
     def _is_stale(self, point: Point) -> bool:
         return self._clock.seconds() - self._probed_at.get(point, EXPIRED) >= FRESH
 
-    def _probe(self, point: Point) -> None:
+    def _probe(self, point: Point, attempt: int = 1) -> None:
         if point in self._probes:
             return
         try:
@@ -319,7 +322,7 @@ class ConflictDetector:
         except HookFailed as error:
             _log.warn("{error}", error=error)
             return
-        probe = self._probes[point] = _Probe(len(addresses), self._held.holds(point))
+        probe = self._probes[point] = _Probe(len(addresses), self._held.holds(point), attempt)
         for address in addresses:
             self._kernel.probe(address).addErrback(self._refused).addCallback(
                 self._completed, point, address, probe
@@ -339,6 +342,10 @@ class ConflictDetector:
         del self._probes[point]
         if probe.held and not self._held.holds(point):
             self._released(point)  # handed over, so the next owner may have replied
+            return
+        waits = not probe.held and point in self.answered and self.concerns(point[0])
+        if waits and probe.found is None and probe.attempt < SILENT_PROBES:
+            self._probe(point, probe.attempt + 1)
             return
         self._probed_at[point] = EXPIRED if probe.held else self._clock.seconds()
         if probe.held:
@@ -435,7 +442,7 @@ class ConflictDetector:
     def _report_all(self) -> None:
         unreported, self._unreported = self._unreported, []
         found: dict[tuple[str, str, str | None, bool], list[str]] = {}
-        for point in unreported:
+        for point in dict.fromkeys(unreported):
             if point in self.answered:
                 (address, mac), owner = self.answered[point], self._owners.get(point)
                 both = owner is None and self._held.holds(point)

@@ -9,18 +9,22 @@ from typing import Any
 
 from hamcrest import (
     assert_that,
+    contains_exactly,
     contains_string,
     empty,
     equal_to,
+    has_item,
     has_length,
     is_in,
     none,
+    not_,
     string_contains_in_order,
 )
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.conflicts import REPORT_DELAY, ConflictDetector
+from flip.addresses import conflicts
+from flip.addresses.conflicts import REPORT_DELAY, SILENT_PROBES, ConflictDetector
 from flip.config import System
 from flip.wire.claims import Phase
 from tests.addresses.case import addresses
@@ -261,8 +265,32 @@ class WaitTests(ConflictsCase):
         assert_that(len(self.kernel.probed), is_in((4, 5)))
         del self.kernel.neighbours["10.0.0.1"]
         self.marked.clear()
-        self.clock.pump([0.1] * 13)
+        self.clock.pump([0.1] * 20)
         assert_that([self.obstacle(), self.marked], equal_to(["", ["10.0.0.1"]]))
+
+    def test_lost_probes_do_not_end_a_conflict(self):
+        self.wanted.add("10.0.0.1")
+        for lost in (0, *range(1, SILENT_PROBES), 1, 0):
+            self.kernel.neighbours.clear()
+            self.kernel.probed.clear()
+            while len(self.kernel.probed) <= lost:
+                if len(self.kernel.probed) == lost:
+                    self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+                self.clock.advance(0.05)
+                assert_that(self.obstacle(), not_(empty()), lost)
+            self.clock.advance(0.3)
+            assert_that(self.obstacle(), contains_string("02:00:00:00:00:99"), lost)
+
+    def test_address_that_is_found_twice_is_reported_once(self):
+        self.wanted.add("10.0.0.1")
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.patch(conflicts, "REPORT_DELAY", 1)
+        for claims in ((), ("10.0.0.1",)):
+            self.claim("flip1", *claims)
+            self.obstacle()
+            self.clock.advance(0.2)
+        self.clock.advance(1)
+        assert_that(self.notes, contains_exactly(has_item(contains_string("for 10.0.0.1;"))))
 
     def test_previously_held_address_is_probed_until_no_host_answers(self) -> None:
         self.held.add("10.0.0.1")
