@@ -28,7 +28,7 @@ from flip.process.memories import Memory
 from flip.timers import Timers
 
 SUSPECTED = (State.PROBABLY_DOWN, State.DOWN)
-FRESH = 5.0  # seconds for which a probe result is valid
+FRESH = 1.0  # seconds for which an unanswered probe permits an acquisition
 EXPIRED = -FRESH  # the time of a result that has served its acquisition, and permits no other
 WAIT_INTERVAL = 1.0  # seconds between probes while waiting for a conflict to clear
 SILENT_PROBES = 4  # in a row end that wait, because a probe or its reply can be lost

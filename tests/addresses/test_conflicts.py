@@ -303,7 +303,7 @@ class WaitTests(ConflictsCase):
         self.clock.pump([0.1] * 10)
         self.kernel.neighbours.clear()
         self.marked.clear()
-        self.clock.pump([0.1] * 20)
+        self.clock.pump([0.1] * 15)
         assert_that(self.marked, equal_to(["10.0.0.1"]))
         assert_that(self.conflicts.obstacle("ip", "10.0.0.1"), none())
 

@@ -103,6 +103,22 @@ class HandoverTests(PeerProbeCase):
             world.run(8)
             assert_that(world["n1"].held(), empty(), f"{fault} {delay}")
 
+    def test_probe_is_repeated_after_the_wait_for_a_lease(self):
+        """The next owner probes at the first failure vote, long before it may acquire."""
+        for conflict in (False, True):
+            description = described([VIP], on_conflict="wait")
+            description["cluster"]["system"]["ip"]["exclusive"] = True
+            world = self.begin(description)
+            world.run(30)
+            schedule_faults(world, [read(f"cut n0@{world.now + 1:.3f}")])
+            world.run_until(lambda world=world: not world["n1"].beliefs.state("n0").present, 10)
+            world.run(0.5)
+            assert_that(world["n1"].held(), empty())
+            if conflict:
+                world.foreign_hosts[VIP] = FOREIGN_MAC
+            world.run(15)
+            assert_that(bool(world["n1"].held()), equal_to(not conflict))
+
     def test_every_node_reports_a_blocked_handover_as_an_outage(self):
         for fault, offset in product(("drain", "leave"), range(int(PERIOD))):
             world = self.begin(described([VIP], on_conflict="wait"))
