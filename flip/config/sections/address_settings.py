@@ -136,7 +136,7 @@ SHARED = (
         "on_conflict",
         one_of("take", "wait"),
         "take",
-        "What to do while a host other than the previous owner answers for an address.",
+        "What to do while a host, such as a killed owner, answers for an unclaimed address.",
     ),
     Setting(
         "peer_probes",
