@@ -71,9 +71,10 @@ test-kernel: $(STAMP)  ## a bond, a VLAN and a VRF, on this kernel or through KE
 	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # a virtual machine may be slow
 	$(KERNEL_WRAPPER) env PYTHONPATH=$(CURDIR) $(BIN)/trial tests.drivers.scenarios
 
-test-watchdog: $(STAMP)  ## a real softdog, which resets the virtual machine of KERNEL_WRAPPER
+test-watchdog: $(STAMP)  ## real watchdog drivers, which reset the virtual machine of KERNEL_WRAPPER
 	@$(BIN)/python -m compileall -q flip tests > /dev/null || true
 	PYTHONPATH=$(CURDIR) $(BIN)/python -m tests.watchdog.softdog $(KERNEL_WRAPPER)
+	PYTHONPATH=$(CURDIR) $(BIN)/python -m tests.watchdog.drivers $(KERNEL_WRAPPER)
 
 schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus, restarts and penalties; half as many with services
 	$(BIN)/python -m flip.simulation.schedules --count $(COUNT)

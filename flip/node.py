@@ -140,6 +140,7 @@ class Node(OrderedService):
         :raises CannotListen: the node's address cannot be bound.
         """
         self.journal.open()
+        self.journal.inherit_fences(self.config.watchdog_device, self.config.fenced_leases.values())
         if self.journal.locked:
             self._runner.end_former()
         memories = self._ticket.memories if self._ticket else {}
@@ -149,7 +150,9 @@ class Node(OrderedService):
         self._supervisor = GuardSupervisor(
             self._config, parts.reconciler.eligibility, parts.alarms.set
         )
-        self._fences = FenceSupervisor(self.reactor, parts.reconciler, parts.alarms.set)
+        self._fences = FenceSupervisor(
+            self.reactor, parts.reconciler, parts.alarms.set, self.journal.has_inherited_fence
+        )
         reactor, membership, reconciler = self.reactor, parts.membership, parts.reconciler
         runner, alarm = self._runner, parts.alarms.set
         self._scripts = scripts = NotifyScriptRunner(reactor, runner, reconciler, membership, alarm)

@@ -80,6 +80,9 @@ class HostAccess(Protocol):
     def watchdog_problems(self, config: Config) -> Mapping[str, str]:
         """Return why the watchdog device, which is not opened, cannot protect fenced systems."""
 
+    def short_leases(self, config: Config) -> Mapping[str, str]:
+        """Return why the leases of fenced systems are too short for the watchdog device."""
+
     def units(self, systems: Sequence[System], permissions: bool) -> Survey:
         """Survey the units of some systems, and optionally this process's permissions for them."""
 
@@ -163,6 +166,13 @@ class LocalHost:
 
         path = device_path(config.watchdog_device, os.environ)
         return host_problems(path, str(config.state_dir), config.fenced_leases)
+
+    def short_leases(self, config: Config) -> Mapping[str, str]:
+        from flip.guard.device import device_path, inspect
+        from flip.guard.fence import short_leases
+
+        path = device_path(config.watchdog_device, os.environ)
+        return short_leases(path, config.fenced_leases, inspect)
 
     def address_error(self) -> str | None:
         from flip.kernel import capabilities

@@ -186,6 +186,7 @@ class GuardCore:
         return min(times, default=None)
 
     def _arm(self, order: Arm) -> None:
+        self._keeper.serve_until(order.deadlines)
         for call in order.downs:
             self._state((call.system, call.datum)).down = call
         for point, at in order.deadlines:

@@ -238,6 +238,7 @@ class RemoteGuard:
         ends = {point: one.end for point, one in deadlines.items() if one.end is not None}
         if ends:
             self.fencing.keeper.extend(ends)
+            self.fencing.keeper.serve_until((point, deadlines[point].at) for point in ends)
             self._timers.ensure(self.fencing.timeout / KEEPALIVES, self._ping_feeder)
         return ends
 

@@ -17,6 +17,7 @@ DEFAULT = "/dev/watchdog"
 VARIABLE = "FLIP_WATCHDOG_DEVICE"
 ALIAS = 10, 130  # the device number of /dev/watchdog, which stands for watchdog0
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
+OTHER_DRIVER = "if its driver is ipmi_watchdog, set watchdog_device to a different device"
 
 INFO, NUMBER = struct.Struct("II32s"), struct.Struct("i")
 MAGIC_CLOSE, DISABLE = 0x0100, 0x0001  # WDIOF_MAGICCLOSE and WDIOS_DISABLECARD
@@ -57,16 +58,18 @@ def inspect(path: str) -> Inspection:
     except (OSError, ValueError):
         raise UnusableDevice(
             f"{path} is not a watchdog device that {directory} describes, so it may be nowayout"
-            " (the kernel needs CONFIG_WATCHDOG_SYSFS)"
+            f" (the kernel needs CONFIG_WATCHDOG_SYSFS); {OTHER_DRIVER}"
         ) from None
     if nowayout != "0":
         raise UnusableDevice(
             f"{path} is nowayout, so it could never be disarmed; load its driver with nowayout=0"
         )
-    shortest = 0
-    with suppress(OSError, ValueError):  # older kernels lack this attribute
-        shortest = int(_attribute(directory, "min_timeout"))
-    return Inspection(state != "inactive", timeout, shortest)
+    identity = ""
+    with suppress(OSError, ValueError):
+        identity = _attribute(directory, "identity")
+    shortest = _optional_number(directory, "min_timeout")
+    version = _optional_number(directory, "fw_version")
+    return Inspection(state != "inactive", timeout, shortest, identity, version)
 
 
 def host_problems(path: str, directory: str, leases: Mapping[str, float]) -> dict[str, str]:
@@ -105,7 +108,8 @@ class LinuxWatchdog:
         if not options & MAGIC_CLOSE:
             self.close(disarm=True)
             raise UnusableDevice(
-                f"{path} lacks the magic close feature, so it would stop when flip is killed"
+                f"{path} lacks the magic close feature, so it may stop when flip is killed;"
+                f" {OTHER_DRIVER}"
             )
 
     def set_timeout(self, seconds: int) -> int:
@@ -170,6 +174,14 @@ def _boot() -> str:
 def _attribute(directory: str, name: str) -> str:
     with open(os.path.join(directory, name), encoding="ascii") as file:
         return file.read().strip()
+
+
+def _optional_number(directory: str, name: str) -> int:
+    """Return an attribute that older kernels lack, or 0."""
+    try:
+        return int(_attribute(directory, name))
+    except (OSError, ValueError):
+        return 0
 
 
 @contextmanager

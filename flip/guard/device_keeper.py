@@ -3,7 +3,11 @@
 One rule decides everything: a keepalive is sent only if the reset that it allows still precedes the
 end of every lease under which something may be active here. With nothing active, the device is
 disarmed. Opening the device and setting its timeout count as keepalives. Linux also sends one when
-the device is closed without being disarmed, as when its holder dies, so each allows two timeouts.
+the device is closed without being disarmed, as when its holder dies, so each allows twice the
+driver's delay.
+
+Under an inherited lease that is too short for this, the rule would reset a healthy host. Keepalives
+then continue until the release is due, and the device is closed while one delay still fits.
 """
 
 from __future__ import annotations
@@ -12,6 +16,7 @@ import math
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
+from flip.guard.drivers import PUNCTUAL
 from flip.guard.fence import (
     IN_USE,
     KEEPALIVES,
@@ -51,12 +56,14 @@ class DeviceKeeper:
         self._optional_device = device
         self._report = report
         self._path: str | None = None  # the configured device
-        self._wanted = 0  # the timeout to request; 0 as long as no system has been fenced
+        self._wanted = 0  # see `wanted_timeout`; 0 as long as no system has been fenced
         self._active: set[Point] = set()  # from the start of `alive` until `down` succeeds
         self._recorded: Arming | None = None  # not None while this node has the device armed
         self._open = False
         self._informed = self._current = False  # the record was read: once; under the present lock
         self._timeout = 0
+        self._driver = PUNCTUAL  # of the device that was last inspected
+        self._deadlines: dict[Point, float] = {}  # when the release of each data point is due
         self._asked: tuple[str, int] | None = None  # the request that gave this timeout
         self._fed = self._next_attempt = -math.inf
         self._problem: str | None = None
@@ -80,12 +87,12 @@ class DeviceKeeper:
         if not self._informed:
             return True
         if self._recorded is not None:
-            return self._allows(self._timeout, self._end())
+            return self._allows(self._timeout, self._active)
         untried = self._path is not None and self._asked != (self._path, self._wanted)
         return untried and self._clock() >= self._next_attempt
 
     def use(self, path: str | None, timeout: int) -> None:
-        """Set the device for the next arming, or None, and the timeout to request in seconds."""
+        """Set the device for the next arming, or None, and the `wanted_timeout` in seconds."""
         if (path, timeout) != (self._path, self._wanted):
             self._path, self._wanted, self._next_attempt = path, timeout, -math.inf
 
@@ -98,10 +105,17 @@ class DeviceKeeper:
         for point, end in ends.items():
             self.ends[point] = max(end, self.ends.get(point, end))
 
+    def serve_until(self, deadlines: Iterable[tuple[Point, float]]) -> None:
+        """Note when releases are due. Data points that are not fenced are ignored."""
+        for point, deadline in deadlines:
+            if point in self.ends:
+                self._deadlines[point] = max(deadline, self._deadlines.get(point, deadline))
+
     def forget(self, points: Iterable[Point]) -> None:
         """Drop the leases of data points that are not active."""
         for point in points:
             self.ends.pop(point, None)
+            self._deadlines.pop(point, None)
             self._deactivate(point)
 
     def released(self, point: Point) -> None:
@@ -114,14 +128,14 @@ class DeviceKeeper:
         """Arm the device for an `alive`; return None if it may start. Requires the lock."""
         if point not in self.ends:
             return None
-        end = min(self._end(), self.ends[point])
+        points = frozenset((*self._active, point))
         try:
             if not self._open:
-                self._open_device(end)
-            if self._recorded is None or not (self._open and self._allows(self._timeout, end)):
+                self._open_device(points)
+            if self._recorded is None or not (self._open and self._allows(self._timeout, points)):
                 return "the watchdog device would not reset this host before a lease ends"
             self._feed()
-            self._record(Arming(self._recorded.path, frozenset((*self._active, point))))
+            self._record(Arming(self._recorded.path, points))
         except UnusableDevice as error:
             self._failed(error)
             return f"the watchdog device is not armed: {error}"
@@ -152,9 +166,9 @@ class DeviceKeeper:
     def due(self, *, locked: bool) -> float | None:
         """Return when `act` must be called next, or None if only an event can create work."""
         if self._open:
-            if self._allows(self._timeout, self._end()):
+            if self._allows(self._timeout, self._active):
                 return max(self._fed + self._timeout / KEEPALIVES, self._next_attempt)
-            return None if self.keep_open else self._last_moment()
+            return self._closing_time()
         if self.needs_lock:
             return self._next_attempt if locked else None
         return self._next_attempt if self._path is not None and self._recorded is None else None
@@ -175,15 +189,29 @@ class DeviceKeeper:
             self._active.remove(point)
             self._next_attempt = -math.inf  # the rule may now allow opening the device
 
-    def _end(self) -> float:
-        return min((self.ends[point] for point in self._active), default=math.inf)
-
-    def _allows(self, timeout: float, end: float) -> bool:
+    def _allows(self, timeout: float, points: Iterable[Point]) -> bool:
         """Return whether a keepalive may be sent now: the rule of this module."""
-        return self._clock() + 2 * timeout + RESET_DELAY <= end
+        now = self._clock()
+        return all(now <= self._last_keepalive(timeout, point) for point in points)
 
-    def _last_moment(self) -> float:
-        return self._fed + self._timeout * (1 - 1 / KEEPALIVES)
+    def _last_keepalive(self, timeout: float, point: Point) -> float:
+        expiry = self.ends[point] - RESET_DELAY
+        safe = expiry - 2 * self._driver.countdowns * timeout
+        # This is later only under an inherited lease. Two timeouts cover one delay of any driver.
+        needed = min(self._deadlines.get(point, -math.inf), expiry - 2 * timeout)
+        return max(safe, needed)
+
+    def _closing_time(self) -> float | None:
+        """Return when to close a device that may no longer be fed, or None to keep it open."""
+        end = min(self.ends[point] for point in self._active)
+        latest = end - RESET_DELAY - self._driver.countdowns * self._timeout
+        if self.keep_open or self._clock() > latest:
+            return None
+        return min(self._fed + self._timeout, latest) - self._timeout / KEEPALIVES
+
+    @property
+    def _request(self) -> int:
+        return self._driver.timeout_for(self._wanted)
 
     def _read_record(self) -> None:
         self._recorded = self._device.recorded()
@@ -196,7 +224,7 @@ class DeviceKeeper:
         """Take over a device that this node has armed, try out a new one, or inspect it."""
         if self.needs_lock:
             if locked:
-                self._open_device(self._end())
+                self._open_device(self._active)
         elif self._recorded is None and self._path is not None:
             self._next_attempt = self._clock() + INSPECTION
             self._inspect(self._path)
@@ -205,17 +233,18 @@ class DeviceKeeper:
         found = self._device.inspect(path)
         if found.active and self._recorded is None:
             raise UnusableDevice(f"{path} {IN_USE}")
+        self._driver = found.driver
         return found
 
-    def _open_device(self, end: float) -> None:
-        """Open the device, unless the rule forbids a keepalive for a lease with this end."""
+    def _open_device(self, points: Iterable[Point]) -> None:
+        """Open the device, unless the rule forbids a keepalive for these data points."""
         path = self._path if self._recorded is None else self._recorded.path
         if path is None:
             raise UnusableDevice("no system is fenced any more")
         found = self._inspect(path)
         if found.active:
             self._timeout = found.timeout
-        if not self._allows(found.timeout if found.active else self._wanted, end):
+        if not self._allows(found.timeout if found.active else self._request, points):
             self._next_attempt = self._clock() + RETRY
             return
         if self._recorded is None:
@@ -236,13 +265,14 @@ class DeviceKeeper:
         path, now = self._recorded.path, self._clock()
         if not self._active:
             return
-        if not self._allows(self._timeout, self._end()):
-            # The second timeout is spent on the release, by the keepalive that closing sends.
-            if now >= self._last_moment() and not self.keep_open:
+        if not self._allows(self._timeout, self._active):
+            # The second delay is spent on the release, by the keepalive that closing sends.
+            closing = self._closing_time()
+            if closing is not None and now >= closing:
                 self._close()
             return
         # A longer timeout waits for the next arming, because the driver may round it up.
-        if self._wanted <= self._timeout and self._asked != (path, self._wanted):
+        if self._request <= self._timeout and self._asked != (path, self._wanted):
             self._set_timeout(path)
             self._feed()
         elif now >= self._fed + self._timeout / KEEPALIVES:
@@ -252,7 +282,7 @@ class DeviceKeeper:
 
     def _set_timeout(self, path: str) -> None:
         self._asked = path, self._wanted
-        self._timeout = self._device.set_timeout(self._wanted)
+        self._timeout = self._device.set_timeout(self._request)
 
     def _feed(self) -> None:
         now = self._clock()

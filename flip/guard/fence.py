@@ -6,6 +6,8 @@ import math
 from collections.abc import Callable, Mapping
 from typing import NamedTuple, Protocol
 
+from flip.guard.drivers import BY_IDENTITY, Driver, driver_of
+
 Point = tuple[str, str]
 
 SERVING = 1 / 3  # the part of a fenced lease after which the release starts
@@ -17,7 +19,7 @@ IN_USE = "is in use by a different program, such as systemd (RuntimeWatchdogSec=
 
 
 def wanted_timeout(lease: float) -> int:
-    """Return the timeout to request from the device for a lease; both are in seconds."""
+    """Return the timeout that suits a lease, in seconds; see `Driver.timeout_for`."""
     return max(1, int(lease / 4))
 
 
@@ -26,12 +28,19 @@ def longest_timeout(lease: float) -> float:
     return (lease * (1 - SERVING) - RESET_DELAY) / 2
 
 
+def required_lease(delay: int) -> int:
+    """Return the shortest `lease`, in milliseconds, for a reset that takes `delay` seconds."""
+    return math.ceil((2 * delay + RESET_DELAY) / (1 - SERVING)) * 1000
+
+
 def too_coarse(path: str, timeout: int, lease: float) -> str | None:
-    """Return why a device's shortest timeout does not suit a lease, or None if it does."""
+    """Return why a lease is too short for a reset after `timeout` seconds, or None if it is not."""
     if timeout <= longest_timeout(lease):
         return None
-    least = math.ceil((2 * timeout + RESET_DELAY) / (1 - SERVING)) * 1000
-    return f"{path} has a timeout of {timeout} s, which requires a lease of at least {least}"
+    return (
+        f"{path} may take {timeout} s to reset the host, which requires a lease of at least"
+        f" {required_lease(timeout)}"
+    )
 
 
 class UnusableDevice(Exception):
@@ -43,11 +52,39 @@ class Inspection(NamedTuple):
 
     :ivar active: whether it is counting down.
     :ivar timeout: in seconds, like `shortest`, the least that the driver accepts (0 if unknown).
+    :ivar identity: the driver's name for the device; `version` is 0 if the kernel reports none.
     """
 
     active: bool
     timeout: int
     shortest: int = 0
+    identity: str = ""
+    version: int = 0
+
+    @property
+    def driver(self) -> Driver:
+        """The timing of the device's driver."""
+        return driver_of(self.identity, self.version)
+
+    @property
+    def delay(self) -> int:
+        """The most seconds from a keepalive to the reset, with the shortest timeout."""
+        return self.driver.countdowns * max(self.shortest, self.driver.shortest)
+
+    def shortfall(self, path: str, lease: float) -> str | None:
+        """Return why the reset may come after the end of a lease, or None if it cannot."""
+        name = self.identity if self.identity in BY_IDENTITY else "unknown driver"
+        return too_coarse(f"{path} ({name})", self.delay, lease)
+
+    def objection(self, path: str, lease: float, *, inherited: bool) -> str | None:
+        """Return why a node must not own anything under a lease, or None if it may.
+
+        :param inherited: whether an earlier version, which took every driver as punctual, ran with
+            this device and lease. Its verdict then stands, so that an upgrade causes no outage.
+        """
+        if inherited and self.shortest <= longest_timeout(lease):
+            return None
+        return self.shortfall(path, lease)
 
 
 class Arming(NamedTuple):
@@ -64,7 +101,7 @@ class DeviceState(NamedTuple):
     """The state of the watchdog device, which the guard reports whenever it changes.
 
     :ivar timeout: the seconds that the driver has reported, or 0.
-    :ivar wanted: the request that this timeout answers, or 0.
+    :ivar wanted: the request (`wanted_timeout`) that this timeout answers, or 0.
     :ivar problem: why the device cannot be used, or None.
     """
 
@@ -110,6 +147,8 @@ def evident_problems(
 ) -> dict[str, str]:
     """Return why a device cannot protect each system, as far as is known without opening it.
 
+    This omits a lease that only a node with an inherited fence may use; see `short_leases`.
+
     :param leases: by system.
     :param ours: returns whether this node has armed the device.
     """
@@ -120,5 +159,21 @@ def evident_problems(
         return dict.fromkeys(leases, str(error))
     if found.active and not (armed or ours()):
         return dict.fromkeys(leases, f"{path} {IN_USE}")
-    reasons = ((name, too_coarse(path, found.shortest, lease)) for name, lease in leases.items())
-    return {name: reason for name, reason in reasons if reason is not None}
+    return {
+        name: reason
+        for name, lease in leases.items()
+        if (reason := found.objection(path, lease, inherited=True))
+    }
+
+
+def short_leases(
+    path: str, leases: Mapping[str, float], inspect: Callable[[str], Inspection]
+) -> dict[str, str]:
+    """Return the `Inspection.shortfall` of each system that has one; none without a device."""
+    try:
+        found = inspect(path)
+    except UnusableDevice:
+        return {}
+    return {
+        name: reason for name, lease in leases.items() if (reason := found.shortfall(path, lease))
+    }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import NamedTuple
 
 from flip.guard.device_keeper import DeviceKeeper
@@ -10,10 +11,10 @@ from flip.guard.fence import (
     IN_USE,
     LEFTOVER,
     DeviceState,
+    Inspection,
     Point,
     UnusableDevice,
     WatchdogDevice,
-    too_coarse,
     wanted_timeout,
 )
 from flip.log import Logger
@@ -40,8 +41,9 @@ class Fencing:
 
     :ivar keeper: has all leases, and feeds the device while no guard does.
     :ivar path: the device; None while no system of this node is fenced.
-    :ivar wanted: the timeout to request, in seconds; 0 if nothing has ever been fenced.
+    :ivar wanted: the `wanted_timeout`, in seconds; 0 if nothing has ever been fenced.
     :ivar state: as last reported by a guard.
+    :ivar is_inherited: takes `watchdog_device` and a lease; see `Inspection.objection`.
     """
 
     def __init__(self, clock: Callable[[], float], access: DeviceAccess) -> None:
@@ -51,6 +53,9 @@ class Fencing:
         self._device, self._locate = access
         self._leases: Mapping[str, float] = {}
         self.wanted = 0
+        self.is_inherited: Callable[[str | None, float], bool] = lambda configured, lease: False
+        self._configured: str | None = None
+        self._found: dict[str, Inspection] = {}  # the configured device, and any that is armed
         self._observers: list[Callable[[], None]] = []
         if (left := self._device.recorded()) is not None:
             self._want(self._present_timeout(left.path))
@@ -79,11 +84,13 @@ class Fencing:
     def switch(self, configured: str | None, leases: Mapping[str, float]) -> None:
         """Apply a configuration: `watchdog_device`, and the lease of each fenced system."""
         before, self._leases = self.path, leases
+        self._configured = configured
         self.path = self._locate(configured) if leases else None
         if leases:
             self._want(wanted_timeout(min(leases.values())))
         if self.path is not None and self.path != before and not self.armed:
             self.state = DeviceState(problem=self._inspect(self.path))
+        self._identify()
 
     def reported(self, state: DeviceState) -> None:
         """Handle a guard's report."""
@@ -91,6 +98,7 @@ class Fencing:
             text = f"armed with a timeout of {state.timeout} s" if state.armed else "disarmed"
             _log.info("the watchdog device is {text}", text=text)
         self.state = state
+        self._identify()
         call_each(self._observers)
 
     def on_change(self, observer: Callable[[], None]) -> None:
@@ -99,21 +107,48 @@ class Fencing:
 
     def problems(self) -> dict[str, str]:
         """Return the fenced systems that the device cannot protect, each with the reason."""
-        state, path = self.state, self.path or ""
-        timeout = state.timeout if state.wanted == self.wanted else 0
-        found = {
-            system: state.problem or too_coarse(path, timeout, lease)
+        return {
+            system: problem
             for system, lease in self._leases.items()
+            if (problem := self.foresee(self._configured, lease))
         }
-        return {system: problem for system, problem in found.items() if problem}
+
+    def shortfalls(self) -> dict[str, str]:
+        """Return the systems that this node may own although a reset can be late, with why."""
+        excluded = self.problems()
+        return {
+            system: reason
+            for path, found in self._found.items()
+            for system, lease in self._leases.items()
+            if system not in excluded and (reason := found.shortfall(path, lease))
+        }
 
     def foresee(self, configured: str | None, lease: float) -> str | None:
-        """Return what a guard's use of the device has revealed against a different lease."""
-        state, path = self.state, self._locate(configured)
+        """Return what the use of the device has revealed against a lease."""
+        path = self._locate(configured)
         if path != self.path:
             return None
-        shortest = state.timeout if state.timeout > state.wanted > 0 else 0
-        return state.problem or too_coarse(path, shortest, lease)
+        if self.state.problem or path not in self._found:
+            return self.state.problem
+        inherited = self.is_inherited(configured, lease)
+        return self._found[path].objection(path, lease, inherited=inherited)
+
+    def _identify(self) -> None:
+        """Inspect the devices in use, whose driver may have been loaded or replaced."""
+        if self.path is None:
+            return
+        arming = self._device.recorded()
+        paths = {self.path} if arming is None else {self.path, arming.path}
+        self._found = {path: found for path, found in self._found.items() if path in paths}
+        for path in sorted(paths):
+            with suppress(UnusableDevice):  # a guard reports that
+                self._found[path] = self._with_real_minimum(self._device.inspect(path))
+
+    def _with_real_minimum(self, found: Inspection) -> Inspection:
+        """Add a minimum that the driver does not publish, if it has rounded a request up."""
+        request = found.driver.timeout_for(self.state.wanted)
+        rounded = 0 < request < self.state.timeout == found.timeout
+        return found._replace(shortest=found.timeout) if rounded else found
 
     def _want(self, timeout: int) -> None:
         self.wanted = timeout

@@ -190,6 +190,29 @@ class Journal:
             self._contents.unleased = claims
             self._writer.write(partial(Store.remember_unleased, claims=claims))
 
+    def inherit_fences(self, device: str | None, leases: Iterable[float]) -> None:
+        """Record, once, the fences with which a version that keeps no such record has run here.
+
+        Call this right after `open`, while a new node still has no state. The grant store also
+        proves an earlier run, so that a damaged database makes no node ineligible.
+
+        :param device: the setting `watchdog_device`.
+        :param leases: those of the fenced systems, in seconds.
+        """
+        if self._contents.inherited_fences is not None:
+            return
+        has_run = self.incarnation > 0 or bool(self._grant_store.voter)
+        fences = tuple((device, lease) for lease in leases) if has_run else ()
+        self._contents.inherited_fences = fences
+        self._writer.write(partial(Store.remember_inherited_fences, fences=fences))
+
+    def has_inherited_fence(self, device: str | None, lease: float) -> bool:
+        """Return whether `inherit_fences` has recorded a device with at most this lease."""
+        return any(
+            former_device == device and former_lease <= lease
+            for former_device, former_lease in self._contents.inherited_fences or ()
+        )
+
     def failures(self, code: str) -> tuple[ProgramFailure, ...]:
         """Return the failed programs that have an alarm with this code."""
         return self._contents.failures.get(code, ())

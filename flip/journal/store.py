@@ -137,6 +137,7 @@ class Contents:
         down.
     :ivar trust: the quarantine records, by system.
     :ivar unleased: see `Journal.unleased`.
+    :ivar inherited_fences: see `Journal.inherit_fences`; None until that has been called.
     """
 
     held: dict[tuple[str, str], Held] = field(default_factory=dict)
@@ -149,6 +150,7 @@ class Contents:
     release_duties: tuple[ReleaseDuty, ...] = ()
     failures: dict[str, tuple[ProgramFailure, ...]] = field(default_factory=dict)  # by alarm code
     unleased: tuple[tuple[str, ...], ...] = ()
+    inherited_fences: tuple[tuple[str | None, float], ...] | None = None
 
 
 class Store:
@@ -229,6 +231,9 @@ class Store:
             for system, member, datum, program in json.loads(facts.get("release duties", "[]"))
         )
         contents.unleased = tuple(map(tuple, json.loads(facts.get("unleased", "[]"))))
+        if "inherited fences" in facts:
+            fences = json.loads(facts["inherited fences"])
+            contents.inherited_fences = tuple((device, float(lease)) for device, lease in fences)
         for name, value in facts.items():
             if name.startswith(LEVEL):
                 system = name.removeprefix(LEVEL)
@@ -259,6 +264,8 @@ class Store:
         self.remember_drains(contents.drained)
         self.remember_release_duties(contents.release_duties)
         self.remember_unleased(contents.unleased)
+        if contents.inherited_fences is not None:
+            self.remember_inherited_fences(contents.inherited_fences)
         for code, failures in contents.failures.items():
             self.remember_failures(code, failures)
         for time in contents.downs:
@@ -295,6 +302,9 @@ class Store:
 
     def remember_unleased(self, claims: Sequence[Sequence[str]]) -> None:
         self.remember("unleased", json.dumps(claims))
+
+    def remember_inherited_fences(self, fences: Sequence[tuple[str | None, float]]) -> None:
+        self.remember("inherited fences", json.dumps(fences))
 
     def remember_failures(self, code: str, failures: Sequence[ProgramFailure]) -> None:
         self.remember(FAILED + code, json.dumps(failures))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from twisted.internet.interfaces import IReactorTime
 
 from flip.alarms import AlarmCode, ReportAlarm
@@ -14,19 +16,31 @@ POLL = 0.1  # seconds between looks at the leftovers for which the device is arm
 
 
 class FenceSupervisor:
-    """Connects the guard's `flip.guard.fencing.Fencing` with the reconciler."""
+    """Connects the guard's `flip.guard.fencing.Fencing` with the reconciler.
 
-    def __init__(self, clock: IReactorTime, reconciler: Reconciler, alarm: ReportAlarm) -> None:
+    :param is_inherited: see `Journal.has_inherited_fence`.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        reconciler: Reconciler,
+        alarm: ReportAlarm,
+        is_inherited: Callable[[str | None, float], bool] = lambda configured, lease: False,
+    ) -> None:
+        self._is_inherited = is_inherited
         self._reconciler = reconciler
         self._alarm = alarm
         self._timers = Timers(clock)
         self._guard: Guard | None = None
         self._problems: dict[str, str] = {}
+        self._shortfalls: dict[str, str] = {}
 
     def follow(self, guard: Guard | None) -> None:
         """Update the eligibility, after the reconciler has started or applied a configuration."""
         if self._guard is None and guard is not None and guard.fencing is not None:
             self._guard = guard
+            guard.fencing.is_inherited = self._is_inherited
             guard.fencing.on_change(self._update)
             self._watch(frozenset(filter(self._is_claimed, guard.fencing.leftovers)))
         self._update()
@@ -48,6 +62,16 @@ class FenceSupervisor:
                 eligibility.add(cause, (system,), message=f"{cause.message}: {problem}")
                 text = f"{system}: this node cannot own fenced data points, because {problem}"
                 self._alarm(AlarmCode.NO_WATCHDOG, text, system)
+        self._report_shortfalls(self._guard.fencing.shortfalls())
+
+    def _report_shortfalls(self, shortfalls: dict[str, str]) -> None:
+        for system in sorted(self._shortfalls.keys() - shortfalls.keys()):
+            self._alarm(AlarmCode.LEASE_TOO_SHORT, None, system)
+        for system, reason in shortfalls.items():
+            if reason != self._shortfalls.get(system):
+                text = f"{system}: fencing may be too late to prevent two owners, because {reason}"
+                self._alarm(AlarmCode.LEASE_TOO_SHORT, text, system)
+        self._shortfalls = shortfalls
 
     def _is_claimed(self, point: Point) -> bool:
         return point[1] in self._reconciler.claims().get(point[0], ())

@@ -13,6 +13,7 @@ from flip.addresses.links import interfaces, is_unwatched
 from flip.addresses.managed import assignment
 from flip.config import Check, Config, System
 from flip.config.locations import ValidationIssue, shown
+from flip.config.resources import system_origins
 from flip.config.sections.routes import unknown_sources, unknown_tables
 from flip.consensus.host import HostAccess
 from flip.errors import HookFailed
@@ -98,6 +99,21 @@ def unusable_units(host: HostAccess, before: Config, after: Config) -> list[str]
         str(ValidationIssue(("cluster", "system", system.name, "units"), str(fault)).problem)
         for system in added
         for fault in survey.faults_of(system)
+    ]
+
+
+def unsafe_fences(host: HostAccess, before: Config, after: Config) -> list[ValidationIssue]:
+    """Return the new or changed fences whose lease is too short for this host's device."""
+    short = host.short_leases(after) if after.fenced_leases else {}
+    if not short:
+        return []
+    # An existing problem has its alarm, and must not block unrelated changes.
+    known = before.fenced_leases if before.watchdog_device == after.watchdog_device else {}
+    origins = system_origins(before.systems, after.systems)
+    return [
+        ValidationIssue(("cluster", "system", name, "lease"), f"too short, because {reason}")
+        for name, reason in short.items()
+        if after.fenced_leases[name] not in map(known.get, (name, *origins[name]))
     ]
 
 

@@ -48,6 +48,7 @@ from flip.reconfiguration.forecast import foresee
 from flip.reconfiguration.inspection import (
     connectivity,
     unreachable_bind,
+    unsafe_fences,
     unusable_routes,
     unusable_units,
 )
@@ -182,6 +183,7 @@ class Reload:
                 after = (await self.in_thread(load, file, revision)).config
                 for inspect in (connectivity, unusable_routes, unusable_units):
                     found += await self.in_thread(inspect, self.host, self.loaded.config, after)
+                found += [str(issue.problem) for issue in await self._unsafe_fences(after)]
         except ConfigError as error:
             return tuple(map(str, error.problems))
         return tuple(found)
@@ -339,9 +341,15 @@ class Reload:
             reason := await self.in_thread(unreachable_bind, after, self.host.has_address)
         ):
             problems.append(ValidationIssue(("bind",), reason))
+        problems += await self._unsafe_fences(after)
         if problems:
             raise ConfigError(str(after.path), tuple({one.problem: None for one in problems}))
         return await self._activate(loaded)
+
+    async def _unsafe_fences(self, after: Config) -> list[ValidationIssue]:
+        if not after.fenced_leases:
+            return []
+        return list(await self.in_thread(unsafe_fences, self.host, self.loaded.config, after))
 
     async def _follow(self, revision: Revision) -> None:
         await self._activate(await self.load(revision))

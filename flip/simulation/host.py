@@ -17,7 +17,7 @@ from flip.config.sections.keepalived_notify import programs_of
 from flip.config.values import UNITS_HOOK, Program
 from flip.consensus.host import Programs
 from flip.errors import ConfigError
-from flip.guard.fence import evident_problems
+from flip.guard.fence import evident_problems, short_leases
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets
 from flip.programs.call import Hook
@@ -100,6 +100,10 @@ class SimulatedHost:
         device, path = WatchdogHandle(self._machine.watchdog), config.watchdog_device or DEVICE
         leases = config.fenced_leases
         return evident_problems(path, leases, device.inspect, lambda: bool(device.recorded()))
+
+    def short_leases(self, config: Config) -> Mapping[str, str]:
+        device = WatchdogHandle(self._machine.watchdog)
+        return short_leases(config.watchdog_device or DEVICE, config.fenced_leases, device.inspect)
 
     def address_error(self) -> str | None:
         return None

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from flip.guard.drivers import ITCO, SOFTDOG
 from flip.guard.fence import IN_USE, Arming, Inspection, UnusableDevice
 from flip.simulation.clock import Clock
 
@@ -23,6 +24,9 @@ class Watchdog:
 
     :param reset: is called when the device expires.
     :ivar defect: a key of `DEFECTS`, which has no effect until the device is disarmed; or None.
+    :ivar identity: the driver's name for the device.
+    :ivar countdowns: how often the timeout passes before the reset.
+    :ivar hidden_shortest: a least timeout that the driver enforces but does not publish.
     :ivar expiry: the time of the reset on the machine's clock; None while the device is disarmed.
     :ivar holder: the handle that has the device open.
     :ivar arming: the record in the node's state directory.
@@ -34,8 +38,22 @@ class Watchdog:
         self.holder: WatchdogHandle | None = None
         self.arming: Arming | None = None
         self.timeout = TIMEOUT
+        self.identity = SOFTDOG
+        self.countdowns = 1
+        self.hidden_shortest = 1
         self._clock = clock
         self._reset = reset
+
+    def make_late(self, identity: str = ITCO) -> None:
+        """Behave like Intel's TCO timer, which resets the machine at its second expiry."""
+        self.identity = identity
+        self.countdowns = 2
+        self.hidden_shortest = 3
+
+    @property
+    def delay(self) -> int:
+        """The seconds from a keepalive to the reset."""
+        return self.countdowns * self.timeout
 
     @property
     def armed(self) -> bool:
@@ -48,8 +66,8 @@ class Watchdog:
 
     def feed(self) -> None:
         """Start the countdown, or start it again."""
-        self.expiry = self._clock.seconds() + self.timeout
-        self._clock.after(self.timeout, partial(self._expire, self.expiry))
+        self.expiry = self._clock.seconds() + self.delay
+        self._clock.after(self.delay, partial(self._expire, self.expiry))
 
     def lose_power(self) -> None:
         """Return to the state after a boot."""
@@ -78,7 +96,8 @@ class WatchdogHandle:
         device = self._device
         if device.defect in ("missing", "nowayout") and not device.armed:
             raise UnusableDevice(f"{path} {DEFECTS[device.defect or '']}")
-        return Inspection(device.armed or device.defect == "busy", device.timeout, device.shortest)
+        active = device.armed or device.defect == "busy"
+        return Inspection(active, device.timeout, device.shortest, device.identity)
 
     def open(self, path: str) -> None:
         device = self._device
@@ -88,7 +107,7 @@ class WatchdogHandle:
         device.feed()
 
     def set_timeout(self, seconds: int) -> int:
-        self._device.timeout = max(seconds, self._device.shortest)
+        self._device.timeout = max(seconds, self._device.shortest, self._device.hidden_shortest)
         self.feed()
         return self._device.timeout
 

@@ -12,6 +12,9 @@ from hamcrest import assert_that, contains_string, equal_to, starts_with
 
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.consensus.revision import encode, first, shared
+from flip.guard import device
+from flip.guard.drivers import ITCO
+from flip.guard.fence import Inspection
 from flip.kernel import obstacles
 from flip.membership import ping as ping_socket
 from flip.process import realtime
@@ -75,6 +78,13 @@ class CheckTests(CommandCase):
         self.description["watchdog_device"] = "/nonexistent/dog"
         found = {one["place"]: one["message"] for one in self.json(0)["warnings"]}
         self.assertIn("/nonexistent/dog does not exist", found["cluster.system.ip.fence"])
+
+    def test_lease_that_is_too_short_for_the_watchdog_device_is_a_warning(self) -> None:
+        self.description["cluster"]["system"]["ip"] |= {"exclusive": True, "fence": "watchdog"}
+        self.description["watchdog_device"] = "/dev/null"
+        self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=ITCO))
+        found = {warning["place"]: warning["message"] for warning in self.json(0)["warnings"]}
+        self.assertIn("at least 19000", found["cluster.system.ip.lease"])
 
     def test_valid_file_prints_a_one_line_summary(self) -> None:
         assert_that(self.check(), equal_to(0))

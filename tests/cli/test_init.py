@@ -24,6 +24,9 @@ import flip
 from flip.cli.installation import init_settings, invitation
 from flip.config import identity, paths
 from flip.config.loading import read_document
+from flip.guard import device
+from flip.guard.drivers import ITCO, SOFTDOG
+from flip.guard.fence import Inspection
 from tests.cli.case import CommandCase
 from tests.patching import replaced
 from tests.required import require
@@ -76,6 +79,21 @@ class InitTests(CommandCase):
         assert_that(self.err.getvalue(), contains_string(reason))
         assert_that(self.files(), equal_to(before))
         assert_that(self.out.getvalue(), empty())
+
+    def init_fenced(self, driver):
+        self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=driver))
+        assert_that(self.init(f"{THREE} --unit a.service --fence watchdog"), equal_to(0))
+        return read_document(self.file).value["cluster"]["system"]["service"]
+
+    def test_lease_suits_a_late_watchdog_device(self):
+        assert_that(self.init_fenced(ITCO)["lease"], equal_to(19_000))
+
+    def test_host_with_a_later_watchdog_device_refuses_the_default_lease(self):
+        assert "lease" not in self.init_fenced(SOFTDOG)
+        options = self.out.getvalue().removeprefix("flip init ")
+        self.move_to("192.0.2.2")
+        self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=ITCO))
+        self.assert_refused(options, "at least 19000")
 
     def test_file_has_comments_and_a_kernel_lease_but_no_key_or_witness(self):
         self.line()

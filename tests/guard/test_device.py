@@ -16,7 +16,7 @@ from flip.guard.device import LinuxWatchdog, device_path, inspect
 from flip.guard.fence import RECORD, Arming, UnusableDevice
 from tests.required import require
 from tests.waiting import wait_until
-from tests.watchdog.stand_in import StandIn
+from tests.watchdog.stand_in import ITCO, StandIn
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = """
@@ -67,6 +67,12 @@ class DeviceTests(SynchronousTestCase):
         found = self.execute("print(host_problems(path, directory, {'db': 12}))")
         assert_that(found, contains_string("requires a lease of at least 151000"))
         assert_that(self.device.opens, equal_to(2))
+
+    def test_driver_is_identified_without_opening_the_device(self):
+        self.stand_in(**ITCO)
+        (self.device.directory / "fw_version").write_text("3\n")
+        assert_that(self.execute("print(device.inspect(path).delay)"), equal_to("8"))
+        assert_that(self.device.opens, equal_to(0))
 
     def test_nowayout_device_is_recognized_without_opening_it(self):
         self.stand_in(nowayout=True)

@@ -12,14 +12,18 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config.sections.exclusive import FENCED_PARTS, SHORTEST_FENCED_LEASE
 from flip.guard.core import GuardCore
 from flip.guard.device_keeper import DeviceKeeper
+from flip.guard.drivers import ITCO, SOFTDOG
 from flip.guard.fence import (
     LEFTOVER,
     SERVING,
     DeviceState,
+    Inspection,
     longest_timeout,
+    required_lease,
     too_coarse,
     wanted_timeout,
 )
+from flip.guard.fencing import DeviceAccess, Fencing
 from flip.guard.messages import (
     Arm,
     ArmFenced,
@@ -36,6 +40,7 @@ from tests.guard.harness import A, B, GuardHarness, call
 from tests.samples import examples
 
 LEASE, TIMEOUT = 12.0, 3
+HOSTS = [(LEASE, None), (19, ITCO), (24, "wdat_wdt"), (40, "an unknown driver")]
 STEPS = st.tuples(
     st.sampled_from(["renew", "acquire", "release", "run", "stall", "kill", "restart"]),
     st.sampled_from([A, B]),
@@ -46,10 +51,13 @@ STEPS = st.tuples(
 class Host:
     """A device, the process that tends it, and what is really active until the reset."""
 
-    def __init__(self):
+    def __init__(self, lease=LEASE, late_driver=None):
+        self.lease = lease
         self.agenda, self.is_reset = Agenda(), False
         self.device = Watchdog(Clock(self.agenda), lambda: setattr(self, "is_reset", True))
         self.ends, self.known, self.active = {}, {}, set()
+        if late_driver is not None:
+            self.device.make_late(late_driver)
         self.replace()
 
     def replace(self, known=None):
@@ -58,12 +66,13 @@ class Host:
         self.known = self.known if known is None else known
         self.keeper = DeviceKeeper(lambda: self.agenda.now, WatchdogHandle(self.device))
         self.keeper.extend(self.known)
-        self.keeper.use(DEVICE, TIMEOUT)
+        self.keeper.use(DEVICE, wanted_timeout(self.lease))
         self.keeper.act(locked=True)
 
     def renew(self, point):
-        self.known[point] = self.ends[point] = self.agenda.now + LEASE
+        self.known[point] = self.ends[point] = self.agenda.now + self.lease
         self.keeper.extend({point: self.known[point]})
+        self.keeper.serve_until([(point, self.agenda.now + self.lease * SERVING)])
 
     def acquire(self, point):
         refusal = self.keeper.admit(point)
@@ -105,9 +114,11 @@ class Host:
 
 class RuleTests(SynchronousTestCase):
     @settings(max_examples=examples(500))
-    @given(st.lists(STEPS, min_size=10, max_size=40))
-    def test_device_is_armed_exactly_while_something_is_active_and_expires_in_time(self, steps):
-        host = Host()
+    @given(st.lists(STEPS, min_size=10, max_size=40), st.sampled_from(HOSTS))
+    def test_device_is_armed_exactly_while_something_is_active_and_expires_in_time(
+        self, steps, kind
+    ):
+        host = Host(*kind)
         for step in [("renew", A, 0), ("acquire", A, 0), *steps]:
             host.step(*step)
             if host.is_reset:
@@ -115,7 +126,7 @@ class RuleTests(SynchronousTestCase):
             device = host.device
             assert_that(device.armed, equal_to(bool(host.active)))
             if host.active:  # the holder may die just before the expiry
-                latest = device.expiry + (device.timeout if device.holder else 0)
+                latest = device.expiry + (device.delay if device.holder else 0)
                 assert_that(latest, less_than(min(map(host.ends.get, host.active))))
 
     def test_reset_comes_late_in_the_lease_but_leaves_room_for_the_holders_death(self):
@@ -173,6 +184,74 @@ class RuleTests(SynchronousTestCase):
     def test_lease_named_for_a_coarse_device_is_enough(self, timeout):
         lease = int(too_coarse(DEVICE, timeout, 4).split()[-1]) / 1000
         assert_that(longest_timeout(lease) + 1e-9, greater_than(timeout))
+
+
+class LateDriverTests(SynchronousTestCase):
+    def owner(self, lease, driver=ITCO):
+        host = Host(lease, driver)
+        host.renew(A)
+        assert_that(host.acquire(A), none())
+        return host
+
+    def test_each_driver_has_its_required_lease(self):
+        for identity, version, lease in (
+            (SOFTDOG, 0, 4000),
+            ("i6300ESB timer", 0, 4000),
+            ("SP5100 TCO timer", 0, 4000),
+            (ITCO, 0, 19_000),
+            (ITCO, 1, 16_000),
+            (ITCO, 3, 25_000),
+            ("wdat_wdt", 0, 19_000),
+            ("", 0, 19_000),
+        ):
+            found = Inspection(False, 30, 0, identity, version)
+            assert_that(required_lease(found.delay), equal_to(lease), identity)
+
+    def test_sufficient_lease_always_leaves_room_for_the_holders_death(self):
+        for lease, driver in HOSTS:
+            host = self.owner(lease, driver)
+            while host.device.holder is not None:
+                assert_that(host.device.expiry + host.device.delay, less_than(lease))
+                host.run(0.1)
+
+    def test_inherited_lease_is_served_until_the_release_and_ends_after_the_reset(self):
+        """Even if the device turns out to be punctual."""
+        for lease in (9.75, 10, 12, 15, 18):
+            for countdowns in (1, 2):
+                host = self.owner(lease)
+                host.device.countdowns = countdowns
+                host.run(lease)
+                assert_that(host.is_reset, equal_to(True))
+                assert_that(host.device.expiry, greater_than(lease * SERVING + 2))
+
+    def test_inherited_lease_closes_the_device_while_that_is_safe(self):
+        host = self.owner(LEASE)
+        host.run(5.5)
+        assert_that(host.device.holder, none())
+
+    def test_stalled_holder_of_an_inherited_lease_does_not_close_the_device_late(self):
+        host = self.owner(LEASE)
+        host.run(4)
+        host.stall(4)
+        host.run(4)
+        assert_that(host.is_reset, equal_to(True))
+
+    def test_late_device_is_reported_until_its_replacement_takes_effect(self):
+        host = self.owner(LEASE)
+        handle = WatchdogHandle(host.device)
+        drivers = {DEVICE: ITCO, "/dev/other": SOFTDOG}
+        handle.inspect = lambda path: Inspection(False, TIMEOUT, identity=drivers[path])
+        fencing = Fencing(lambda: host.agenda.now, DeviceAccess(handle, str))
+        fencing.switch("/dev/other", {"db": LEASE})
+        assert_that(list(fencing.shortfalls()), equal_to(["db"]))
+        host.keeper.released(A)
+        fencing.reported(DeviceState())
+        assert_that(fencing.shortfalls(), equal_to({}))
+
+    def test_inherited_lease_must_cover_one_delay(self):
+        found = Inspection(False, 30, 3, ITCO)
+        assert_that(found.objection(DEVICE, 9.75, inherited=True), none())
+        assert_that(found.objection(DEVICE, 9, inherited=True), contains_string("19000"))
 
 
 class CoreTests(SynchronousTestCase):

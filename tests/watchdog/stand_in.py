@@ -21,6 +21,7 @@ from pathlib import Path
 SOURCE = Path(__file__).with_name("shim.c")
 SET_TIMEOUT, MAGIC_CLOSE, KEEPALIVE, DISABLE = 0x80, 0x100, 0x8000, 1
 POLL = 0.02  # seconds
+ITCO = {"identity": "iTCO_wdt", "countdowns": 2, "shortest": 3}  # options for Intel's TCO timer
 
 
 def environment(directory: Path | str) -> dict[str, str]:
@@ -38,6 +39,8 @@ class StandIn:
     :param directory: is created; its path must be short enough for a socket.
     :param reset: is called in that thread when the device expires, and must kill the host.
     :param shortest: the least timeout that the driver accepts, in seconds.
+    :param identity: the driver's name for the device.
+    :param countdowns: how often the timeout passes before the reset.
     :ivar resets: the times of the expiries, by `time.monotonic`.
     :ivar opens: how often the device was opened.
     """
@@ -50,7 +53,11 @@ class StandIn:
         nowayout: bool = False,
         shortest: int = 1,
         magic_close: bool = True,
+        identity: str = "Software Watchdog",
+        countdowns: int = 1,
     ) -> None:
+        self._identity = identity
+        self._countdowns = countdowns
         self.directory, self.path = directory, str(directory / "device")
         self.environment = environment(directory)
         self.resets: list[float] = []
@@ -115,7 +122,7 @@ class StandIn:
         self._selector.register(connection, selectors.EVENT_READ)
         self._holder, self._may_stop = connection, False
         self.opens += 1
-        self._expiry = time.monotonic() + self.timeout
+        self._expiry = time.monotonic() + self._countdowns * self.timeout
         self._publish()
         self._answer(connection, 0)
 
@@ -153,7 +160,7 @@ class StandIn:
 
     def _feed(self) -> None:
         if self._expiry is not None:
-            self._expiry = time.monotonic() + self.timeout
+            self._expiry = time.monotonic() + self._countdowns * self.timeout
 
     def _stop(self) -> bool:
         if not self._nowayout:
@@ -174,6 +181,7 @@ class StandIn:
     def _publish(self) -> None:
         attributes = {
             "state": "active" if self.armed else "inactive",
+            "identity": self._identity,
             "timeout": self.timeout,
             "min_timeout": self._shortest,
             "nowayout": int(self._nowayout),

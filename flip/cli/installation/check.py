@@ -228,9 +228,18 @@ def _watchdog_problems(config: Config) -> Iterator[ValidationIssue]:
     if config.fenced_leases:
         from flip.consensus.host import LocalHost
 
-        for name, problem in LocalHost(str(config.path)).watchdog_problems(config).items():
+        host = LocalHost(str(config.path))
+        problems = host.watchdog_problems(config)
+        for name, problem in problems.items():
             message = f"this node will never be an owner, because {problem}"
             yield ValidationIssue(("cluster", "system", name, "fence"), message)
+        for name, reason in host.short_leases(config).items():
+            if name not in problems:
+                message = (
+                    f"too short, because {reason}; this node will never be an owner, unless it"
+                    " already used this lease before an upgrade"
+                )
+                yield ValidationIssue(("cluster", "system", name, "lease"), message)
 
 
 def _vip_problems(config: Config) -> Iterator[ValidationIssue]:

@@ -120,6 +120,7 @@ def run(args: argparse.Namespace) -> int:
         remarks = _reviewed_scripts(config) if imported else []
         _check_interfaces(config, imported is not None)
         _check_script_users(config, args.script_users)
+        _check_leases(config)
         find_hooks(config, os.environ.get("PATH", os.defpath))
     except UnusableOption as error:
         return invalid("init", error.details)
@@ -152,6 +153,17 @@ def _check_script_users(config: Config, chosen: bool) -> None:
         raise UnusableOption(
             "this configuration runs scripts as other users; add --script-users to accept that."
             f" The service may then {SCRIPT_USERS}"
+        )
+
+
+def _check_leases(config: Config) -> None:
+    """Refuse an invitation from a host whose watchdog device is faster than this host's."""
+    from flip.consensus.host import LocalHost
+
+    for name, reason in LocalHost(str(config.path)).short_leases(config).items():
+        raise UnusableOption(
+            f"the lease of {name} is too short for this host, because {reason}; set that 'lease' in"
+            " the file on the other hosts, and copy the file and its key to this host"
         )
 
 

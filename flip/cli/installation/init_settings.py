@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any
 
 from flip.config.locations import JsonPath, shown
+from flip.config.sections.exclusive import FENCED_LEASE
 from flip.config.settings import PORT
 from flip.errors import UnusableOption
 from flip.escaping import escape_line
+from flip.guard import device
+from flip.guard.fence import UnusableDevice, required_lease
 from flip.kernel.blocking import BlockingRequests
 from flip.kernel.fib.routing import MAIN
 from flip.kernel.netlink.route_messages import (
@@ -64,6 +68,7 @@ SERVICE_COMMENTS: Comments = {
     ("failback",): "The units do not move back to a node that returns, until 'flip undrain'.",
     ("exclusive",): "A majority of the nodes must grant a lease, so that only one runs the units.",
     ("fence",): "The watchdog device resets an owner that has not released when its lease ends.",
+    ("lease",): "Milliseconds. The watchdog device is too slow for a shorter lease.",
     ("units",): "Started in this order, before any VIP. After an edit, run 'flip allow' as root.",
 }
 COMMENTS: Comments = {
@@ -112,6 +117,8 @@ def _service(args: argparse.Namespace, interfaces: list[str], nodes: int) -> dic
         system["exclusive"] = True
     if args.fence:
         system["fence"] = args.fence
+        if (lease := _lease_for_device()) > FENCED_LEASE:
+            system["lease"] = lease
     if not interfaces:
         return system | {"data": [SERVICE], "units": args.unit}
     if len(set(interfaces)) > 1:
@@ -121,6 +128,14 @@ def _service(args: argparse.Namespace, interfaces: list[str], nodes: int) -> dic
         config["kernel_lease"] = KERNEL_LEASE
     data = args.vip if len(args.vip) == 1 else [args.vip]
     return system | {"provider": "address", "config": config, "data": data, "units": args.unit}
+
+
+def _lease_for_device() -> int:
+    """Return the shortest `lease` for this host's watchdog device; 0 if it has no usable one."""
+    try:
+        return required_lease(device.inspect(device.device_path(None, os.environ)).delay)
+    except UnusableDevice:
+        return 0
 
 
 def _vips(vips: list[str], interfaces: list[str]) -> dict[str, Any]:
