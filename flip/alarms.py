@@ -87,6 +87,7 @@ class AlarmCode(enum.StrEnum):
     CHECK_FAILED = "check-failed", WARNING, "Fix the checked service"
     NOT_ELIGIBLE = "not-eligible", WARNING, "Fix the cause on this host"
     NO_HEALTHY_NODE = "no-healthy-node", WARNING, "Fix the service, or its health check"
+    START_UNCONFIRMED = "start-unconfirmed", WARNING, "See the logs of flip and the service there"
     HOOK_FAILED = "hook-failed", WARNING, "Fix the hook, then run 'flip retry'"
     STATE_HOOK_FAILED = "state-hook-failed", WARNING, "Fix the hook; flip keeps retrying it"
     NOTIFY_SCRIPT_FAILED = "notify-script-failed", WARNING, "Fix the script, then run 'flip retry'"

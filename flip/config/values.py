@@ -349,6 +349,11 @@ class System:
         return self.provider is None or bool(self.alive)
 
     @property
+    def confirms_starts(self) -> bool:
+        """True if `verify` or systemd can tell whether a started service works."""
+        return bool(self.verify or self.verify_check or self.units)
+
+    @property
     def has_timed_hooks(self) -> bool:
         """True if `alive` and `down` are programs that `hook_timeout` limits."""
         return self.runs_programs and not self.units

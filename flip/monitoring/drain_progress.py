@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
 from flip.config.declarations import ONE_OWNER
 from flip.log import few
+from flip.monitoring.arrivals import Arrivals, arrivals
 from flip.monitoring.handovers import allowance
 from flip.monitoring.impairments import PROGRAM_ALARMS
 from flip.monitoring.parts import NodeParts
@@ -20,7 +20,7 @@ from flip.wire.eligibility import ExclusionCause
 class DrainProgress(NamedTuple):
     """The response to a `drain-progress` request.
 
-    :ivar steps: the releases and acquisitions that remain.
+    :ivar steps: the releases, acquisitions and confirmations that remain.
     :ivar allowance: the seconds that one of them may take.
     """
 
@@ -47,14 +47,17 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
         return DrainProgress("served", "this node has no systems")
     if not node.membership.ready:
         return DrainProgress("unknown", "this node has no quorum or is not ready")
-    points = _vacant(node, names, node.clock.seconds() - waited)
-    vacant = [datum for _, datum in points]
-    steps = len(own) + len(vacant)
+    roster = node.membership.roster
+    points = [(name, datum) for name in names for datum in node.config.systems[name].data]
+    pending = arrivals(node, points, roster.others, node.clock.seconds() - waited)
+    vacant = [datum for _, datum in pending.vacant]
+    steps = len(own) + pending.steps
     longest = max((allowance(node.config.systems[name]) for name in names), default=0.0)
     obstacles = {name: next(_obstacles(node, name), None) for name in names}
     if blocked := {name: why for name, why in obstacles.items() if why}:
         text = "; ".join(blocked.values())
-        if others := sorted({name for name, _ in points} - blocked.keys()):
+        unfinished = {name for name, _ in (*pending.vacant, *pending.unconfirmed)}
+        if others := sorted(unfinished - blocked.keys()):
             text += f"; the handover of {few(others, NAMED)} has not finished"
         return DrainProgress("blocked", text, steps, longest)
     view = reconciler.cluster_view
@@ -64,37 +67,13 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
             "this node has released everything, but runs an outdated configuration and cannot tell"
             f" who serves {few(vacant, NAMED)}. Run 'flip status' on {min(unreadable)}",
         )
-    if awaited := next(_awaited(node, names, own, vacant), None):
+    if awaited := next(_awaited(node, names, own, pending), None):
         return DrainProgress("moving", f"waiting for {awaited}", steps, longest)
-    roster = node.membership.roster
     owners = (
         id for id in roster.others if any(map(server_view(node, roster[id]).claims.get, names))
     )
     caveat = pause_caveat(node, owners)
     return DrainProgress("served", f"other nodes serve {few(names, NAMED)}{caveat}")
-
-
-def _vacant(node: NodeParts, names: Sequence[str], since: float) -> list[tuple[str, str]]:
-    """Return the data points that no peer is known to hold, and probe the holders in doubt.
-
-    The claims of a peer that has just died remain, so only peers that have responded `since` count.
-    """
-    membership = node.membership
-    held: set[tuple[str, str]] = set()
-    for id in membership.roster.others:
-        peer = server_view(node, membership.roster[id])
-        points = {
-            (name, datum)
-            for name in names
-            for datum, phase in peer.claims.get(name, {}).items()
-            if phase is Phase.HELD
-        }
-        if points and membership.quorum_tracker.last_any_ack.get(id, -math.inf) < since:
-            membership.detector.probe_soon([id])
-        elif peer.absence is None:
-            held |= points - peer.impairments.defects.unanswered
-    systems = node.config.systems
-    return [(name, one) for name in names for one in systems[name].data if (name, one) not in held]
 
 
 def _obstacles(node: NodeParts, name: str) -> Iterator[str]:
@@ -148,13 +127,15 @@ def _outdated(node: NodeParts, name: str) -> Iterator[str]:
 
 
 def _awaited(
-    node: NodeParts, names: Sequence[str], own: Sequence[str], vacant: Sequence[str]
+    node: NodeParts, names: Sequence[str], own: Sequence[str], pending: Arrivals
 ) -> Iterator[str]:
     """Yield what has yet to happen; the expensive verdict comes last."""
     if own:
         yield f"this node to release {few(own, NAMED)}"
-    if vacant:
+    if vacant := [datum for _, datum in pending.vacant]:
         yield "; ".join((f"other nodes to serve {few(vacant, NAMED)}", *_conflicts(node, names)))
+    if pending.unconfirmed:
+        yield pending.awaited_confirmation
     # These programs often stop the service that belongs to a VIP.
     for alarm in node.alarms.active():
         if alarm.code in PROGRAM_ALARMS and alarm.subject in names:

@@ -8,6 +8,7 @@ from flip.alarms import AlarmCode
 from flip.membership.detector import rotation
 from flip.membership.roster import Change
 from flip.monitoring.parts import NodeParts
+from flip.reconciler.starts import UnconfirmedStart
 from flip.timers import Timers
 from flip.wire.claims import Phase
 from flip.wire.impairments import Defects, Impairments, Point
@@ -58,13 +59,24 @@ def _defects(node: NodeParts) -> Defects:
             going = going or one.superseded
             if going and system.single_owner and Phase.HELD in claimants(name, datum).values():
                 leftover.add((name, datum))
+    starts = _unconfirmed_starts(node)
     return addresses._replace(
         missing=frozenset(missing),
         failing=frozenset(failing),
         leftover=frozenset(leftover),
         stray_units=frozenset(() if node.units is None else node.units.stray_points()),
         blocked=frozenset(_blocked(node)),
+        unconfirmed=frozenset(starts),
+        overdue=frozenset(point for point, start in starts.items() if start.overdue),
     )
+
+
+def _unconfirmed_starts(node: NodeParts) -> dict[Point, UnconfirmedStart]:
+    return {
+        (name, datum): start
+        for name, system in node.reconciler.systems.items()
+        for datum, start in system.starts.unconfirmed().items()
+    }
 
 
 def _blocked(node: NodeParts) -> Iterator[Point]:
@@ -110,5 +122,7 @@ class ImpairmentReporter:
     def _changed(self, change: Change) -> None:
         node = self._node
         own = change.member == node.config.id and change.claims is not change.claims_before
-        if own:
+        if own and self._timers.pending(self.run) and _unconfirmed_starts(node):
+            self.run()  # a peer would take the claim alone for a confirmed start
+        elif own:
             self.soon()

@@ -122,7 +122,16 @@ def verdict(
         for system in redundant:
             if (risk := after.obstacle(system)) is not None:
                 risks.setdefault((risk.code, risk.subject), risk)
-    return Assessment(data, [*_peer_failures(config, hosts, transitions), *risks.values()])
+    failures = [*_overdue_starts(hosts), *_peer_failures(config, hosts, transitions)]
+    return Assessment(data, [*failures, *risks.values()])
+
+
+def _overdue_starts(hosts: Mapping[str, ServerView]) -> Iterator[Alarm]:
+    """Yield an alarm for each node with a service that is still starting, or has died at once."""
+    for id, host in hosts.items():
+        if data := sorted(datum for _, datum in host.impairments.defects.overdue):
+            text = f"{id} has started {few(data, NAMED)}, but no verification has passed yet"
+            yield Alarm(AlarmCode.START_UNCONFIRMED, text, id)
 
 
 def _peer_failures(

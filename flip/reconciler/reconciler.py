@@ -263,6 +263,7 @@ class Reconciler:
             "roles": self.roles,
             "former holders": self.former_holders,
             **{f"quarantine {name}": one.quarantine for name, one in self.systems.items()},
+            **{f"starts {name}": system.starts for name, system in self.systems.items()},
         }
 
     def claim_added(self, before: Config) -> None:

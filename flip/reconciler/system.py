@@ -109,6 +109,7 @@ class SystemReconciler:
         self._verifier = Verification(
             resource_table, clock, scheduler, self._due, verify_runner, quarantine, journal
         )
+        self.starts = self._verifier.starts
 
     def _configure(self, system: System) -> None:
         self.system = system
@@ -541,9 +542,13 @@ class SystemReconciler:
         gone, due = [], []
         for end, (_, datum, holding) in zip(ends, jobs, strict=True):
             if end is AttemptResult.HELD and holding.phase is Phase.TAKING:
+                if holding.begun:  # otherwise a verification has found it active
+                    self.starts.add(datum, repair=False)
                 self._resource_table.hold(datum)
                 self.quarantine.given_up.pop(datum, None)
             elif end is AttemptResult.HELD and holding.phase is Phase.HELD:
+                if holding.lost or holding.repair is not ServiceRepair.NONE:
+                    self.starts.add(datum, repair=True)
                 self._resource_table.announced(datum)
             elif end is AttemptResult.GONE:
                 gone.append(datum)

@@ -2,11 +2,16 @@
 
 A resource can disappear without flip's involvement: an interface goes down, an address is deleted,
 or a job dies. The `verify` hook detects this, and `alive` then runs again.
+
+Between the periodic rounds, early rounds verify what has just started (`flip.reconciler.starts`).
+They yield to a periodic round, and their failures do not count, so they change no repair's timing.
 """
 
 from __future__ import annotations
 
+import enum
 from collections import deque
+from typing import Literal, NamedTuple
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -29,6 +34,7 @@ from flip.reconciler.hook_queue import (
 )
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.resource_table import SYSTEMD_TIMEOUT, Holding, ResourceTable, ServiceRepair
+from flip.reconciler.starts import Starts
 from flip.wire.claims import Phase
 
 CHECK = "check"  # the hook event, and the value of `Holding.running` during a verification
@@ -36,6 +42,23 @@ CONCURRENCY = 2  # concurrent verifications per system, in addition to its other
 PROVIDED = 50  # the same for a built-in provider, where each costs less than a reconciliation pass
 
 _log = Logger()
+
+
+class _Round(enum.Enum):
+    """The kind of the verifications that are queued or running."""
+
+    NONE = enum.auto()
+    PERIODIC = enum.auto()
+    EARLY = enum.auto()
+    YIELDING = enum.auto()  # an early round that was cancelled, because a periodic one is due
+
+
+class _FailedCall(NamedTuple):
+    """The call at which a verification has failed."""
+
+    call: HookCall
+    repair: ServiceRepair
+    failure: HookFailed
 
 
 class Verification:
@@ -57,14 +80,17 @@ class Verification:
         quarantine: Quarantine,
         journal: Journal,
     ) -> None:
+        self.starts = Starts(resource_table, clock, scheduler)
         self._resource_table = resource_table
+        self._clock = clock
         self._scheduler = scheduler
         self._due = due
         self._runner = runner
         self._quarantine = quarantine
         self._journal = journal
         self._running: dict[str, Deferred[HookResult | HookFailed]] = {}  # except cancelled ones
-        self._in_round = False
+        self._round = _Round.NONE
+        self._early: dict[str, Holding] = {}  # the running early verifications
         self._gone = 0
         self._hook_queue = HookQueue(
             clock,
@@ -119,6 +145,7 @@ class Verification:
     def stop(self) -> None:
         """Stop verifying, and cancel running verifications."""
         self._loop.stop()
+        self.starts.stop()
         self._hook_queue.clear()
         for datum in list(self._running):
             self.end(datum)
@@ -149,9 +176,12 @@ class Verification:
         return AttemptResult.HELD
 
     def _begin_round(self) -> None:
-        if self._in_round:
+        if self._round is _Round.EARLY:
+            self._round = _Round.YIELDING
+            self._scheduler.ask()
+        if self._round is not _Round.NONE:
             return  # the previous round is still running
-        self._in_round = True
+        self._round = _Round.PERIODIC
         held = [
             datum for datum, phase in self._resource_table.claims().items() if phase is Phase.HELD
         ]
@@ -163,18 +193,37 @@ class Verification:
 
     def run_hooks(self) -> None:
         """Start queued verifications, up to the concurrency limit."""
-        if not self._in_round:
-            return
+        if self._round is not _Round.NONE:
+            self._continue_round()
+        if self._round is _Round.NONE and (due := self.starts.take_due()):
+            self._round = _Round.EARLY
+            self._hook_queue.add_all(due, HookPriority.CLEANING)
+            self._scheduler.ask()
+
+    def _continue_round(self) -> None:
+        yielding = self._round is _Round.YIELDING
+        for datum, verified in list(self._early.items()):
+            if yielding or verified.again:
+                self.end(datum)
+        verify = self._check if self._round is _Round.PERIODIC else self._confirm
         for datum in self._hook_queue.ready():
             holding = self._resource_table.holdings.get(datum)
-            if holding is None or holding.phase is not Phase.HELD:
+            if yielding or holding is None or holding.phase is not Phase.HELD:
                 continue
             if holding.running is None and not holding.again and holding.retry is None:
                 # Otherwise `alive` is about to run anyway.
-                self._hook_queue.begun(Deferred.fromCoroutine(self._check(datum, holding)))
+                self._hook_queue.begun(Deferred.fromCoroutine(verify(datum, holding)))
         if not self._hook_queue.outstanding:
-            self._in_round = False
+            self._round = _Round.NONE
             self._report_summary()
+            if yielding:
+                self._begin_round()
+
+    async def _confirm(self, datum: str, holding: Holding) -> None:
+        """Verify a data point early, which only `starts` takes note of."""
+        self._early[datum] = holding
+        await self._run_calls(datum, holding, early=True)
+        self._early.pop(datum, None)
 
     async def _check(self, datum: str, holding: Holding) -> None:
         """Verify a held data point, and schedule `alive` if it is missing."""
@@ -183,14 +232,42 @@ class Verification:
             self._quarantine.lost(datum)
 
     async def _verify(self, datum: str, holding: Holding) -> bool | None:
-        """Return whether the resource is present, or None if that remains open.
+        """Return whether the resource is present, or None if that remains open."""
+        outcome = await self._run_calls(datum, holding)
+        if outcome is None:
+            return None
+        if outcome is True:
+            holding.lost, holding.relapse = False, None
+            return True
+        call, repair, failure = outcome
+        unanswered = repair is ServiceRepair.START and failure.killed  # see `units.check`
+        if unanswered or self._tolerates(holding, repair):
+            return None
+        holding.repair = repair
+        if not call.hook.provided:  # the provider knows whether it has restored a VIP
+            holding.lost, holding.relapse = True, failure.details if holding.lost else None
+        self._report_missing(datum, failure.details, repair)
+        return False
+
+    async def _run_calls(
+        self, datum: str, holding: Holding, *, early: bool = False
+    ) -> _FailedCall | Literal[True] | None:
+        """Return the first call that fails, True if all succeed, or None without a result.
 
         If the calls change meanwhile, the remaining ones do not run, and a failure does not count.
+
+        :param early: verify only the service, and not the provider's VIPs.
         """
-        holding.running, failure, repair = CHECK, None, ServiceRepair.NONE
-        table, cut_short = self._resource_table, False
-        system, calls = table.system, list(table.verifications(datum))
-        remaining = deque(calls)
+        holding.running = CHECK
+        began = self._clock.seconds()
+        table = self._resource_table
+        system = table.system
+        calls = list(table.verifications(datum))
+        remaining = deque(
+            (call, repair) for call, repair in calls if not (early and call.hook.provided)
+        )
+        failure = None
+        cut_short = False
         while remaining and failure is None and not cut_short:
             call, repair = remaining.popleft()
             running = self._running[datum] = attempt(self._runner, call)
@@ -206,16 +283,12 @@ class Verification:
             return None
         if failure is None:
             holding.misses = 0
-            holding.lost, holding.relapse = False, None
+            self.starts.passed(datum, began)
             return True
-        unanswered = repair is ServiceRepair.START and failure.killed  # see `units.check`
-        if cut_short or unanswered or self._tolerates(holding, repair):
+        if cut_short:
             return None
-        holding.repair = repair
-        if not call.hook.provided:  # the provider knows whether it has restored a VIP
-            holding.lost, holding.relapse = True, failure.details if holding.lost else None
-        self._report_missing(datum, failure.details, repair)
-        return False
+        self.starts.failed(datum, failure.details)
+        return _FailedCall(call, repair, failure)
 
     def _differ(
         self, datum: str, before: System, calls: list[tuple[HookCall, ServiceRepair]]

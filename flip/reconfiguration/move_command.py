@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -14,6 +15,7 @@ from flip.consensus.proposer import Outcome
 from flip.consensus.revision import Revision
 from flip.errors import BadRequest, CannotMove
 from flip.log import few
+from flip.monitoring.arrivals import Arrivals, arrivals
 from flip.monitoring.handovers import allowance
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.monitoring.status import pause_caveat, server_view
@@ -146,7 +148,8 @@ class MoveCommand:
             raise BadRequest(f"waited must be a number, not {waited!r}.")
         what = Selection(_text(request, "system"), tuple(data))
         node, target = self._node.parts, _text(request, "target")
-        state, text = progress(node, what, target, revision, waited)
+        since = node.clock.seconds() - waited if "waited" in request else -math.inf
+        state, text = progress(node, what, target, revision, waited, since)
         system = node.config.systems.get(what.system)
         return {
             "state": state,
@@ -215,9 +218,17 @@ def _role_obstacle(record: Record, system: str, parts: Sequence[str]) -> str | N
 
 
 def progress(
-    node: NodeParts, what: Selection, target: str, revision: int, waited: float
+    node: NodeParts,
+    what: Selection,
+    target: str,
+    revision: int,
+    waited: float,
+    since: float = -math.inf,
 ) -> tuple[str, str]:
-    """Return the state of a move that was committed `waited` seconds ago, and its description."""
+    """Return the state of a move that was committed `waited` seconds ago, and its description.
+
+    :param since: the time after which the target must have responded.
+    """
     config, name = node.config, what.system
     if config.revision < revision:
         problem = node.consensus and node.consensus.problem
@@ -253,18 +264,28 @@ def progress(
         return FAILED, f"A different host answers for {blocked}; see 'flip status' on {target}."
     if points & (defects.failing | defects.missing):
         return MOVING, f"{target} has failed to start it, and is retrying"
-    if all(claims.get(datum) is Phase.HELD for datum in what.data):
+    if points & defects.unanswered:
+        return MOVING, f"{target} holds it, but peers get no ARP or neighbour reply"
+    pending = _arrivals(node, what, target, since)
+    if pending.unconfirmed and not pending.vacant:
+        return MOVING, f"waiting for {pending.awaited_confirmation}"
+    if not pending.vacant:
         return SERVED, f"served by {target}{pause_caveat(node, [target])}"
     return MOVING, f"{target} is acquiring it" if claims else f"waiting for {target} to claim it"
 
 
 def _steps(node: NodeParts, what: Selection, target: str) -> int:
-    """Return the number of releases and acquisitions that remain."""
-    steps = len(what.data)
-    for member in node.membership.roster:
-        phases = [*_claims(node, what, member.id).values()]
-        steps += -phases.count(Phase.HELD) if member.id == target else len(phases)
-    return steps
+    """Return the number of releases, acquisitions and confirmations that remain."""
+    others = (member.id for member in node.membership.roster if member.id != target)
+    releases = sum(len(_claims(node, what, id)) for id in others)
+    return releases + _arrivals(node, what, target, -math.inf).steps
+
+
+def _arrivals(node: NodeParts, what: Selection, target: str, since: float) -> Arrivals:
+    owners = (
+        [target] if target in node.config.servers and what.system in node.config.systems else []
+    )
+    return arrivals(node, [(what.system, datum) for datum in what.data], owners, since)
 
 
 def _claims(node: NodeParts, what: Selection, id: str) -> dict[str, Phase]:

@@ -29,6 +29,8 @@ class Defects(NamedTuple):
     :ivar unanswered: held, but a peer gets no answer for the VIP although the host answers.
     :ivar stray_units: a unit runs, although no node on the host claims its data point.
     :ivar blocked: wanted, but not acquired because a different host answers for the VIP.
+    :ivar unconfirmed: held, but no verification has passed since it was started.
+    :ivar overdue: unconfirmed, although it has been verified repeatedly.
     """
 
     missing: frozenset[Point] = frozenset()
@@ -39,6 +41,8 @@ class Defects(NamedTuple):
     unanswered: frozenset[Point] = frozenset()
     stray_units: frozenset[Point] = frozenset()
     blocked: frozenset[Point] = frozenset()
+    unconfirmed: frozenset[Point] = frozenset()
+    overdue: frozenset[Point] = frozenset()
 
 
 class Impairments(NamedTuple):

@@ -106,6 +106,8 @@ class InterruptionTests(VerificationCase):
     def setUp(self) -> None:
         super().setUp()
         self.hold_own()
+        self.wait(1)
+        self.hooks.succeed("a")  # confirms the start
         assert_that(self.next_round(), equal_to(["check a"]))
 
     def test_release_interrupts_a_verification(self) -> None:

@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.wire.impairments import NAMED, Defects, Impairments, reported
 from flip.wire.messages import Record, Status
 
+KINDS = len(Defects._fields)
 SERVERS = [f"n{number}" for number in range(20)]
 POINTS = [(system, f"d{number}") for system in ("ip", "web") for number in range(6)]
 
@@ -26,7 +27,7 @@ class ImpairmentTests(SynchronousTestCase):
             st.booleans(),
             st.frozensets(st.sampled_from(SERVERS)),
             st.booleans(),
-            st.builds(Defects, *[st.frozensets(st.sampled_from(POINTS), max_size=NAMED)] * 8),
+            st.builds(Defects, *[st.frozensets(st.sampled_from(POINTS), max_size=NAMED)] * KINDS),
         )
     )
     def test_round_trip_is_independent_of_server_and_data_point_order(self, given):
@@ -40,13 +41,13 @@ class ImpairmentTests(SynchronousTestCase):
         assert_that(given.encode("cba"), equal_to(b"\x02\x01\x03" + tag + b"\x02"))
 
     def test_size_is_bounded(self):
-        encoded = Impairments(defects=Defects(*[frozenset(POINTS)] * 8)).encode(SERVERS)
-        assert_that(len(encoded), equal_to(130))
+        encoded = Impairments(defects=Defects(*[frozenset(POINTS)] * KINDS)).encode(SERVERS)
+        assert_that(len(encoded), equal_to(162))
         assert_that(len(reported(record(encoded), (), POINTS).defects.missing), equal_to(NAMED))
 
     def test_unknown_parts_are_ignored(self):
         assert_that(
-            reported(record(b"\xf0\x01\x09abc\xf0"), "abc", POINTS), equal_to(Impairments())
+            reported(record(b"\xf0\x01\x7fabc\xf0"), "abc", POINTS), equal_to(Impairments())
         )
 
     @given(st.binary(max_size=20))
