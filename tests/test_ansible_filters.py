@@ -1,5 +1,6 @@
 """Tests of the rules by which the Ansible role continues or stops."""
 
+import re
 from runpy import run_path
 
 from hamcrest import assert_that, empty, equal_to, has_length
@@ -10,6 +11,7 @@ from tests.playbooks import EXAMPLES
 
 PLUGIN = run_path(str(EXAMPLES / "roles/flip/filter_plugins/flip.py"))
 FILTERS = PLUGIN["FilterModule"]().filters()
+ARGUMENTS = run_path(str(EXAMPLES / "roles/flip/filter_plugins/flip_arguments.py"))
 DOWN = {}
 
 
@@ -113,3 +115,28 @@ class ReviewTests(SynchronousTestCase):
         for outcome, count in (("not asked", 1), ("in force", 0)):
             found = FILTERS["flip_differences"]({"outcome": outcome, "changes": []})
             assert_that(found, has_length(count))
+
+
+class ArgumentTests(SynchronousTestCase):
+    """Arguments that arrive as strings."""
+
+    def test_booleans_mean_what_the_validation_takes_them_for(self):
+        for value in (True, 1, "true", "True", "yes", "y", "t", "on", "1"):
+            assert_that(ARGUMENTS["as_boolean"](value), equal_to(True))
+        for value in (False, 0, None, "false", "False", "no", "n", "f", "off", "0"):
+            assert_that(ARGUMENTS["as_boolean"](value), equal_to(False))
+
+    def test_string_lists_items_and_not_characters(self):
+        for value in ("paused, unserved", ["paused", "unserved"]):
+            assert_that(ARGUMENTS["as_list"](value), equal_to(["paused", "unserved"]))
+        assert_that(ARGUMENTS["as_list"](""), empty())
+
+    def test_role_converts_every_boolean_and_list(self):
+        role = EXAMPLES / "roles/flip"
+        specification = (role / "meta/argument_specs.yml").read_text()
+        files = [*role.glob("tasks/*"), *role.glob("vars/*"), *role.glob("templates/*")]
+        source = "".join(file.read_text() for file in files)
+        code = re.sub(r"(?m)^( +)fail_msg: >-\n(\1 .*\n)+", "", source)
+        for kind, conversion in (("bool", "flip_as_boolean"), ("list", "flip_as_list")):
+            names = "|".join(re.findall(rf"(\w+):\n +type: {kind}", specification))
+            assert_that(re.findall(rf"\b({names})\b(?! \| {conversion})", code), empty())

@@ -33,7 +33,7 @@
         argv: "{{ [flip_command, 'apply', '--yes', flip_candidate] + flip_id_option }}"
       changed_when: true
       when:
-        - flip_overwrite
+        - flip_overwrite | flip_as_boolean
         - flip_changes | length > 0
 
   always:
@@ -62,5 +62,6 @@
   # Check mode can verify only a file that is already in place, and that the node finds outdated.
   when: >-
     not ansible_check_mode
-    or (flip_file_written is not changed and flip_key_written is not changed and not flip_overwrite
+    or (flip_file_written is not changed and flip_key_written is not changed
+        and not flip_overwrite | flip_as_boolean
         and flip_before.config.notes | default([]) | length > 0)

@@ -46,4 +46,4 @@
 
 - name: Keep the cluster's key
   ansible.builtin.import_tasks: require_same_key.yml
-  when: flip_before | length > 0 and not flip_rotate_key
+  when: flip_before | length > 0 and not flip_rotate_key | flip_as_boolean

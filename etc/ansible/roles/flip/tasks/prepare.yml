@@ -17,7 +17,7 @@
       changed_when: flip_grant.stdout is search('(?m)^[+] ')
       check_mode: false
       ignore_errors: "{{ flip_is_unprepared }}"
-      when: flip_script_users
+      when: flip_script_users | flip_as_boolean
 
     - name: Validate the configuration
       ansible.builtin.import_tasks: validate.yml

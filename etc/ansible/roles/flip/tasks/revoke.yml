@@ -5,7 +5,7 @@
   register: flip_capabilities
   changed_when: false
   check_mode: false
-  when: not flip_script_users
+  when: not flip_script_users | flip_as_boolean
 
 - name: Revoke script users
   ansible.builtin.command:

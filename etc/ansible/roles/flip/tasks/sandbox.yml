@@ -28,7 +28,7 @@
         fail_msg: "New permissions need a restart, which is unsafe now: {{ flip_risks | join('; ') }}"
         quiet: true
       vars:
-        flip_risks: "{{ flip_before | flip_restart_obstacles(true, flip_ignore_alarms) }}"
+        flip_risks: "{{ flip_before | flip_restart_obstacles(true, flip_ignored_codes) }}"
 
     - name: Restart the unit
       ansible.builtin.systemd:

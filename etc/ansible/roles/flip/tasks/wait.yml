@@ -3,7 +3,7 @@
   vars:
     flip_causes: >-
       {{ flip_health.stdout | flip_parse
-         | flip_obstacles(flip_before if flip_host == inventory_hostname else {}, flip_stage, flip_ignore_alarms) }}
+         | flip_obstacles(flip_before if flip_host == inventory_hostname else {}, flip_stage, flip_ignored_codes) }}
   block:
     - name: Ask for the node's health
       ansible.builtin.command:

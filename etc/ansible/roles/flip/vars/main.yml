@@ -9,6 +9,7 @@ flip_command: "{{ flip_venv ~ '/bin/flip' if flip_wheel else '/usr/bin/flip' }}"
 flip_upload_path: "{{ flip_cache }}/{{ 'flip-ha.deb' if flip_package else flip_wheel | basename }}"
 flip_unit: "flip{{ '@' ~ flip_instance if flip_instance else '' }}.service"
 flip_id_option: "{{ ['--id', flip_instance] if flip_instance else [] }}"
+flip_ignored_codes: "{{ flip_ignore_alarms | flip_as_list }}"
 
 # The play's other hosts that have not failed. Ansible does not tell in which order they run, so each
 # records its turn in flip_configured_in.
@@ -28,7 +29,7 @@ flip_backup_paths:
 
 # The node before the present stage changed anything; empty if it was not running.
 flip_before: "{{ flip_status.stdout | default('') | flip_parse }}"
-flip_upgrade_risks: "{{ flip_before | flip_restart_obstacles(false, flip_ignore_alarms) }}"
+flip_upgrade_risks: "{{ flip_before | flip_restart_obstacles(false, flip_ignored_codes) }}"
 # Check mode does not upload a new file.
 flip_is_uploaded: "{{ not (ansible_check_mode and flip_upload is changed) }}"
 # Check mode has left out an upgrade or a permission, which the configuration may need.
