@@ -50,7 +50,7 @@ def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
             continue
         wanted, how = _wanted(shared(file), state, revision, own=own)
         with suppress(ConfigError):  # the edits are invalid for the committed configuration
-            assemble(path, wanted, id=next(iter(wanted["servers"])))
+            assemble(path, wanted, id=next(iter(wanted["servers"])), needs_socket=False)
             if wanted is not revision.file:
                 revision = with_file(revision, encode(revision), wanted)
             return _cluster(path, file, revision, f"revision {state.number} from node {id}{how}")
@@ -65,7 +65,7 @@ def local_configs(path: str, file: Values) -> Iterator[Config]:
     for id, state, _ in _local_nodes(path, file):
         settings = decode(state.document).cluster_settings()
         if id in settings["servers"]:
-            yield assemble(path, settings, id=id)
+            yield assemble(path, settings, id=id, needs_socket=False)
 
 
 def _wanted(
@@ -88,7 +88,7 @@ def _cluster(path: str, file: Values, revision: Revision, source: str) -> Placed
     settings = revision.cluster_settings()
     # A witness is node-local, but decides the quorum.
     settings |= {name: value for name, value in local(file).items() if name == "witness"}
-    config = assemble(path, settings, id=next(iter(settings["servers"])))
+    config = assemble(path, settings, id=next(iter(settings["servers"])), needs_socket=False)
     return PlacedCluster(with_revision(config, revision.number, revision.homes), settings, source)
 
 
@@ -101,7 +101,7 @@ def _local_nodes(path: str, file: Values) -> Iterator[tuple[str, AcceptorState, 
             candidates.append((id, theirs, read_document(theirs)))
     # A running node has the latest revision.
     for id, theirs, document in sorted(candidates, key=lambda one: one[0] not in running):
-        located = locate(theirs, document, id)
+        located = locate(theirs, document, id, needs_socket=False)
         if located is None or not os.path.lexists(located[1].state_dir / AGREEMENT):
             continue
         try:

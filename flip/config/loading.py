@@ -76,7 +76,7 @@ def load_cluster(
     if most is not None:
         _check_size(path, document.value, most)
     first = next(iter(servers_of(document.value)), None)
-    config = from_document(path, document, id or first, environ)
+    config = from_document(path, document, id or first, environ, needs_socket=False)
     if config.joining:
         message = (
             "missing, so this file can only be used to join a cluster; run 'flip config' on a"
@@ -102,12 +102,15 @@ def assemble(
     *,
     id: str,
     environ: Mapping[str, str] = os.environ,
+    needs_socket: bool = True,
 ) -> Config:
     """Validate `value` as if it were the content of the file at `path`, and return the result.
 
+    :param needs_socket: see `Paths`.
     :raises ConfigError: as with `load`.
     """
-    return from_document(path, Document(dict(value), (), OWNERS_ONLY), id, environ)
+    document = Document(dict(value), (), OWNERS_ONLY)
+    return from_document(path, document, id, environ, needs_socket=needs_socket)
 
 
 def read_document(path: Path | str) -> Document:
@@ -134,10 +137,16 @@ def read_document(path: Path | str) -> Document:
 
 
 def from_document(
-    path: Path | str, document: Document, id: str | None, environ: Mapping[str, str] = os.environ
+    path: Path | str,
+    document: Document,
+    id: str | None,
+    environ: Mapping[str, str] = os.environ,
+    *,
+    needs_socket: bool = True,
 ) -> Config:
     """Validate a document and return its configuration.
 
+    :param needs_socket: see `Paths`.
     :raises ConfigError: as with `load`.
     """
     value = document.value
@@ -159,7 +168,7 @@ def from_document(
         errors += module.faults(parts)
     errors += addresses.faults(parts, me)
     file = Path(os.path.abspath(path))
-    paths = Paths(parts.top, me, file.parent, environ, os.geteuid())
+    paths = Paths(parts.top, me, file.parent, environ, os.geteuid(), needs_socket=needs_socket)
     errors += paths.faults
     if me is None or errors:
         raise ConfigError(str(path), _problems(value, errors))

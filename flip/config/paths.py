@@ -30,6 +30,8 @@ class Paths:
         base: Path,
         environ: Mapping[str, str],
         user: int,
+        *,
+        needs_socket: bool = True,
     ) -> None:
         """Resolve and validate the paths.
 
@@ -37,6 +39,7 @@ class Paths:
         :param id: the node's ID, or None if it is unknown.
         :param base: the directory of the configuration file.
         :param user: the numeric ID of the user that runs the node.
+        :param needs_socket: whether the control socket's path must be short enough to be opened.
         """
         self.faults: list[ValidationIssue] = []
         self._settings = settings
@@ -47,7 +50,7 @@ class Paths:
         self.hook_dir = self._explicit("hook_dir")
         self.state_dir = self._explicit("state_dir") or self._state_dir()
         self.control = self._explicit("control") or self._control()
-        if self._can_be_written():
+        if self._can_be_written() and needs_socket:
             self._check_length(self.control)
 
     def _explicit(self, name: str) -> Path | None:

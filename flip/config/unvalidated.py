@@ -29,12 +29,15 @@ def locate(
     id: str | None,
     environ: Mapping[str, str] = os.environ,
     user: int | None = None,
+    *,
+    needs_socket: bool = True,
 ) -> tuple[str, Paths] | None:
     """Return a node's ID and paths, ignoring errors in the other settings.
 
     Return None if the ID is unknown or one of the paths is invalid.
 
     :param user: the numeric ID of the user that runs the node; by default, that of this process.
+    :param needs_socket: see `Paths`.
     """
     value = document.value
     me = id or environ.get("FLIP_ID") or value.get("id")
@@ -45,7 +48,8 @@ def locate(
     if not all(_is_path(one) for one in (me, *settings.values())):
         return None
     user = os.geteuid() if user is None else user
-    paths = Paths(settings, str(me), Path(os.path.abspath(path)).parent, environ, user)
+    base = Path(os.path.abspath(path)).parent
+    paths = Paths(settings, str(me), base, environ, user, needs_socket=needs_socket)
     return None if paths.faults else (str(me), paths)
 
 

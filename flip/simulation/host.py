@@ -136,7 +136,7 @@ def _validated(text: str) -> Config:
     value = json.loads(text)
     servers = value.get("servers")
     id = next(iter(servers), "") if isinstance(servers, dict) else ""
-    config = assemble(PATH, value, id=id, environ={})
+    config = assemble(PATH, value, id=id, environ={}, needs_socket=False)
     return replace(config, state_dir=STATE, control=STATE / "control.sock")
 
 

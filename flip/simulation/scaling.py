@@ -10,8 +10,9 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
-from flip.config import Config, load
+from flip.config import Config
 from flip.config.declarations import MAX_VOTERS
+from flip.config.loading import from_document, read_document
 
 FIRST_ADDRESS = int(IPv4Address("10.0.0.1"))
 OF_THE_HOST = ("bind", "state_dir", "control", "hook_dir", "key_file")  # host-specific, so dropped
@@ -49,7 +50,8 @@ def configured(description: Mapping[str, Any]) -> Config:
     with tempfile.TemporaryDirectory(prefix="flip-") as directory:
         path = Path(directory, "flip.json")
         path.write_text(json.dumps(description))
-        return load(path, id=next(iter(description["servers"])), environ={})
+        first = next(iter(description["servers"]))
+        return from_document(path, read_document(path), first, {}, needs_socket=False)
 
 
 def scaled(description: Mapping[str, Any], count: int) -> dict[str, Any]:

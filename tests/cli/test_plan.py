@@ -72,6 +72,10 @@ class PlanTests(SynchronousTestCase):
         assert_that(self.run_plan(*options, "--json"), equal_to(0))
         return json.loads(self.out.getvalue())
 
+    def test_socket_path_may_be_too_long(self):
+        self.description = EXAMPLE | {"control": "deep/" * 30 + "{id}.sock"}
+        assert_that(self.run_plan(), equal_to(0))
+
     def test_placement_that_follows_a_primary_states_its_assumption(self) -> None:
         self.description = copy.deepcopy(EXAMPLE)
         check = {"run": "primary", "role": True}

@@ -314,6 +314,14 @@ class OneRunTests(SimulateCase):
         assert_that(list(home.rglob("*")), equal_to([]))
 
 
+class DeepDirectoryTests(SimulateCase):
+    def test_socket_path_may_be_too_long(self):
+        self.description["control"] = "deep/" * 30 + "{id}.sock"
+        for options in ((), ("--nodes", "4")):
+            status = self.simulate(*options, config=self.write())
+            assert_that(status, equal_to(0), self.err.getvalue())
+
+
 class PictureTests(SimulateCase):
     """--picture."""
 

@@ -124,10 +124,12 @@ def _local_configs(path: str, id: str | None) -> list[Config]:
     document = read_document(path)
     servers = document.value.get("servers")
     first = next(iter(servers), None) if isinstance(servers, dict) else None
-    cluster = from_document(path, document, id or document.value.get("id") or first)
+    cluster = from_document(
+        path, document, id or document.value.get("id") or first, needs_socket=False
+    )
     local = [one.id for one in cluster.servers.values() if is_local(one.ip)]
     ids: Iterable[str | None] = [id] if id or not local else local
-    configs = [from_document(path, document, one) for one in ids]
+    configs = [from_document(path, document, node, needs_socket=False) for node in ids]
     return [*configs, *local_configs(path, document.value)]
 
 

@@ -79,7 +79,7 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
     here = _this_host({**conversion.nodes, **options.arbiters})
     id = here or next(iter(conversion.nodes))
     try:
-        config = assemble(file, {**settings, "key": new_key()}, id=id)
+        config = assemble(file, {**settings, "key": new_key()}, id=id, needs_socket=bool(here))
     except ConfigError as error:
         raise ImportRefused(_located(error.problems, conversion)) from None
     obstacles = [*_shared_addresses(settings), *_missing_programs(conversion, here, file)]
