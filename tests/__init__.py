@@ -3,10 +3,12 @@
 from hypothesis import HealthCheck, settings
 
 from tests.overhead import reduce_overhead
+from tests.runtime_directory import use_short_runtime_directory
 from tests.watchdog import hide_real_devices
 
 reduce_overhead()
 hide_real_devices()
+use_short_runtime_directory()
 
 # A busy machine can be slow or stall for half a second, which must not fail a test.
 settings.register_profile("flip", deadline=None, suppress_health_check=[HealthCheck.too_slow])

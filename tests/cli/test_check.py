@@ -17,7 +17,7 @@ from flip.guard.drivers import ITCO
 from flip.guard.fence import Inspection
 from flip.kernel import obstacles
 from flip.membership import ping as ping_socket
-from flip.process import realtime
+from flip.process import preflight, realtime
 from tests.cli.case import CommandCase
 from tests.matchers import contains_exactly, has_entries, has_items, is_not
 
@@ -217,6 +217,7 @@ class CheckTests(CommandCase):
         self.description["cluster"]["system"]["ip"] |= {"alive": str(hook.absolute())}
         self.description["cluster"]["system"]["ip"] |= {"down": str(hook.absolute())}
         self.description |= {"key": "secret", "state_dir": "/s/{id}", "control": "/c/{id}"}
+        self.patch(preflight, "problems", lambda *paths: {})  # only root could create them
         argv = [str(hook.absolute())]
         assert_that(
             self.json(0),

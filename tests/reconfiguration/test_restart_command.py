@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import socket
+import subprocess
 import sys
 import tempfile
 from dataclasses import replace
@@ -246,9 +247,13 @@ class PredecessorTests(SynchronousTestCase):
             raise SkipTest("needs /proc")
 
     def test_restart_frees_only_the_daemons_own_sockets(self):
-        with socket.create_server(("127.0.0.1", 0)) as server:
+        with (
+            subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child,
+            socket.create_server(("127.0.0.1", 0)) as server,
+        ):
             port = server.getsockname()[1]
-            own, other = Predecessor(os.getpid(), "", ()), Predecessor(os.getppid(), "", ())
+            own = Predecessor(os.getpid(), "", ())
+            other = Predecessor(child.pid, "", ())
             assert own.frees("0.0.0.0", port)
             assert other.frees("127.0.0.2", port)
             assert not other.frees("127.0.0.1", port)
