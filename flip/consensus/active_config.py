@@ -24,6 +24,7 @@ from flip.consensus.host import HostAccess, LocalHost
 from flip.consensus.revision import OWN, Revision, Values, decode, local, shared, verified
 from flip.errors import ConfigError
 from flip.journal.relocation import must_move
+from flip.process.preflight import access_remedy
 from flip.programs.hooks import Hook
 from flip.wire.seal import stretch
 
@@ -210,18 +211,30 @@ def stored(path: str, state_dir: Path, fresh: Callable[[], str]) -> AcceptorStat
     """
     written = state_dir / AGREEMENT
     try:
-        state = acceptor_store.read(written.read_bytes() if written.exists() else None, fresh)
+        state = acceptor_store.read(_content(written), fresh)
         if state.number and verified(state.document).number != state.number:
             raise ValueError("its revision has a different number")
         if state.proposal:
             verified(state.proposal)
-    except (OSError, ValueError) as error:
+    except OSError as error:
+        denied = isinstance(error, PermissionError)
+        remedy = access_remedy(state_dir) if denied else "Keep the file, and correct that error"
+        message = f"{written} cannot be read ({error.strerror}). {remedy}"
+        raise ConfigError(path, (Problem("state_dir", message),)) from None
+    except ValueError as error:
         message = (
-            f"{written} cannot be read ({error}). Move it away; this node then fetches the"
+            f"{written} is damaged ({error}). Move it away; this node then fetches the"
             " committed configuration from its peers"
         )
         raise ConfigError(path, (Problem("state_dir", message),)) from None
     return state
+
+
+def _content(file: Path) -> bytes | None:
+    try:
+        return file.read_bytes()
+    except (FileNotFoundError, NotADirectoryError):
+        return None
 
 
 def starting(host: HostAccess, document: Document, id: str, state: AcceptorState) -> ActiveConfig:

@@ -16,6 +16,7 @@ from flip.config.changes.rules import differences
 from flip.consensus.revision import Revision, verified
 from flip.errors import NoSuchRevision
 from flip.log import Logger, few
+from flip.service_files import make_directory, open_file
 from flip.wire.claims import data_digest
 
 REVISIONS = "revisions"  # the directory name in the state directory
@@ -78,10 +79,10 @@ class RevisionHistory:
         return {data_digest(one.data): one.data for one in layout(file).systems.values()}
 
     def _write(self, number: int, document: bytes) -> None:
-        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        make_directory(self._directory)
         fresh = self._directory / f"{number}.new"
         try:
-            with open(os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+            with open(fresh, "wb", opener=open_file) as file:
                 file.write(document)
             os.replace(fresh, self._path(number))
         except OSError:

@@ -29,6 +29,7 @@ from flip.control.socket_discovery import create_link, remove_link
 from flip.errors import BadRequest, CannotListen, FlipError
 from flip.log import Logger
 from flip.process.preflight import is_listening
+from flip.service_files import hand_over_socket, make_directory
 
 Command = Callable[[Mapping[str, Any]], Any]
 
@@ -184,7 +185,7 @@ class ControlService(Service):
 
     def _listen(self, path: Path) -> Port:
         try:
-            path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            make_directory(path.parent)
             _remove_stale(path)
             port: Port = self._reactor.listenUNIX(str(path), self._factory, mode=0o600)
         except (OSError, CannotListenError) as error:
@@ -193,6 +194,7 @@ class ControlService(Service):
                 f'{path}: {reason}. Set "control" in the configuration to a path of at most '
                 "100 bytes in a directory that this user can write to."
             ) from error
+        hand_over_socket(path)
         return port
 
     @contextmanager
@@ -238,7 +240,7 @@ class ControlService(Service):
 def _remove_stale(path: Path) -> None:
     """Remove the stale socket of a node that was killed.
 
-    :raises CannotListen: the path is not a socket, or a process is listening on it.
+    :raises CannotListen: the path is not a socket, or a process may be listening on it.
     """
     try:
         mode = path.lstat().st_mode
@@ -246,6 +248,13 @@ def _remove_stale(path: Path) -> None:
         return
     if not stat.S_ISSOCK(mode):
         raise CannotListen(f'{path} exists and is not a socket. Move it, or set "control".')
-    if is_listening(path):
+    try:
+        in_use = is_listening(path)
+    except PermissionError as error:
+        raise CannotListen(
+            f"{path} belongs to a different user. Stop that user's node or, if none is running,"
+            " remove the socket."
+        ) from error
+    if in_use:
         raise CannotListen(f"{path} is in use: this node is already running.")
     path.unlink()

@@ -230,8 +230,9 @@ def check_unedited(config: Config) -> None:
     if known and not any(equivalent(file, one) for one in known):
         raise CutoverFailed(
             f"{config.path} has been edited since flip last ran here, and flip would start with"
-            f" the earlier settings. On every host, make the same edit and move the state"
-            f" directory away (here, {config.state_dir}). That discards changes made by commands."
+            " the earlier settings. Undo the edit, and make it after the cutover. Only to start a"
+            " new cluster, without the changes made by commands, make the same edit on every host"
+            f" and move the state directory away (here, {config.state_dir})."
         )
 
 

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 
 from flip.guard.fence import IN_USE, RECORD, Arming, Inspection, UnusableDevice, evident_problems
+from flip.service_files import open_file
 
 DEFAULT = "/dev/watchdog"
 VARIABLE = "FLIP_WATCHDOG_DEVICE"
@@ -157,7 +158,7 @@ class LinuxWatchdog:
             if arming is None:
                 os.unlink(self._file)
                 return
-            with open(f"{self._file}.new", "w", encoding="ascii") as file:
+            with open(f"{self._file}.new", "w", encoding="ascii", opener=open_file) as file:
                 json.dump([_boot(), arming.path, sorted(arming.points)], file)
             os.replace(file.name, self._file)
         except OSError as error:

@@ -11,6 +11,7 @@ from contextlib import suppress
 
 from flip.guard.interface import Point
 from flip.guard.takeover import OrphanedHook
+from flip.service_files import open_file
 
 LARGEST = 1 << 24  # the most bytes read from the file
 MOST_LINES = 1000  # obsolete lines allowed before the file is compacted
@@ -43,7 +44,7 @@ class GuardLock:
         if self._is_superseded():
             return None
         try:
-            fd = os.open(self._path, os.O_RDWR | os.O_CREAT, 0o600)
+            fd = open_file(self._path, os.O_RDWR)
         except OSError as error:
             self._warn_once(error)
             return {}

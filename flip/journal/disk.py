@@ -11,6 +11,7 @@ from typing import Protocol
 
 from flip.errors import StateDirectoryInUse
 from flip.journal import wal
+from flip.service_files import make_directory, open_file
 
 BUSY_TIMEOUT = 0.1  # seconds for which another SQLite client may block the reactor
 REGISTER, AGREEMENT = "register.json", "agreement.json"
@@ -108,7 +109,7 @@ class StateDirectory:
         return self.locked and not (self._lock.effective and all(map(os.path.exists, self._files)))
 
     def lock(self) -> None:
-        self._path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        make_directory(self._path)
         self._lock.acquire()
         self._know(*(self._path / name for name in (REGISTER, AGREEMENT)))
 
@@ -120,7 +121,7 @@ class StateDirectory:
 
     def connect(self) -> sqlite3.Connection:
         # Mode 0600, because hook configs may contain secrets.
-        os.close(os.open(self._database, os.O_RDWR | os.O_CREAT, 0o600))
+        os.close(open_file(self._database, os.O_RDWR))
         self._know(self._database)
         index = wal.index_of(self._database)
         database = sqlite3.connect(self._database, timeout=BUSY_TIMEOUT, isolation_level=None)
@@ -143,7 +144,7 @@ class StateDirectory:
         if not self.locked:
             raise OSError(f"{self._path} is not locked by this process")
         fresh = (self._path / name).with_suffix(".new")
-        with open(os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+        with open(fresh, "wb", opener=open_file) as file:
             file.write(content)
             file.flush()
             os.fsync(file.fileno())
@@ -158,7 +159,7 @@ class StateDirectory:
         return str(aside)
 
     def mark_stale(self) -> None:
-        self._stale.touch(mode=0o600)
+        os.close(open_file(self._stale, os.O_WRONLY))
 
     def clear_stale(self) -> None:
         self._stale.unlink(missing_ok=True)
@@ -200,7 +201,7 @@ class DirectoryLock:
         """
         if self.effective:
             return
-        fd = os.open(self._path, os.O_RDWR | os.O_CREAT, 0o600)
+        fd = open_file(self._path, os.O_RDWR)
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
             os.ftruncate(fd, 0)

@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 
 from flip.journal.disk import AGREEMENT, REGISTER, StateDirectory, sync
+from flip.service_files import make_directory, open_file
 
 DATABASE = "journal.sqlite"
 # A `state_dir` may contain other files too, so these are named.
@@ -70,11 +71,11 @@ def move(source: Path, target: Path, mark: str) -> None:
     with ExitStack() as stack:
         stack.callback(directory.unlock)
         incoming, aside = target / f"incoming-{mark}", target / f"replaced-{mark}"
-        incoming.mkdir(mode=0o700)
+        make_directory(incoming)
         stack.callback(shutil.rmtree, incoming, ignore_errors=True)
         names = state_files(source)
         for name in names:
-            shutil.copy2(source / name, _prepared(incoming, name))
+            _copy(source / name, _prepared(incoming, name))
             sync(incoming / name)
             _prepared(target, name)
         for name in state_files(target):
@@ -91,8 +92,20 @@ def move(source: Path, target: Path, mark: str) -> None:
         (source / HISTORY).rmdir()
 
 
+def _copy(source: Path, target: Path) -> None:
+    """Copy a file with its modification time, which dates a revision or the write-ahead log."""
+    with (
+        open(source, "rb", opener=open_file) as original,
+        open(target, "wb", opener=open_file) as copy,
+    ):
+        shutil.copyfileobj(original, copy)
+        copy.flush()
+        status = os.fstat(original.fileno())
+        os.utime(copy.fileno(), ns=(status.st_atime_ns, status.st_mtime_ns))
+
+
 def _prepared(directory: Path, name: str) -> Path:
     """Create the directories for a state file, and return its path."""
-    for one in (directory, (directory / name).parent):
-        one.mkdir(mode=0o700, exist_ok=True)
+    make_directory(directory)
+    make_directory((directory / name).parent)
     return directory / name

@@ -217,7 +217,8 @@ class Writer:
         self._tried = self._now()
         self.report_persistent(
             f"cannot be written ({error}). flip keeps running, but after a crash it would not know"
-            " which resources it held. Free disk space, or make the directory writable."
+            " which resources it held. Free disk space, or make the directory and its files"
+            " writable for this user (chown)."
         )
 
     def report_persistent(self, text: str) -> None:

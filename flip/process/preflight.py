@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from flip.advice import command
+
 
 def problems(state_dir: Path, control: Path) -> dict[str, str]:
     """Return the problems with both paths, keyed by setting name.
@@ -22,6 +24,13 @@ def problems(state_dir: Path, control: Path) -> dict[str, str]:
     with _as_owner(state_dir):
         found = {"state_dir": _unwritable(state_dir), "control": _unusable(control)}
     return {name: problem for name, problem in found.items() if problem is not None}
+
+
+def access_remedy(state_dir: Path) -> str:
+    """Return the advice for a user who is denied access to a node's state."""
+    user = _user_name()
+    chown = command("chown", "-R", user, str(state_dir))
+    return f"If the directory is only for a node that runs as {user}, run as root: {chown}"
 
 
 @contextmanager
@@ -53,7 +62,10 @@ def _unwritable(directory: Path) -> str | None:
         return problem
     for path in directory.iterdir():
         if not os.access(path, os.R_OK | os.W_OK, effective_ids=True):
-            return f"{path} belongs to a different user, and {_user()} cannot write to it"
+            return (
+                f"{path} belongs to a different user, and {_user()} cannot write to it."
+                f" {access_remedy(directory)}"
+            )
     return None
 
 
@@ -134,7 +146,11 @@ def _no_socket(control: Path) -> str | None:
 
 
 def _user() -> str:
+    return f"user {_user_name()}"
+
+
+def _user_name() -> str:
     try:
-        return f"user {pwd.getpwuid(os.geteuid()).pw_name}"
+        return pwd.getpwuid(os.geteuid()).pw_name
     except KeyError:
-        return f"user {os.geteuid()}"
+        return str(os.geteuid())

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from flip.log import Logger
+from flip.service_files import open_file
 
 PROC = Path("/proc")
 BOOT_ID = "sys/kernel/random/boot_id"
@@ -155,7 +156,7 @@ class RunningHooks:
         text = "".join(f"{entry}\n" for entry in entries).encode()
         self._complete = False
         try:
-            fd = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | mode, 0o600)
+            fd = open_file(self._path, os.O_WRONLY | mode)
             try:
                 if text and os.write(fd, text) < len(text):
                     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))

@@ -97,7 +97,7 @@ def _refuse_takeover(source: Path, target: Path) -> None:
     if not is_same(source, target) and (found := occupants(source, target)):
         raise CannotRestart(
             f"The new state_dir {target} has files that are not this node's current state:"
-            f" {few(found)}. Choose a different directory, or move them away."
+            f" {few(found)}. Choose a different directory."
         )
 
 

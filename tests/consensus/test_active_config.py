@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import copy
+import errno
 import json
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import msgspec
-from hamcrest import assert_that, calling, contains_string, equal_to, raises
+from hamcrest import assert_that, calling, contains_string, equal_to, is_not, raises
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.declarations import HOOK
@@ -17,7 +19,7 @@ from flip.config.sections.checks import CHECK
 from flip.config.sections.keepalived_notify import ENTRY, SETTING
 from flip.config.system_settings import SYSTEM
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
-from flip.consensus.active_config import read, start
+from flip.consensus.active_config import read, start, stored
 from flip.consensus.revision import Revision, encode, first, shared
 from flip.errors import CannotRestart, ConfigError
 from flip.process.predecessor import Predecessor
@@ -85,12 +87,19 @@ class ActiveConfigTests(SynchronousTestCase):
             self.commit(first(shared(self.description | committed), {"flip1": "disk"}))
             assert_that(calling(start).with_args(str(self.path), "flip1", str), raises(ConfigError))
 
-    def test_unreadable_acceptor_state_prevents_a_start(self) -> None:
+    def test_damaged_acceptor_state_prevents_a_start(self) -> None:
         """Lost promises cannot be recovered, so an operator must move the file away."""
         self.write()
         (self.directory / AGREEMENT).write_text("{")
-        refused = raises(ConfigError, "agreement.json cannot be read .*Move it away")
+        refused = raises(ConfigError, "agreement.json is damaged .*Move it away")
         assert_that(calling(start).with_args(str(self.path), "flip1", str), refused)
+
+    def test_read_error_is_no_reason_to_discard_the_state(self):
+        for number, remedy in ((errno.EACCES, "chown -R"), (errno.EIO, "Keep the file")):
+            with mock.patch.object(Path, "read_bytes", side_effect=OSError(number, "failed")):
+                error = self.assertRaises(ConfigError, stored, "flip.json", self.directory, str)
+            assert_that(str(error), contains_string(remedy))
+            assert_that(str(error), is_not(contains_string("away")))
 
     def test_corruption_that_leaves_valid_json_is_detected(self):
         """The checksum detects it, or in older files the digest."""

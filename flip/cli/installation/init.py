@@ -376,7 +376,8 @@ def write(config: Config, files: Mapping[Path, str]) -> None:
     if os.path.exists(config.state_dir / AGREEMENT) and not os.path.lexists(config.path):
         raise NotWritten(
             f"{config.state_dir} has the state of an earlier cluster, which would take precedence"
-            " over the new files. Stop that node, and move the directory away."
+            " over the new files. To keep that cluster, restore its flip.json, or use 'flip join'."
+            " Only to replace it, stop that node, and move the directory away."
         )
     try:
         private_files.create(files)

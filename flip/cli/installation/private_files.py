@@ -14,7 +14,8 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-ACCOUNT = "flip"  # the name of the service's user and group
+from flip.service_files import ACCOUNT as ACCOUNT
+
 FILE_MODE, DIRECTORY_MODE = 0o640, 0o750  # with owner root and the service's group
 
 
